@@ -54,8 +54,6 @@ pub struct ConnectionPool {
     local_made: u64,
     /// The SHA-256 of the certificate that the node presents, or `None` without TLS.
     certificate: Option<[u8; 32]>,
-    /// The number of changes of the certificate.
-    era: u64,
     /// True after the node has decided to begin nothing more.
     is_stopped: bool,
     /// The reason why the node has stopped, for callers.
@@ -126,9 +124,8 @@ struct MemberConnections {
 #[derive(Debug)]
 struct Open {
     id: ConnectionId,
-    /// The number of the certificate that the node presented on it. A later certificate has a
-    /// higher number.
-    era: u64,
+    /// The SHA-256 of the certificate that the node presented in its TLS handshake, if it had one.
+    certificate: Option<[u8; 32]>,
     is_usable: bool,
 }
 
@@ -138,8 +135,8 @@ enum Dial {
     Idle,
     /// The member will be dialled again at this time, if a caller still needs that.
     Paused(Timestamp),
-    /// A dial has begun. The value is the number of the certificate at that time.
-    UnderWay(u64),
+    /// A dial has begun.
+    UnderWay,
 }
 
 // Called on behalf of callers.
@@ -153,7 +150,6 @@ impl ConnectionPool {
             links: BTreeMap::new(),
             local_made: 0,
             certificate,
-            era: 0,
             is_stopped: false,
             reason: String::new(),
             leaves_by: None,
@@ -169,7 +165,7 @@ impl ConnectionPool {
         }
         let prefers_accepted = *to < self.local;
         let held = self.members.entry(to.clone()).or_default();
-        if let Some(best) = held.best(prefers_accepted, self.era) {
+        if let Some(best) = held.best(prefers_accepted) {
             let result = Ok(best);
             self.outputs
                 .push_back(PoolOutput::Answer { caller, result });
@@ -237,10 +233,6 @@ impl ConnectionPool {
         let refused = |code| MessageError::Refused { code };
         let error = match dialled {
             Ok(link) => {
-                if let Some(held) = self.members.get_mut(to) {
-                    // The certificate may have changed since the pool asked for the dial.
-                    held.dial = Dial::UnderWay(self.era);
-                }
                 self.links.insert(link, to.clone());
                 return;
             }
@@ -260,8 +252,15 @@ impl ConnectionPool {
         }
     }
 
-    /// Begins to use a connection. Its session must already exist.
-    pub fn handle_opened(&mut self, to: &MemberId, id: ConnectionId) {
+    /// Begins to use a connection. Its session must already exist. `certificate` is the SHA-256 of
+    /// the certificate that the node presented in the TLS handshake, if there was one. It is a
+    /// former certificate if the node has got a new one since the handshake began.
+    pub fn handle_opened(
+        &mut self,
+        to: &MemberId,
+        id: ConnectionId,
+        certificate: Option<[u8; 32]>,
+    ) {
         if self.is_stopped {
             return self.outputs.push_back(PoolOutput::Close(id, Code::Leaving));
         }
@@ -273,17 +272,9 @@ impl ConnectionPool {
             }
         };
         let held = self.members.entry(to.clone()).or_default();
-        let era = match held.dial {
-            Dial::UnderWay(era) if is_dialled => era,
-            _ => self.era,
-        };
-        for former in held.open.iter_mut().filter(|open| open.is_older(era)) {
-            former.is_usable = false;
-            self.outputs.push_back(PoolOutput::Drain(former.id));
-        }
         held.open.push(Open {
             id,
-            era,
+            certificate,
             is_usable: true,
         });
         for caller in std::mem::take(&mut held.callers) {
@@ -294,8 +285,16 @@ impl ConnectionPool {
         if is_dialled {
             held.dial = Dial::Idle;
         }
-        if held.is_outdated(self.era) {
-            self.want_dial(to);
+        if held.is_outdated(self.certificate) {
+            return self.want_dial(to);
+        }
+        // The member does not know which certificate is the present one, so it would go on using
+        // these connections.
+        for open in &mut held.open {
+            if open.is_usable && open.is_outdated(self.certificate) {
+                open.is_usable = false;
+                self.outputs.push_back(PoolOutput::Drain(open.id));
+            }
         }
     }
 
@@ -347,9 +346,8 @@ impl ConnectionPool {
         if self.certificate.replace(certificate) == Some(certificate) {
             return;
         }
-        self.era += 1;
         let members = self.members.iter();
-        let outdated = members.filter(|(_, held)| held.is_outdated(self.era));
+        let outdated = members.filter(|(_, held)| held.is_outdated(self.certificate));
         let outdated: Vec<_> = outdated.map(|(to, _)| to.clone()).collect();
         for to in outdated {
             self.want_dial(&to);
@@ -420,10 +418,10 @@ impl ConnectionPool {
         let Some(held) = self.members.get_mut(to) else {
             return;
         };
-        if let Dial::UnderWay(_) = held.dial {
+        if held.dial == Dial::UnderWay {
             return;
         }
-        held.dial = Dial::UnderWay(self.era);
+        held.dial = Dial::UnderWay;
         let task = if *to == self.local {
             self.local_made += 1;
             NodeTask::ConnectLocally(ConnectionId::Local(self.local_made))
@@ -448,7 +446,7 @@ impl ConnectionPool {
         };
         held.dial = if !patient.is_empty() {
             Dial::Paused(again)
-        } else if held.is_outdated(self.era) {
+        } else if held.is_outdated(self.certificate) {
             Dial::Paused(now + REPLACE_PAUSE)
         } else {
             Dial::Idle
@@ -474,7 +472,7 @@ impl ConnectionPool {
         }
         if matches!(held.dial, Dial::Paused(until) if until <= now) {
             held.dial = Dial::Idle;
-            if !held.callers.is_empty() || held.is_outdated(self.era) {
+            if !held.callers.is_empty() || held.is_outdated(self.certificate) {
                 self.want_dial(to);
             }
         }
@@ -531,19 +529,19 @@ impl ConnectionPool {
 impl MemberConnections {
     /// Returns the connection that callers should use. The ids of both members decide which end's
     /// dials are preferred, so that both ends choose the same connection.
-    fn best(&self, prefers_accepted: bool, era: u64) -> Option<ConnectionId> {
+    fn best(&self, prefers_accepted: bool) -> Option<ConnectionId> {
         let usable = self.open.iter().filter(|open| open.is_usable);
         let rank = |open: &&Open| {
             let is_accepted = matches!(open.id, ConnectionId::Remote(link) if !link.is_dialed());
-            (open.is_older(era), is_accepted != prefers_accepted, open.id)
+            (is_accepted != prefers_accepted, open.id)
         };
         usable.min_by_key(rank).map(|open| open.id)
     }
 
     /// Returns whether all connections in use were made with a former certificate.
-    fn is_outdated(&self, era: u64) -> bool {
+    fn is_outdated(&self, present: Option<[u8; 32]>) -> bool {
         let mut usable = self.open.iter().filter(|open| open.is_usable).peekable();
-        usable.peek().is_some() && usable.all(|open| open.is_older(era))
+        usable.peek().is_some() && usable.all(|open| open.is_outdated(present))
     }
 
     /// Removes and returns the callers whose deadlines are later than `at`.
@@ -563,17 +561,17 @@ impl MemberConnections {
         let caller = self.callers.first().map(|caller| caller.deadline);
         let dial = match self.dial {
             Dial::Paused(until) => Some(until),
-            Dial::Idle | Dial::UnderWay(_) => None,
+            Dial::Idle | Dial::UnderWay => None,
         };
         caller.into_iter().chain(dial).min()
     }
 }
 
 impl Open {
-    /// Returns whether the node presented an older certificate than the one with this number. On a
-    /// connection with itself, a node presents none.
-    fn is_older(&self, era: u64) -> bool {
-        matches!(self.id, ConnectionId::Remote(_)) && self.era < era
+    /// Returns whether the node presented another certificate than its present one. On a connection
+    /// with itself, a node presents none.
+    fn is_outdated(&self, present: Option<[u8; 32]>) -> bool {
+        self.certificate.is_some() && self.certificate != present
     }
 }
 

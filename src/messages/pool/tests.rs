@@ -2,14 +2,17 @@ use super::*;
 
 const START: Timestamp = Timestamp::from_secs(100);
 const LATER: Timestamp = Timestamp::from_secs(160);
+/// The certificates of the node before and after a renewal.
+const FIRST: Option<[u8; 32]> = Some([0; 32]);
+const RENEWED: Option<[u8; 32]> = Some([1; 32]);
 
 fn id(text: &str) -> MemberId {
     MemberId::new(text).unwrap()
 }
 
-/// Returns the pool of node `b`, which presents certificate 0.
+/// Returns the pool of node `b`, which presents its first certificate.
 fn pool() -> ConnectionPool {
-    ConnectionPool::new(id("b"), Some([0; 32]))
+    ConnectionPool::new(id("b"), FIRST)
 }
 
 fn caller(number: u64, deadline: Timestamp) -> Caller {
@@ -56,7 +59,7 @@ fn a_member_is_dialled_once_for_all_who_wait_and_then_its_connection_is_used() {
     pool.connect(&id("c"), second);
     assert_eq!(outputs(&mut pool), [dial("c")]);
     pool.handle_dialled(START, &id("c"), Ok(LinkId::dialed(1)));
-    pool.handle_opened(&id("c"), dialled(1));
+    pool.handle_opened(&id("c"), dialled(1), FIRST);
     let answers = [first, second].map(|caller| answer(caller, Ok(dialled(1))));
     assert_eq!(outputs(&mut pool), answers);
     pool.connect(&id("c"), third);
@@ -157,7 +160,7 @@ fn both_ends_prefer_the_connection_that_the_lower_id_dialled() {
     for (peer, best) in [("a", accepted(7)), ("c", dialled(7))] {
         let mut pool = pool();
         for connection in [dialled(7), accepted(7), dialled(8), accepted(8)] {
-            pool.handle_opened(&id(peer), connection);
+            pool.handle_opened(&id(peer), connection, FIRST);
         }
         let caller = caller(1, LATER);
         pool.connect(&id(peer), caller);
@@ -175,7 +178,7 @@ fn both_ends_prefer_the_connection_that_the_lower_id_dialled() {
 fn a_connection_with_a_former_certificate_is_used_and_dialled_anew_until_there_is_another() {
     let mut pool = pool();
     let peer = id("c");
-    pool.handle_opened(&peer, accepted(1));
+    pool.handle_opened(&peer, accepted(1), FIRST);
     pool.show_certificate([0; 32]);
     assert_eq!(outputs(&mut pool), [], "it is not outdated");
     pool.show_certificate([1; 32]);
@@ -194,25 +197,23 @@ fn a_connection_with_a_former_certificate_is_used_and_dialled_anew_until_there_i
         pool.handle_timeout(now);
     }
     assert_eq!(outputs(&mut pool), [dial("c")]);
-    pool.handle_opened(&peer, dialled(5));
+    pool.handle_opened(&peer, dialled(5), RENEWED);
     assert_eq!(outputs(&mut pool), [PoolOutput::Drain(accepted(1))]);
     assert_eq!(pool.next_timeout(), None);
 }
 
-/// A connection that is made during the renewal may have the former certificate.
+/// Both ends have dialled before the renewal, and the handshakes end after it.
 #[test]
-fn a_certificate_that_is_renewed_during_a_dial_has_it_dialled_again() {
-    let mut pool = pool();
-    let (peer, caller) = (id("c"), caller(1, LATER));
-    pool.connect(&peer, caller);
-    pool.handle_dialled(START, &peer, Ok(LinkId::dialed(1)));
-    pool.show_certificate([1; 32]);
-    pool.handle_opened(&peer, dialled(1));
-    let first = answer(caller, Ok(dialled(1)));
-    assert_eq!(outputs(&mut pool), [dial("c"), first, dial("c")]);
-    pool.handle_dialled(START, &peer, Ok(LinkId::dialed(2)));
-    pool.handle_opened(&peer, dialled(2));
-    assert_eq!(outputs(&mut pool), [PoolOutput::Drain(dialled(1))]);
+fn connections_that_open_late_with_a_former_certificate_are_replaced() {
+    for (first, late) in [(dialled(1), accepted(3)), (accepted(1), dialled(3))] {
+        let mut pool = pool();
+        pool.show_certificate([1; 32]);
+        pool.handle_opened(&id("c"), first, FIRST);
+        assert_eq!(outputs(&mut pool), [dial("c")]);
+        pool.handle_opened(&id("c"), dialled(2), RENEWED);
+        pool.handle_opened(&id("c"), late, FIRST);
+        assert_eq!(outputs(&mut pool), [first, late].map(PoolOutput::Drain));
+    }
 }
 
 #[test]
@@ -223,8 +224,8 @@ fn of_two_connections_to_oneself_the_one_that_ends_goes() {
     pool.connect(&oneself, caller);
     let connect = PoolOutput::Node(NodeTask::ConnectLocally(first));
     assert_eq!(outputs(&mut pool), [connect]);
-    pool.handle_opened(&oneself, first);
-    pool.handle_opened(&oneself, second);
+    pool.handle_opened(&oneself, first, None);
+    pool.handle_opened(&oneself, second, None);
     pool.show_certificate([1; 32]);
     pool.handle_closed(second);
     pool.connect(&oneself, caller);
@@ -244,7 +245,7 @@ fn a_node_leaves_once_nothing_is_under_way_or_its_patience_ends() {
     assert_eq!(outputs(&mut idle), [leave()]);
     for is_drained in [true, false] {
         let mut pool = pool();
-        pool.handle_opened(&id("c"), dialled(1));
+        pool.handle_opened(&id("c"), dialled(1), FIRST);
         pool.connect(&id("d"), caller(1, LATER));
         pool.leave(LATER);
         pool.leave(LATER + Duration::from_secs(1));
@@ -260,7 +261,7 @@ fn a_node_leaves_once_nothing_is_under_way_or_its_patience_ends() {
             }
         }
         assert_eq!(outputs(&mut pool), [leave()]);
-        pool.handle_opened(&id("e"), accepted(2));
+        pool.handle_opened(&id("e"), accepted(2), FIRST);
         let closed = PoolOutput::Close(accepted(2), Code::Leaving);
         assert_eq!(outputs(&mut pool), [closed]);
     }

@@ -16,13 +16,13 @@ use crate::transport::link::{self, LinkEvent, LinkHandle};
 use crate::transport::room::Place;
 use crate::transport::{Transport, quic};
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::{LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::Code;
 use phalanx_protocol::admission::{LinkChange, LinkFacts, LinkId, OpenedLink};
 use phalanx_protocol::membership::Membership;
 use phalanx_time::Chain;
 
-/// The common fields of its log lines.
+/// A connection that is being dialled.
 pub(super) struct Dial {
     pub(super) addr: SocketAddr,
     pub(super) task: AbortHandle,
@@ -36,6 +36,8 @@ pub(super) struct Link {
     place: Option<Arc<Place>>,
     /// The QUIC connection to which this link belongs as a stream.
     pub(super) quic: Option<quic::Connection>,
+    /// The SHA-256 of the certificate that this node presented in the TLS handshake.
+    pub(super) certificate: Option<[u8; 32]>,
     /// The common fields of its log lines.
     spans: Spans,
 }
@@ -136,10 +138,15 @@ impl Driver {
                 })
             }
         };
+        let certificate = match channel {
+            LinkSecurity::Tls { our_leaf, .. } => our_leaf,
+            LinkSecurity::Plain => None,
+        };
         let link = Link {
             handle,
             place,
             quic,
+            certificate,
             spans,
         };
         let span = link.spans.innermost().clone();

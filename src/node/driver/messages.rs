@@ -52,7 +52,7 @@ impl Driver {
             id,
             certificate: leaf,
         };
-        let near = messaging.open(sender.clone(), connection, opened(near, Side::Dialer));
+        let near = messaging.open(sender.clone(), connection, None, opened(near, Side::Dialer));
         let far = messaging.serve_locally(sender, opened(far, Side::Listener));
         self.tasks.spawn(async { drop(near.await) });
         self.tasks.spawn(async { drop(far.await) });
@@ -87,8 +87,7 @@ impl Driver {
                         id: peer.id,
                         certificate: peer.leaf,
                     };
-                    let carried = messaging.open(sender, id, opened);
-                    Some(carried.await)
+                    Some(messaging.open(sender, id, held.certificate, opened).await)
                 }
                 Err(_) => {
                     let code = Code::Unreachable;

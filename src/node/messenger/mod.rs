@@ -409,16 +409,18 @@ impl Messaging {
 
 // Called by the driver.
 impl Messaging {
-    /// Begins to use a connection. The returned future runs the connection, and ends with it.
+    /// Begins to use a connection on which the node has presented this certificate. The returned
+    /// future runs the connection, and ends with it.
     pub(super) fn open(
         self: &Arc<Self>,
         sender: Sender,
         id: ConnectionId,
+        certificate: Option<[u8; 32]>,
         opened: messages::Opened,
     ) -> impl Future<Output = messages::Closed> + Send + 'static {
         let to = sender.id.clone();
         let (channel, task) = self.connect(sender, opened);
-        self.pool.add(&to, id, channel);
+        self.pool.add(&to, id, certificate, channel);
         let place = PlaceInPool {
             messaging: Arc::clone(self),
             to,

@@ -192,13 +192,19 @@ impl Pool {
         self.with(|state, now| input(&mut state.pool, now))
     }
 
-    /// Begins to use a connection.
-    pub(super) fn add(&self, to: &MemberId, id: ConnectionId, channel: Channel) {
+    /// Begins to use a connection on which the node has presented this certificate.
+    pub(super) fn add(
+        &self,
+        to: &MemberId,
+        id: ConnectionId,
+        certificate: Option<[u8; 32]>,
+        channel: Channel,
+    ) {
         self.with(|state, _| {
             state.channels.insert(id, channel);
             // The new channel may be better.
             state.routes.remove(to);
-            state.pool.handle_opened(to, id);
+            state.pool.handle_opened(to, id, certificate);
         });
     }
 
