@@ -331,9 +331,9 @@ impl MemberTable {
         self.by_id.find(hash, is_it).copied()
     }
 
-    /// Returns the row of the member with this id if `bytes` begins with exactly its record.
-    pub(super) fn find_held(&self, id: &[u8], bytes: &[u8]) -> Option<MemberIndex> {
-        let is_it = |index: &MemberIndex| bytes.starts_with(self.member(*index).encoded());
+    /// Returns the row of the member with this id if `record` has exactly the bytes of its record.
+    pub(super) fn find_held(&self, id: &[u8], record: &[u8]) -> Option<MemberIndex> {
+        let is_it = |index: &MemberIndex| **self.member(*index).encoded() == *record;
         self.by_id.find(self.hasher.hash_one(id), is_it).copied()
     }
 

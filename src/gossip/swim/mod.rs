@@ -310,8 +310,11 @@ impl Swim {
         &mut self,
         updates: &mut Updates<'a>,
     ) -> Option<Result<UpdateRef<'a>, BodyError>> {
+        let counts_from = self.context.params.heard_counts_from.max(1);
         loop {
+            let is_long = self.dissemination.queue.len() >= counts_from;
             let known = match self.view.skip_held(updates) {
+                Some(_) if !is_long => None,
                 Some(index) => Some((index, self.view.members.member(index).record().version())),
                 None => {
                     let update = match updates.next()? {
@@ -329,12 +332,11 @@ impl Swim {
                 }
             };
             self.context.stats.updates_received += 1;
-            let queue = &mut self.dissemination.queue;
             if let Some((index, version)) = known
-                && queue.len() >= self.context.params.heard_counts_from.max(1)
+                && is_long
                 && self.view.is_held_exactly(index, version)
             {
-                queue.count_heard(index);
+                self.dissemination.queue.count_heard(index);
             }
         }
     }

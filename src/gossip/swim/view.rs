@@ -183,9 +183,9 @@ impl View {
     /// Skips the next update if its bytes are equal to the record of a known member. This is the
     /// case for most updates, and a comparison of bytes is much faster than decoding.
     pub(super) fn skip_held(&self, updates: &mut Updates<'_>) -> Option<MemberIndex> {
-        let (bytes, id) = updates.peek()?;
-        let index = self.members.find_held(id, bytes)?;
-        updates.pass(self.members.member(index).encoded().len());
+        let (record, id) = updates.peek()?;
+        let index = self.members.find_held(id, record)?;
+        updates.pass(record.len());
         Some(index)
     }
 

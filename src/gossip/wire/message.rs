@@ -202,14 +202,16 @@ pub struct Updates<'a> {
 }
 
 impl<'a> Updates<'a> {
-    /// If the next update is a record, returns the rest of the bytes and the record's member id.
-    /// This does not decode the record, so the id may be invalid.
+    /// If the next update is a record, returns its bytes and its member id. This does not decode
+    /// the record, so both may be invalid.
     pub(crate) fn peek(&self) -> Option<(&'a [u8], &'a [u8])> {
         // Lengths up to 250 take one byte, and no record has a longer body.
-        let [RECORD, _body_len, id_len, rest @ ..] = self.rest else {
+        let [RECORD, body_len, id_len, rest @ ..] = self.rest else {
             return None;
         };
-        Some((self.rest, rest.get(..usize::from(*id_len))?))
+        let signature_at = 2 + usize::from(*body_len);
+        let len = signature_at + 1 + usize::from(*self.rest.get(signature_at)?);
+        Some((self.rest.get(..len)?, rest.get(..usize::from(*id_len))?))
     }
 
     /// Skips the next update, which has this many bytes.
