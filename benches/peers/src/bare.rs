@@ -108,7 +108,8 @@ async fn quic(site: &Site) -> Result<Ends, Failed> {
     ))
 }
 
-/// Returns the settings of `phalanx_node::transport::quic` for a proven connection.
+/// Returns the settings of `phalanx_node::transport::quic` for a proven connection, but with a larger
+/// window for the stream.
 fn quic_transport() -> TransportConfig {
     let mut config = TransportConfig::default();
     config

@@ -97,7 +97,10 @@ impl Session {
             Side::Dialer => 2,
             Side::Listener => 1,
         };
-        let mut agenda = Agenda::default();
+        let mut agenda = Agenda {
+            carried: options.are_streams_carried.then(VecDeque::new),
+            ..Agenda::default()
+        };
         agenda.tell(0, Frame::Settings(ours));
         Self {
             side,
@@ -114,14 +117,6 @@ impl Session {
             ending: None,
             farewell: None,
         }
-    }
-
-    /// Leaves open streams to a transport with its own streams, such as QUIC. After that,
-    /// [`Session::poll_carried`] returns their frames.
-    #[must_use]
-    pub fn with_carried_streams(mut self) -> Self {
-        self.agenda.carried = Some(VecDeque::new());
-        self
     }
 
     /// Handles a frame of an open stream that the transport carries.

@@ -21,8 +21,11 @@ pub struct SessionOptions {
     pub streams_max: u32,
     /// The most bytes of one stream that wait to be read. At least one is allowed. A stream moves
     /// at most this many bytes in a round trip. It starts with at most 128 KiB, and grows if the
-    /// peer is distant.
+    /// peer is distant. If streams are carried, it stays at 256 KiB or less.
     pub stream_window: u32,
+    /// True if a transport with its own streams, such as QUIC, carries the open streams.
+    /// [`Session::poll_carried`](super::Session::poll_carried) then returns their frames.
+    pub are_streams_carried: bool,
     /// The compression of messages from 1 KiB on, if the peer supports it.
     pub compression: Compression,
     /// The time without data after which this end sends a ping.
@@ -36,6 +39,8 @@ pub struct SessionOptions {
 /// The first window of a stream. It is small, so that messages to a nearby peer wait behind fewer
 /// bytes.
 const FIRST_WINDOW_LEN_MAX: u32 = 128 * 1024;
+/// The window of a carried stream. Messages do not wait behind its bytes.
+const CARRIED_WINDOW_LEN_MAX: u32 = 256 * 1024;
 
 impl Default for SessionOptions {
     /// Returns Zeebe's defaults. These are messages of 4 MiB (`maxMessageSize`), a heartbeat every
@@ -48,6 +53,7 @@ impl Default for SessionOptions {
             calls_max: 1_024,
             streams_max: 1_024,
             stream_window: 1 << 20,
+            are_streams_carried: false,
             compression: Compression::None,
             heartbeat_interval: Duration::from_secs(5),
             heartbeat_timeout: Duration::from_secs(15),
@@ -62,6 +68,10 @@ impl SessionOptions {
     pub fn settings(&self) -> Settings {
         let message_len_max = self.message_len_max.clamp(1, WINDOW_LEN_MAX / 2);
         let window = |wanted: u32| wanted.clamp(message_len_max * 2, WINDOW_LEN_MAX);
+        let first_window_max = match self.are_streams_carried {
+            true => CARRIED_WINDOW_LEN_MAX,
+            false => FIRST_WINDOW_LEN_MAX,
+        };
         Settings {
             version: MESSAGES_VERSION,
             message_len_max,
@@ -69,7 +79,7 @@ impl SessionOptions {
             replies_window: window(self.replies_window),
             calls_max: self.calls_max.max(1),
             streams_max: self.streams_max,
-            stream_window: self.stream_window.clamp(1, FIRST_WINDOW_LEN_MAX),
+            stream_window: self.stream_window.clamp(1, first_window_max),
             compressions: Compression::UNDERSTOOD,
         }
     }

@@ -71,18 +71,15 @@ pub(super) enum Action {
 impl Shared {
     pub(super) fn new(
         side: Side,
-        options: SessionOptions,
+        mut options: SessionOptions,
         surroundings: Arc<dyn Surroundings>,
         carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
     ) -> Self {
         let started = Instant::now();
-        let session = Session::new(Timestamp::ZERO, side, options);
+        options.are_streams_carried = carrier.is_some();
         Self {
             state: Mutex::new(State {
-                session: match carrier {
-                    Some(_) => session.with_carried_streams(),
-                    None => session,
-                },
+                session: Session::new(Timestamp::ZERO, side, options),
                 carrier,
                 calls: BTreeMap::new(),
                 openings: BTreeMap::new(),
