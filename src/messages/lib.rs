@@ -63,7 +63,7 @@ mod session;
 pub mod wire;
 
 pub use error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
-pub use pool::{Caller, ConnectionId, ConnectionPool, NodeTask, PoolOutput};
+pub use pool::{Caller, ConnectionId, ConnectionPool, NodeTask, PoolOutput, Presented};
 pub use session::{
     COMPRESSED_LEN_MIN, CallId, Called, Compression, Event, Message, NewCall, Outgoing, Read,
     ServedId, Session, SessionOptions, StreamId, Taken, Unreadable,

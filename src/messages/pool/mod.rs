@@ -52,8 +52,8 @@ pub struct ConnectionPool {
     links: BTreeMap<LinkId, MemberId>,
     /// The number of connections of the node with itself.
     local_made: u64,
-    /// The SHA-256 of the certificate that the node presents, or `None` without TLS.
-    certificate: Option<[u8; 32]>,
+    /// The certificate that the node presents now.
+    certificate: Presented,
     /// True after the node has decided to begin nothing more.
     is_stopped: bool,
     /// The reason why the node has stopped, for callers.
@@ -62,6 +62,10 @@ pub struct ConnectionPool {
     leaves_by: Option<Timestamp>,
     outputs: VecDeque<PoolOutput>,
 }
+
+/// The SHA-256 of a certificate that the node presents. It is `None` without TLS, and on a
+/// connection of the node with itself.
+pub type Presented = Option<[u8; 32]>;
 
 /// The name of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -124,8 +128,8 @@ struct MemberConnections {
 #[derive(Debug)]
 struct Open {
     id: ConnectionId,
-    /// The SHA-256 of the certificate that the node presented in its TLS handshake, if it had one.
-    certificate: Option<[u8; 32]>,
+    /// The certificate that the node presented in the handshake.
+    certificate: Presented,
     is_usable: bool,
 }
 
@@ -143,7 +147,7 @@ enum Dial {
 impl ConnectionPool {
     /// Creates the pool of a node that presents the certificate with this SHA-256.
     #[must_use]
-    pub fn new(local: MemberId, certificate: Option<[u8; 32]>) -> Self {
+    pub fn new(local: MemberId, certificate: Presented) -> Self {
         Self {
             local,
             members: BTreeMap::new(),
@@ -252,15 +256,9 @@ impl ConnectionPool {
         }
     }
 
-    /// Begins to use a connection. Its session must already exist. `certificate` is the SHA-256 of
-    /// the certificate that the node presented in the TLS handshake, if there was one. It is a
-    /// former certificate if the node has got a new one since the handshake began.
-    pub fn handle_opened(
-        &mut self,
-        to: &MemberId,
-        id: ConnectionId,
-        certificate: Option<[u8; 32]>,
-    ) {
+    /// Begins to use a connection. Its session must already exist. `leaf` is the certificate that
+    /// the node presented in the handshake. The node may have got a new one since then.
+    pub fn handle_opened(&mut self, to: &MemberId, id: ConnectionId, leaf: Presented) {
         if self.is_stopped {
             return self.outputs.push_back(PoolOutput::Close(id, Code::Leaving));
         }
@@ -274,7 +272,7 @@ impl ConnectionPool {
         let held = self.members.entry(to.clone()).or_default();
         held.open.push(Open {
             id,
-            certificate,
+            certificate: leaf,
             is_usable: true,
         });
         for caller in std::mem::take(&mut held.callers) {
@@ -539,7 +537,7 @@ impl MemberConnections {
     }
 
     /// Returns whether all connections in use were made with a former certificate.
-    fn is_outdated(&self, present: Option<[u8; 32]>) -> bool {
+    fn is_outdated(&self, present: Presented) -> bool {
         let mut usable = self.open.iter().filter(|open| open.is_usable).peekable();
         usable.peek().is_some() && usable.all(|open| open.is_outdated(present))
     }
@@ -568,9 +566,8 @@ impl MemberConnections {
 }
 
 impl Open {
-    /// Returns whether the node presented another certificate than its present one. On a connection
-    /// with itself, a node presents none.
-    fn is_outdated(&self, present: Option<[u8; 32]>) -> bool {
+    /// Returns whether the node presented another certificate than its present one.
+    fn is_outdated(&self, present: Presented) -> bool {
         self.certificate.is_some() && self.certificate != present
     }
 }

@@ -54,7 +54,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::Code;
 pub use phalanx_messages::MessageError;
 use phalanx_messages::wire::RESERVED_SUBJECTS;
-use phalanx_messages::{ConnectionId, ConnectionPool, NodeTask};
+use phalanx_messages::{ConnectionId, ConnectionPool, NodeTask, Presented};
 use pool::Pool;
 use registry::{Registry, is_subject};
 pub(crate) use request::Sender;
@@ -415,12 +415,12 @@ impl Messaging {
         self: &Arc<Self>,
         sender: Sender,
         id: ConnectionId,
-        certificate: Option<[u8; 32]>,
+        leaf: Presented,
         opened: messages::Opened,
     ) -> impl Future<Output = messages::Closed> + Send + 'static {
         let to = sender.id.clone();
         let (channel, task) = self.connect(sender, opened);
-        self.pool.add(&to, id, certificate, channel);
+        self.pool.add(&to, id, leaf, channel);
         let place = PlaceInPool {
             messaging: Arc::clone(self),
             to,

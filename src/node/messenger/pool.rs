@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::transport::messages::Channel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{
-    Caller, ConnectionId, ConnectionPool, Delivery, MessageError, NodeTask, PoolOutput,
+    Caller, ConnectionId, ConnectionPool, Delivery, MessageError, NodeTask, PoolOutput, Presented,
 };
 use phalanx_time::Timestamp;
 
@@ -193,18 +193,12 @@ impl Pool {
     }
 
     /// Begins to use a connection on which the node has presented this certificate.
-    pub(super) fn add(
-        &self,
-        to: &MemberId,
-        id: ConnectionId,
-        certificate: Option<[u8; 32]>,
-        channel: Channel,
-    ) {
+    pub(super) fn add(&self, to: &MemberId, id: ConnectionId, leaf: Presented, channel: Channel) {
         self.with(|state, _| {
             state.channels.insert(id, channel);
             // The new channel may be better.
             state.routes.remove(to);
-            state.pool.handle_opened(to, id, certificate);
+            state.pool.handle_opened(to, id, leaf);
         });
     }
 
