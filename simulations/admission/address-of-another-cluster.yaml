@@ -1,8 +1,8 @@
 version: 1
 name: address-of-another-cluster
 about: >
-  A node crashes, and its address goes to a node of another cluster that has the same name. The two share no contact point, so
-  they never become one, although the members of the first go on looking for the dead node there.
+  A node crashes, and a node of another cluster with the same name gets its address. The first cluster still
+  looks for the dead member there. The clusters never merge, because they share no contact point.
 cost: quick
 duration: 90s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: address-taken-over
 about: >
-  A node crashes, and a newcomer is started at its address. The newcomer is a member of its own, the old one is dead, and
-  nobody takes the one for the other.
+  A node crashes, and a new node starts at its address. All members see the new node as alive and the old one
+  as dead. No member confuses the two.
 cost: quick
 duration: 80s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: certificate-expires-mid-run
 about: >
-  A member's certificate expires while it runs. Nobody throws it out for that; but once it is restarted with the same file it is
-  refused, and the others come to hold it dead.
+  The certificate of a member expires while it runs. The member stays in the cluster. After a restart with the
+  same file, it is refused, and the others declare it dead.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: certificate-of-tomorrow
 about: >
-  A certificate is valid from tomorrow on, as when a machine that issues certificates is a day ahead. Its node is refused with
-  the reason, and nobody sees it. It goes on trying, because the certificate becomes valid by itself.
+  A certificate is valid from tomorrow on, because the clock of its CA is a day ahead. Its node is refused
+  with the reason, and no member sees it. The node keeps trying, because the certificate becomes valid by
+  itself.
 cost: quick
 duration: 40s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: expired-certificate
-about: A node comes with a certificate that expired a moment ago. It is refused with the reason, and nobody ever sees it.
+about: >
+  A node has a certificate that expired a moment ago. It is refused with the reason, and no member ever sees
+  it.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-sided-trust
 about: >
-  A newcomer believes the cluster's authority, but the cluster does not believe the newcomer's. Trust takes both sides: it is
-  refused and never seen.
+  A new node trusts the CA of the cluster, but the cluster does not trust the CA of the node. The node is
+  refused, because both sides must trust each other. No member ever sees it.
 cost: quick
 duration: 40s
 nodes:

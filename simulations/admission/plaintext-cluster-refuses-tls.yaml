@@ -1,6 +1,8 @@
 version: 1
 name: plaintext-cluster-refuses-tls
-about: A node with TLS dials a cluster without. It is all or nothing, so it is refused with the reason, stops, and is never seen.
+about: >
+  A node with TLS dials a cluster without TLS. It is refused with the reason, and stops. No member ever sees
+  it.
 cost: quick
 duration: 40s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: tls-cluster-refuses-plaintext
-about: A node without TLS dials a cluster that runs TLS. It is refused with the reason, stops, and nobody ever sees it as a member.
+about: >
+  A node without TLS dials a cluster with TLS. It is refused with the reason, and stops. No member ever sees
+  it.
 cost: quick
 duration: 40s
 nodes:

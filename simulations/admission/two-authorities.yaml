@@ -1,6 +1,8 @@
 version: 1
 name: two-authorities
-about: Half of the nodes have certificates of one authority, half of another, and each half believes the other's. They are one cluster.
+about: >
+  Half of the nodes have certificates of one CA, and the others have certificates of another CA. All nodes
+  trust both CAs, so they form one cluster.
 cost: quick
 duration: 40s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: two-clusters-side-by-side
 about: >
-  Two clusters of different names list each other's nodes as contact points. They never merge, however long they dial.
+  Two clusters with different names have each other's nodes as contact points. They dial each other again and
+  again, but never merge.
 cost: quick
 duration: 60s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: unknown-authority
-about: A node shows a certificate of an authority that the cluster does not know. It is refused, and nobody ever sees it.
+about: >
+  A node presents a certificate of a CA that the cluster does not trust. It is refused, and no member ever
+  sees it.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: wrong-cluster-id
 about: >
-  A node carries another cluster id and is told to keep trying. It is refused time and again, and never seen by anybody; a node
-  without an id is let in.
+  A node has another cluster id, and keeps trying to join. It is refused each time, and no member ever sees
+  it. A node without a cluster id can join.
 cost: quick
 duration: 40s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: wrong-cluster-name
-about: A node that is configured for another cluster dials this one by mistake. It is refused and told why, and nobody ever sees it.
+about: >
+  A node with the name of another cluster dials this cluster by mistake. It is refused with the reason, and no
+  member ever sees it.
 cost: quick
 duration: 30s
 nodes:

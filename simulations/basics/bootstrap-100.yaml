@@ -1,6 +1,7 @@
 version: 1
 name: bootstrap-100
-about: A hundred nodes start at once with one contact point for all, and all know all within fifteen seconds.
+about: >
+  A hundred nodes start at once with the same contact point. They all know each other within fifteen seconds.
 cost: large
 duration: 30s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: bootstrap-1000-mass-join
 about: >
-  A thousand nodes start within one second, all through one contact point. All know all within fifteen seconds, and nobody is
-  taken for dead in the crush.
+  A thousand nodes start within one second with the same contact point. They all know each other within
+  fifteen seconds, and no member is declared dead.
 cost: large
 duration: 30s
 nodes:

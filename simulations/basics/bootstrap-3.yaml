@@ -1,6 +1,7 @@
 version: 1
 name: bootstrap-3
-about: Three nodes start at once, with one of them as the contact point of all, and know each other within two seconds.
+about: >
+  Three nodes start at once. One of them is the contact point. They know each other within two seconds.
 cost: quick
 duration: 20s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: contact-point-starts-last
 about: >
-  The only contact point starts half a minute after everybody else. Those that wait for it dial on, and join as soon as it is
-  there.
+  The only contact point starts half a minute after the other nodes. They keep dialling it, and join as soon
+  as it runs.
 cost: quick
 duration: 80s
 nodes:

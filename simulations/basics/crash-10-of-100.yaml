@@ -1,6 +1,7 @@
 version: 1
 name: crash-10-of-100
-about: Ten of a hundred nodes crash at once. All ten are gone everywhere, and nobody else is doubted to death.
+about: >
+  Ten of a hundred nodes crash at once. All members declare these ten dead, and no others.
 cost: large
 duration: 70s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: crash-restart-before-suspicion
 about: >
-  A node crashes and is back within half a second, before anybody could suspect it. Its new life replaces the old one
-  everywhere, and nobody else is doubted.
+  A node crashes and starts again within half a second, before any member suspects it. Its new generation
+  replaces the old one in all views. No other member is suspected.
 cost: quick
 duration: 60s
 nodes:

@@ -1,6 +1,7 @@
 version: 1
 name: gateways-among-brokers
-about: Gateways are members like brokers. One of them leaves, one of them crashes, and both are gone everywhere.
+about: >
+  Gateways are members like brokers. One gateway leaves, and another one crashes. All members notice both.
 cost: quick
 duration: 60s
 nodes:

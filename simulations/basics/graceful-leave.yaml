@@ -1,8 +1,8 @@
 version: 1
 name: graceful-leave
 about: >
-  Two of eight nodes say goodbye and stop. Everybody sees them as having left within two seconds, and nobody ever suspects
-  them or takes them for dead.
+  Two of eight nodes leave. All members know that within two seconds. No member suspects them or declares them
+  dead.
 cost: quick
 duration: 60s
 nodes:

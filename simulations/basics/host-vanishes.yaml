@@ -1,8 +1,8 @@
 version: 1
 name: host-vanishes
 about: >
-  A host loses power: no connection is reset and nothing answers. It is held dead within twenty seconds, and joins as a new
-  life when it is back.
+  A host loses power, so it resets no connection and answers nothing. Its member is declared dead within
+  twenty seconds. When the host is back, the member joins in a new generation.
 cost: quick
 duration: 90s
 nodes:

@@ -1,6 +1,7 @@
 version: 1
 name: joins-one-by-one
-about: Twelve nodes join one after the other, two seconds apart, through two contact points. Nobody is missed by anybody.
+about: >
+  Twelve nodes join through two contact points, one every two seconds. All members see all others.
 cost: quick
 duration: 60s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: metadata-spreads
 about: >
-  What applications say of their nodes is known to all members within seconds, without a word of it in a datagram. A value is
-  changed while a third of the cluster is cut off, and removed later; latecomers know what was said before they came, and what an
-  earlier life said is not taken for the word of the next.
+  All members learn the metadata of the others within seconds, although no datagram contains it. A value
+  changes while a third of the cluster is cut off, and is removed later. Nodes that join late get the metadata
+  too. A new generation does not have the metadata of the old one.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: restart-after-long-life
 about: >
-  A node that stood still three times, and had to refute each time, crashes and comes back. Its new life wins over the old
-  one's high incarnation, and is not taken for its ghost.
+  A node pauses three times, and refutes a suspicion each time. Then it crashes and starts again. Its new
+  generation replaces the old one, although the old one has a higher incarnation.
 cost: quick
 duration: 150s
 nodes:

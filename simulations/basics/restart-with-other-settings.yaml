@@ -1,8 +1,8 @@
 version: 1
 name: restart-with-other-settings
 about: >
-  A node is restarted with the name of another cluster in its file. It is refused and stops, and the others bury it; once the
-  name is right again, it is back.
+  A node restarts with the name of another cluster in its settings. It is refused and stops, and the others
+  declare it dead. It joins again when the name is corrected.
 cost: quick
 duration: 90s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: rolling-restart
 about: >
-  Five nodes are restarted one after the other, each down for three seconds. Each new life replaces the old one, and the
-  whole cluster is there ten seconds after the last.
+  Five nodes restart one after the other, and each is down for three seconds. Each new generation replaces the
+  old one. All views are complete ten seconds after the last restart.
 cost: quick
 duration: 90s
 nodes:

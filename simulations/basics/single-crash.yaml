@@ -1,6 +1,7 @@
 version: 1
 name: single-crash
-about: One of ten nodes crashes. The nine others come to hold it dead, and nobody else.
+about: >
+  One of ten nodes crashes. The nine others declare it dead, and no other member.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: steady-state
 about: >
-  Thirty nodes and no fault for ten minutes: once all know all, no view of anybody changes, and a node sends no more than the
-  probes, gossip and exchanges it owes.
+  Thirty nodes run for ten minutes without a fault. After they have joined, no view changes. The nodes send
+  only their regular probes, gossip and syncs.
 cost: large
 duration: 600s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: whole-cluster-restart
 about: >
-  Every node of ten crashes at the same time, and all are started again within five seconds, contact points or not first. They
-  are one cluster again, as new lives.
+  All ten nodes crash at the same time. They start again within five seconds, in any order. Their new
+  generations form one cluster.
 cost: quick
 duration: 80s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: chaos-50
-about: Fifty nodes and every kind of fault, four at a time, for two minutes. Once it is quiet, all are one cluster again.
+about: >
+  Fifty nodes suffer every kind of fault for two minutes, four faults at a time. Afterwards, they are one
+  cluster again.
 cost: large
 duration: 190s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: chaos-small
-about: Five nodes and every kind of fault, two at a time, for two minutes. Once it is quiet, all are one cluster again.
+about: >
+  Five nodes suffer every kind of fault for two minutes, two faults at a time. Afterwards, they are one
+  cluster again.
 cost: quick
 duration: 190s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: churn-30pct-per-minute
 about: >
-  Every ten seconds one in twenty of forty nodes crashes and comes back five seconds later: a third of the cluster each minute.
-  The cluster keeps up, and nobody that runs is forgotten.
+  Every ten seconds, two of forty nodes crash, and start again five seconds later. This is almost a third of
+  the cluster each minute. The views follow these changes, and lose no running member.
 cost: large
 duration: 180s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: cold-boot-without-battery
 about: >
-  The power was cut. Three boards without a battery for their clocks start. The contact point has the time of its last shutdown,
-  three days ago, until the time server answers a minute later. The boards are one cluster at once, because no clock decides
-  who may join.
+  Three machines without clock batteries start after a power cut. The clock of the contact point is three days
+  behind, until the time server answers a minute later. The nodes form one cluster at once, because no clock
+  decides which node may join.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: contact-two-minutes-behind
 about: >
-  The clock of the contact point is two minutes behind, so a certificate that was issued a moment ago is not valid there yet. Its
-  node is refused with the reason, goes on trying, and is in as soon as the clock is right.
+  The clock of the contact point is two minutes behind, so a new certificate is not valid there yet. Its node
+  is refused with the reason, and keeps trying. It joins as soon as the clock is right.
 cost: quick
 duration: 120s
 nodes:

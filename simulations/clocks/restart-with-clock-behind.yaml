@@ -1,8 +1,8 @@
 version: 1
 name: restart-with-clock-behind
 about: >
-  A node crashes, and comes back with a wall clock ten minutes slow, so that its new life looks older than the old one. The
-  others do not take it for the ghost: it raises its generation and joins.
+  A node crashes, and starts again with a wall clock that is ten minutes behind. So its new generation looks
+  older than the old one. The node raises its generation, and joins.
 cost: quick
 duration: 90s
 nodes:

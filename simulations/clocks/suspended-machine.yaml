@@ -1,8 +1,8 @@
 version: 1
 name: suspended-machine
 about: >
-  A machine is suspended for a minute: its process stands still, and both its clocks have moved on when it wakes. It takes in
-  what waited before it judges anybody.
+  A machine is suspended for a minute. Its process pauses, and both its clocks have advanced when it wakes.
+  The node reads the waiting messages before it judges other members.
 cost: quick
 duration: 130s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: wall-clock-jump
 about: >
-  A time server sets everybody's wall clock ten minutes back, and one node's an hour ahead of it, while two oscillators are off by
-  500 parts in a million, one fast and one slow. No view changes, and a crash is found out as at any other time.
+  A time server sets all wall clocks ten minutes back, and the clock of one node an hour ahead. One clock runs
+  too fast by 500 parts in a million, and another one too slowly. No view changes, and a crash is detected as
+  soon as usual.
 cost: quick
 duration: 120s
 nodes:

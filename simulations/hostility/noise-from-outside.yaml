@@ -1,8 +1,8 @@
 version: 1
 name: noise-from-outside
 about: >
-  Somebody who is no member sends all nodes random bytes, two hundred a second each. Nobody answers, no view changes, and no
-  node sends more than it did.
+  An attacker sends each node two hundred datagrams of random bytes a second. No node answers, no view
+  changes, and no node sends more than before.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: replayed-datagrams
 about: >
-  Somebody hears every datagram of a cluster with TLS, and sends them to everybody once more, while a node leaves. What was said
-  before does not count again: nobody brings it back.
+  An attacker reads every datagram of a cluster with TLS, and sends it to all nodes again. Meanwhile, a member
+  leaves. The repeated datagrams have no effect, so the member does not come back.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: tampered-datagrams
 about: >
-  Somebody hears every datagram of a cluster with TLS, and sends them again with a byte changed, or cut short, under the names
-  of their senders, while a member that is slow is doubted again and again. The tag gives each away: nobody is taken for another.
+  An attacker reads every datagram of a cluster with TLS. It changes one byte or cuts the datagram short, and
+  sends it again in the name of its sender. Meanwhile, a slow member is suspected again and again. The nodes
+  drop all these datagrams, because their tags are wrong.
 cost: quick
 duration: 60s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: bandwidth-starved
 about: >
-  Every path carries sixteen kilobits a second with little room to wait. Thirty nodes still form, and a crash is still found out.
+  Every link carries sixteen kilobits a second, and has a short queue. Thirty nodes still form a cluster, and
+  detect a crash.
 cost: quick
 duration: 100s
 nodes:

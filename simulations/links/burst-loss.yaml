@@ -1,6 +1,8 @@
 version: 1
 name: burst-loss
-about: Every path has spells in which most packets are lost, a second or so each. Suspicions come and are refuted; nobody dies.
+about: >
+  Every link loses most packets in bursts of about a second. Members are suspected, and refute that. No member
+  is declared dead.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: connections-reset
 about: >
-  Every five seconds a firewall resets all connections of a node, and a proxy closes those of another one. Both processes are
-  there and say so, so nobody even suspects them.
+  Every five seconds, a firewall resets all connections of one node, and a proxy closes those of another one.
+  No member suspects them, because both processes still answer.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: egress-loss-80pct
 about: >
-  Four of five packets that one node sends are lost (Rapid, figure 10). What it believes of others hardly reaches them,
-  nor they it; once its link is good again, everybody is back.
+  One node loses four of five packets that it sends (Rapid, figure 10). So few of its accusations and answers
+  reach the others. When its link works again, all views are complete.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: firewall-rejects
 about: >
-  A firewall rejects three of ten nodes towards another one, so its host seems to refuse connections, as if the process were
-  gone. The process answers the others, and nobody declares it dead.
+  A firewall rejects the traffic from three of ten nodes to another one. For these three, the process of that
+  node seems to have ended. No member declares it dead, because it answers the others.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: firewall-rewritten
 about: >
-  A host's firewall is written anew every 20 s, and meanwhile rejects everything to and from the host for 3 s. To the others its
-  process seems to be gone, and to the process all others. Nobody declares anybody dead.
+  The firewall of a host gets new rules every 20 s. Each time, it rejects all traffic of the host for 3 s. For
+  each side, the processes of the other side seem to have ended. No member is declared dead.
 cost: quick
 duration: 90s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: jam
 about: >
-  A middlebox holds everything that one half sends to the other for four seconds, and then lets it all go. What
-  arrives late must not count as fresh, and nobody is lost.
+  A middlebox holds back all packets from one half to the other for four seconds, and then delivers them. The
+  late packets do not count as new, and no member is declared dead.
 cost: quick
 duration: 70s
 nodes:

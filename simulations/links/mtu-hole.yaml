@@ -1,8 +1,8 @@
 version: 1
 name: mtu-hole
 about: >
-  Between two zones longer packets vanish without a word, as with a path MTU that nobody tells of. Datagrams that are too
-  long are lost, with all the news in them; connections cut their segments to measure. Nobody is even suspected.
+  A link between two zones drops long packets and reports no error. Long datagrams are lost with all their
+  news, but connections use shorter segments. No member is suspected.
 cost: quick
 duration: 100s
 nodes:

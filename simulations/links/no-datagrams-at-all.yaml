@@ -1,8 +1,8 @@
 version: 1
 name: no-datagrams-at-all
 about: >
-  Two nodes of six run with udpEnabled: false. They are members as all others, over connections alone, and when one of them
-  crashes it is found out.
+  Two of six nodes run with udpEnabled: false. They are full members, and use only connections. The others
+  detect the crash of one of them.
 cost: quick
 duration: 70s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-bad-link
 about: >
-  One of eight nodes loses 80 % of what it sends, and later hears nothing at all. It accuses healthy nodes, but these never
-  declare each other dead, not for a moment.
+  One of eight nodes loses 80 % of the packets that it sends, and later receives none. It accuses healthy
+  members, but these never declare each other dead.
 cost: quick
 duration: 220s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-way-in-loss
 about: >
-  One of thirty nodes loses all that is sent to it, on and off (Rapid, figure 9). The others may drop it; nobody else may be
-  lost for its complaints, and it is a member again at the end.
+  From time to time, one of thirty nodes receives no packets (Rapid, figure 9). The others may declare it
+  dead, but its accusations remove no other member. In the end, it is a member again.
 cost: quick
 duration: 200s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-way-pair-with-helpers
 about: >
-  What n2 sends to n3 never arrives, while all other paths work. Relays carry the probes, so nobody is even
-  suspected.
+  No packet from n2 reaches n3, but all other links work. No member is suspected, because other members relay
+  the probes.
 cost: quick
 duration: 80s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: proxy-restarts
 about: >
-  The proxy beside a node restarts and refuses connections for 5 s. Datagrams pass, so the node lives on for all. When its process
-  is killed later, all know it within a second.
+  The proxy beside a node restarts, and refuses connections for 5 s. The member stays alive, because its
+  datagrams pass. When its process is killed later, all members know that within a second.
 cost: quick
 duration: 90s
 nodes:

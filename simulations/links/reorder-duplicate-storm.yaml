@@ -1,8 +1,8 @@
 version: 1
 name: reorder-duplicate-storm
 about: >
-  Every second packet overtakes another, and every third datagram arrives twice. Old news must not win over new, so no view
-  goes back and nobody is lost.
+  Every second packet overtakes another one, and every third datagram arrives twice. Old news never replace
+  newer news in a view, and no member is declared dead.
 cost: quick
 duration: 90s
 nodes:

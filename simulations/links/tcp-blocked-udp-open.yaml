@@ -1,8 +1,8 @@
 version: 1
 name: tcp-blocked-udp-open
 about: >
-  All connections stall for a minute while datagrams pass. Members hold on to each other; a node that starts meanwhile joins
-  once connections pass again.
+  All connections stall for a minute, but datagrams pass. All members stay alive. A node that starts meanwhile
+  joins when connections work again.
 cost: quick
 duration: 130s
 nodes:

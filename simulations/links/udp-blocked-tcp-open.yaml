@@ -1,8 +1,8 @@
 version: 1
 name: udp-blocked-tcp-open
 about: >
-  A firewall drops all datagrams to and from one node, while connections pass. It is probed over TCP instead, and nobody is
-  taken for dead.
+  A firewall drops all datagrams of one node, but connections pass. The others probe it over TCP, and no
+  member is declared dead.
 cost: quick
 duration: 90s
 nodes:

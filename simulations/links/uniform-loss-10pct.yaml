@@ -1,6 +1,7 @@
 version: 1
 name: uniform-loss-10pct
-about: One packet in ten is lost everywhere, all the time (SWIM, figure 4). Nobody is taken for dead.
+about: >
+  All links lose one of ten packets all the time (SWIM, figure 4). No member is declared dead.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: wan-two-zones
 about: >
-  Two zones forty milliseconds apart, with a little loss between them. One node of each crashes; both are found out from both
-  zones, and nobody else is doubted to death.
+  Two zones are forty milliseconds apart, and the link between them loses a few packets. One node in each zone
+  crashes. Both zones detect both crashes, and no other member is declared dead.
 cost: quick
 duration: 80s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: born-apart
 about: >
-  Two halves are cut off from each other before the first node starts, each with a contact point of its own. Two clusters form
-  that never met, and merge when the cut heals.
+  Two halves are cut off from each other before the first node starts. Each half has its own contact point,
+  and forms a cluster. The two clusters merge when the partition heals.
 cost: quick
 duration: 90s
 nodes:

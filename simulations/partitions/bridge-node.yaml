@@ -1,8 +1,8 @@
 version: 1
 name: bridge-node
 about: >
-  Two halves reach each other through one node alone. Nobody is unreachable over it, so nobody may be lost, however often a
-  direct probe fails.
+  Two halves reach each other only through one node. Direct probes between the halves fail. No member is
+  declared dead, because that node can relay the probes.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: contact-points-cut-off
 about: >
-  The contact points are cut off from everybody else. Those know each other already and need no contact point to stay one
-  cluster, or to become one again.
+  The contact points are cut off from all other nodes. These nodes already know each other. They need no
+  contact point to stay one cluster, or to become one again.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: crash-during-partition
 about: >
-  A node crashes while the halves are apart, and stays down. After the heal the other half, which only saw it cut off, does
-  not revive it.
+  A node crashes during a partition, and stays down. The other half does not know of the crash. After the
+  partition heals, that half does not bring the member back.
 cost: quick
 duration: 110s
 nodes:

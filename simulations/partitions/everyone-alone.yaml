@@ -1,6 +1,8 @@
 version: 1
 name: everyone-alone
-about: A switch fails and nobody reaches anybody. Six nodes are alone for eighty seconds, and find each other again.
+about: >
+  A switch fails, so that no node reaches another one. Six nodes are alone for eighty seconds, and then find
+  each other again.
 cost: quick
 duration: 150s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: flapping-partition
-about: The link between two halves comes and goes, five seconds each, ten times. In the end it stays, and all are one cluster.
+about: >
+  The link between two halves fails for five seconds and works for five seconds, ten times. Afterwards, all
+  nodes are one cluster.
 cost: quick
 duration: 170s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: half-restarted
 about: >
-  The only contact point is gone. During a partition, all nodes of one half are started again, one after the other.
-  The other half knows none of these processes, but they name the same cluster, so the halves are one again.
+  The only contact point is gone. During a partition, all nodes of one half restart, one after the other. The
+  other half knows none of the new processes. The halves still merge, because they have the same lineage.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: isolate-one-long
 about: >
-  One node is cut off for five minutes, and comes to be alone. It comes back by itself: nobody restarts it, and the others do
-  not forget to look for it.
+  One node is cut off for five minutes, and declares all others dead. It returns without a restart, because
+  the others keep looking for it.
 cost: quick
 duration: 400s
 nodes:

@@ -1,6 +1,7 @@
 version: 1
 name: join-during-partition
-about: A newcomer joins the one side while the other is cut off. After the heal that side learns of a member it never met.
+about: >
+  A new node joins one side of a partition. After the partition heals, the other side learns of this member.
 cost: quick
 duration: 110s
 nodes:

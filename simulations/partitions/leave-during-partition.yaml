@@ -1,8 +1,8 @@
 version: 1
 name: leave-during-partition
 about: >
-  A node says goodbye while half of the cluster is cut off. That half holds it dead; after the heal nobody revives it: not
-  the half that saw it leave, and not the half that saw it cut off.
+  A node leaves while half of the cluster is cut off. That half declares it dead. After the partition heals,
+  neither half brings the member back.
 cost: quick
 duration: 110s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: majorities-ring
 about: >
-  On a ring of seven nodes each reaches only the two nearest ones on both sides, another majority for each. Everyone is
-  reached over others, so nobody may be declared dead.
+  Seven nodes form a ring. Each reaches only its two nearest neighbours on both sides, so each reaches a
+  different majority. No member is declared dead, because other members relay the probes.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: moving-partition
 about: >
-  The cut moves through the cluster: each time another pair is apart, and before it is back the next one is cut off. Everybody
-  is found again in the end.
+  A partition moves through the cluster. Each time, another pair of nodes is cut off before the last pair is
+  back. In the end, all views are complete.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: partition-beyond-tombstone
 about: >
-  Two pairs cannot reach each other for seventy minutes, longer than anybody remembers the dead. Nobody is restarted, and yet
-  they are one cluster again after the heal.
+  Two pairs of nodes cannot reach each other for seventy minutes. This is longer than a view keeps a
+  tombstone. After the partition heals, they are one cluster again without a restart.
 cost: large
 duration: 4320s
 nodes:

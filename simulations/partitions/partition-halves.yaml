@@ -1,8 +1,8 @@
 version: 1
 name: partition-halves
 about: >
-  Two halves of twelve nodes cannot reach each other for a minute. Each comes to see exactly itself, loses nobody of its own,
-  and both are one cluster again within fifteen seconds of the heal.
+  Two halves of twelve nodes cannot reach each other for a minute. Each half sees exactly its own members as
+  alive. They are one cluster again within fifteen seconds after the partition heals.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: partition-minority
 about: >
-  Any minority of eleven nodes is cut off from the rest for a minute. Neither side loses anybody of its own, and
-  everybody is back after the heal.
+  A random minority of eleven nodes is cut off for a minute. Neither side declares one of its own members
+  dead. After the partition heals, all views are complete.
 cost: quick
 duration: 130s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: partition-thirds
-about: Three thirds that cannot reach each other become three clusters, and one again after the heal.
+about: >
+  Three thirds of a cluster cannot reach each other, and become three clusters. They merge when the partition
+  heals.
 cost: quick
 duration: 150s
 nodes:

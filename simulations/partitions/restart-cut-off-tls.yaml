@@ -1,8 +1,8 @@
 version: 1
 name: restart-cut-off-tls
 about: >
-  A node is started again while its only contact point does not answer it. With TLS, the others know it by its id and its key,
-  and fetch it.
+  A node restarts while its only contact point does not answer it. With TLS, the others recognise it by its id
+  and its key, and bring it back into the cluster.
 cost: quick
 duration: 90s
 nodes:

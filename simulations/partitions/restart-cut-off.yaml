@@ -1,8 +1,8 @@
 version: 1
 name: restart-cut-off
 about: >
-  A node is started again while its only contact point does not answer it. Without TLS, nothing proves that it is the node that
-  the others miss. So it is a cluster of its own until its contact point answers again.
+  A node restarts while its only contact point does not answer it. Without TLS, it cannot prove that it is the
+  missing member. So it stays alone until its contact point answers again.
 cost: quick
 duration: 100s
 nodes:

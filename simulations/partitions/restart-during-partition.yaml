@@ -1,8 +1,8 @@
 version: 1
 name: restart-during-partition
 about: >
-  A node is restarted while the halves are apart. After the heal both know its new life, and the old one's death never counts
-  against it.
+  A node restarts during a partition. After the partition heals, both halves know its new generation. The
+  death of the old generation does not affect the new one.
 cost: quick
 duration: 110s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: switch-restarts-twice
 about: >
-  A switch is away twice within five minutes, for a minute each. All members are marked as unstable then, and count as alive all the same as soon as
-  they reach each other.
+  A switch fails twice within five minutes, for a minute each time. All members are then marked as unstable.
+  They still count as alive as soon as they reach each other.
 cost: quick
 duration: 320s
 nodes: {count: 5}

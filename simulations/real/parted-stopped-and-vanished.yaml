@@ -1,8 +1,9 @@
 version: 1
 name: parted-stopped-and-vanished
 about: >
-  Five nodes with TLS are parted into three and two, one is stopped for as long as its suspicion lasts, and a host vanishes
-  and comes back. Made to run with real processes too, on timings short enough to wait for.
+  A partition divides five nodes with TLS into three and two. One process pauses for as long as a suspicion
+  lasts. A host loses power and comes back. The timings are short, because this scenario also runs with real
+  processes.
 cost: quick
 duration: 47s
 nodes:

@@ -1,6 +1,7 @@
 version: 1
 name: two-members-one-killed
-about: One of two processes is killed. Nobody else can confirm it, and the other one knows within a second all the same.
+about: >
+  One of two processes is killed. The other one knows that within a second, although no member can confirm it.
 cost: quick
 duration: 14s
 nodes:

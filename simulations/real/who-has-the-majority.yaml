@@ -1,8 +1,8 @@
 version: 1
 name: who-has-the-majority
 about: >
-  One of three brokers is cut off. It knows within seconds that it is not with the majority, and the other two stay there. Later
-  a process stands still, and is with the majority again soon after it goes on.
+  One of three brokers is cut off. It knows within seconds that it is not with the majority. The other two
+  stay with the majority. Later, a process pauses. It is with the majority again soon after it continues.
 cost: quick
 duration: 38s
 nodes:

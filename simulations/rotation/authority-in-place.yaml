@@ -1,9 +1,9 @@
 version: 1
 name: authority-in-place
 about: >
-  The authority is replaced in the right order and without a restart: first everybody comes to believe the new one, then
-  everybody is given its certificates, then nobody believes the old one. Nobody is doubted meanwhile. In the end the new
-  authority's newcomer is let in, and the old one's is not.
+  The CA is replaced in the right order, without a restart. First all nodes trust the new CA, then they get
+  its certificates, and then they stop trusting the old CA. No member is suspected. In the end, a node with a
+  certificate of the new CA can join, and one of the old CA cannot.
 cost: quick
 duration: 140s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: certificate-before-trust
 about: >
-  The authority is replaced in place in the wrong order: one node gets a certificate of the new one before anybody believes it.
-  It goes on with its old certificate until all would believe the new one, so it lets newcomers in all the time.
+  The CA is replaced in the wrong order, without a restart. One node gets a certificate of the new CA before
+  the others trust that CA. The node uses its old certificate until all would trust the new one. So new nodes
+  can join through it all the time.
 cost: quick
 duration: 120s
 nodes:

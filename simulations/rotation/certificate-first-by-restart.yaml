@@ -1,8 +1,8 @@
 version: 1
 name: certificate-first-by-restart
 about: >
-  The authority is replaced in the wrong order: one node is given a certificate of the new authority before anybody believes
-  it. It is refused when it is restarted; the others go on without it.
+  The CA is replaced in the wrong order. One node gets a certificate of the new CA before the others trust
+  that CA. The node is refused after its restart, and the others continue without it.
 cost: quick
 duration: 90s
 nodes:

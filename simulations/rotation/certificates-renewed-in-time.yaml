@@ -1,8 +1,8 @@
 version: 1
 name: certificates-renewed-in-time
 about: >
-  All certificates expire after a minute, and are replaced in place a little earlier, one node after the other. Nobody is doubted,
-  and a node that is restarted after the minute is let in as before.
+  All certificates expire after a minute. They are renewed a little earlier, on one node after the other and
+  without a restart. No member is suspected, and a node that restarts after that minute can join.
 cost: quick
 duration: 110s
 nodes:

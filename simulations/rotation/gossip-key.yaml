@@ -1,8 +1,8 @@
 version: 1
 name: gossip-key
 about: >
-  A node makes a new gossip key. It spreads, takes over once all hold it, and the old one is retired; nobody is doubted for a
-  tag that it cannot verify, and whoever joins afterwards is handed the new key.
+  A node makes a new gossip key. The nodes use it when all of them have it, and later drop the old key. No
+  member is suspected because of a tag with an unknown key. A node that joins afterwards gets the new key.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: gossip-keys-of-two-halves
 about: >
-  Two halves cannot reach each other, and a node of each makes a new gossip key: two keys of one epoch, which each half hands to
-  a node that restarts. After the heal all hold both, and come to tag with the same one.
+  During a partition, a node in each half makes a new gossip key. So there are two keys of the same epoch.
+  Each half gives its key to a node that restarts. After the partition heals, all nodes have both keys, and
+  use the same one.
 cost: quick
 duration: 170s
 nodes:

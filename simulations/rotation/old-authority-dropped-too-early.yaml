@@ -1,8 +1,9 @@
 version: 1
 name: old-authority-dropped-too-early
 about: >
-  The old authority leaves the files while one node still shows its certificate. The others, which all show the new one's, keep
-  that node until it gets a new certificate, too. Then nobody needs the old authority, and a newcomer with its certificate is refused.
+  The old CA is removed from the files while one node still presents a certificate of that CA. The others keep
+  this member until it gets a new certificate too. After that, a new node with a certificate of the old CA is
+  refused.
 cost: quick
 duration: 140s
 nodes:

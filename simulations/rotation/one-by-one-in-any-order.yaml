@@ -1,9 +1,10 @@
 version: 1
 name: one-by-one-in-any-order
 about: >
-  The nodes get the files of another authority one after the other, in any order, and minutes lie between them. Those that have
-  new files go on with their old certificate until the last one has them, too, and nobody is lost. One node restarts meanwhile. If
-  it has new files already, the others cannot trust it before they have theirs. So it waits, as with a supervisor that starts it again.
+  The nodes get the files of another CA in any order, minutes apart. They use their old certificates until the
+  last node has the new files, and no member is declared dead. One node restarts meanwhile. If it already has
+  new files, the others cannot trust it before they have theirs. So it keeps trying, as it would under a
+  supervisor.
 cost: quick
 duration: 800s
 nodes:

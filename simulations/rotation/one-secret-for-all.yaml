@@ -1,8 +1,8 @@
 version: 1
 name: one-secret-for-all
 about: >
-  All nodes have their files from one place, and these are replaced by those of another authority. Each node reads them when it
-  comes to it, within a minute and in any order. The old certificates end soon after. Nobody is doubted.
+  All nodes read their files from one place. These files are replaced by those of another CA. The nodes read
+  them within a minute, in any order. The old certificates expire soon after that. No member is suspected.
 cost: quick
 duration: 300s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: renewed-in-a-minority
 about: >
-  Two of five nodes are cut off, and get the files of another authority meanwhile. They present their new certificates, because
-  nobody whom they reach has a doubt. The others take them in again as soon as they have the files, too.
+  Two of five nodes are cut off, and get the files of another CA meanwhile. They present their new
+  certificates, because all members that they reach trust these. The other three accept them again as soon as
+  they have the new files too.
 cost: quick
 duration: 260s
 nodes:

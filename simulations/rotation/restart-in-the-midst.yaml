@@ -1,9 +1,9 @@
 version: 1
 name: restart-in-the-midst
 about: >
-  All nodes but one have the files of another authority, and go on with their old certificates because of that one. A node that
-  restarts trusts the new authority alone. It waits, because the others show that their new certificates are next, and it is in
-  soon after the last node has its files.
+  All nodes but one have the files of another CA. They still use their old certificates because of that one. A
+  node that restarts trusts only the new CA. It waits, because the others announce their new certificates. It
+  joins soon after the last node has the new files.
 cost: quick
 duration: 160s
 nodes:

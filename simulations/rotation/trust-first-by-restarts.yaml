@@ -1,8 +1,9 @@
 version: 1
 name: trust-first-by-restarts
 about: >
-  The authority is replaced in the right order: first everybody comes to believe the new one, by a rolling restart, then
-  everybody is given its certificates, by another. No restart is refused, and nobody is lost but the node that is down.
+  The CA is replaced in the right order. In a first rolling restart, all nodes begin to trust the new CA. In a
+  second one, they get its certificates. No node is refused, and only the node that is down is missing from
+  the views.
 cost: quick
 duration: 380s
 nodes:

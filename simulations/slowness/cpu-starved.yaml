@@ -1,8 +1,8 @@
 version: 1
 name: cpu-starved
 about: >
-  A third of thirty nodes becomes so slow that each message takes them a tenth of a second. They stay members, and no healthy
-  node is taken for dead.
+  Ten of thirty nodes become so slow that each message takes them a tenth of a second. They stay members, and
+  no healthy member is declared dead.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: half-of-the-nodes-slow
 about: >
-  Half of two hundred nodes have used up their processor credits, so that each message takes them 50 ms for a minute. No
-  healthy node is taken for dead.
+  Half of two hundred nodes have used up their processor credits. For a minute, each message takes them 50 ms.
+  No healthy member is declared dead.
 cost: large
 duration: 100s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: lifeguard-interval
 about: >
-  Four of thirty nodes block for two seconds and run for a quarter of one, over and over, as in Lifeguard's interval experiment.
-  They doubt others for their own slowness; no healthy node dies of it.
+  Four of thirty nodes block for two seconds and run for a quarter of a second, again and again, as in
+  Lifeguard's interval experiment. They suspect others because they are slow themselves. No healthy member is
+  declared dead.
 cost: large
 duration: 180s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: lifeguard-threshold
 about: >
-  Four of thirty nodes block for four seconds, as in Lifeguard's threshold experiment: shorter than a suspicion, so nobody is
-  taken for dead, by anybody.
+  Four of thirty nodes block for four seconds, as in Lifeguard's threshold experiment. No member is declared
+  dead, because a suspicion lasts longer.
 cost: quick
 duration: 80s
 nodes:

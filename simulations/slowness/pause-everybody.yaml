@@ -1,8 +1,8 @@
 version: 1
 name: pause-everybody
 about: >
-  The whole cluster is suspended, as with all virtual machines of one host, and goes on after a minute. Nobody holds the others'
-  silence against them.
+  The whole cluster pauses for a minute, as when a host suspends all its virtual machines. Afterwards, no node
+  accuses the others because of their silence.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: pause-one-long
 about: >
-  A process stands still for half a minute, and is held dead. When it goes on it doubts nobody for its own absence, refutes
-  its death and is back.
+  A process pauses for half a minute, and is declared dead. When it continues, it suspects no other member. It
+  refutes its death, and is a member again.
 cost: quick
 duration: 90s
 nodes:

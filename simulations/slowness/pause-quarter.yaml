@@ -1,6 +1,7 @@
 version: 1
 name: pause-quarter
-about: A quarter of twenty nodes stands still for four seconds, as in a collective garbage collection. Nobody is taken for dead.
+about: >
+  Five of twenty nodes pause for four seconds, as in a garbage collection. No member is declared dead.
 cost: quick
 duration: 60s
 nodes:

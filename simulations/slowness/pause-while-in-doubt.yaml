@@ -1,8 +1,9 @@
 version: 1
 name: pause-while-in-doubt
 about: >
-  A node that is cut off doubts everybody else, and then stands still for longer than a doubt lasts. Nobody could have answered
-  it meanwhile: when it goes on it asks once more, and buries nobody.
+  A node is cut off, and suspects all others. Then it pauses for longer than a suspicion lasts. When it
+  continues, it pings the suspects again, because it could not receive their answers. It declares no member
+  dead.
 cost: quick
 duration: 130s
 nodes:
