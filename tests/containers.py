@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Three brokers with TLS in containers under compose: one is killed, one is cut off and comes back, one is told to stop.
+"""Runs three brokers with TLS in containers. It kills one, cuts one off, and stops one.
 
     tests/containers.py target/dist/phalanx
 
-Needs root and an engine: docker with its compose plugin, or podman, for which podman-compose is got from PyPI (Debian's knows no
-aliases). Where the engine can pull no base image, one is made with debootstrap. Without engine or root it says so and passes. What the
-dashboard of a surviving broker shows is read with chromium, which chromedriver drives; without them it says so and leaves that out.
+The test needs root, and docker with its compose plugin or podman. Without them, it says so and
+passes. For podman, it installs podman-compose from PyPI, because Debian's version knows no aliases.
+If no registry has the base image, debootstrap makes one. If chromium and chromedriver are
+installed, the test also reads the dashboard of a surviving broker.
 """
 
 import contextlib
@@ -60,7 +61,7 @@ def main():
 
 
 def tell(engine):
-    """The story."""
+    """Starts the brokers, disturbs them, and stops one."""
     engine.compose("up", "-d")
     brokers = [engine.container(f"broker-{number}") for number in range(3)]
     for broker in brokers:
@@ -75,7 +76,7 @@ def tell(engine):
         for kind in ["MemberJoined", "MemberSuspected", "MemberDied"]:
             assert (kind, member) in told, f"no {kind} of {member} among {told}"
     brokers[0].until_measured({'phalanx_members{state="alive"}': 3})
-    print("its events tell of both deaths, and its metrics of three members")
+    print("the events of broker 0 have both deaths, and its metrics have three members")
 
     began = time.monotonic()
     brokers[0].stop(15)
@@ -84,14 +85,14 @@ def tell(engine):
     assert took < 15, f"it took {took:.1f} s to stop"
     for broker in brokers[1:]:
         broker.until_seen({"0": "left"})
-    print(f"told to stop, one said goodbye and ended with 0 within {took:.1f} s")
+    print(f"the stopped broker left and ended with code 0 within {took:.1f} s")
 
 
 ONE_IS_DEAD = {'phalanx_members{state="alive"}': 2, 'phalanx_members{state="dead"}': 1}
 
 
 def live_through(brokers, page):
-    """One dies and comes back, one is cut off and comes back; the page of broker 0 shows it."""
+    """Kills one broker and cuts another one off. Both return, and the dashboard shows that."""
     page.until("#verdict", "All 3 members are alive")
 
     brokers[2].kill()
@@ -103,12 +104,12 @@ def live_through(brokers, page):
         broker.until_measured(ONE_IS_DEAD)
     suspicions = sum(broker.metrics()["phalanx_suspicions_total"] for broker in brokers[:2])
     assert suspicions > 0, "nobody has suspected the one that was killed"
-    print("the one that was killed is dead to the others, in their metrics too")
+    print("the others see the killed broker as dead, also in their metrics")
     brokers[2].start()
     for broker in brokers:
         broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#verdict", "All 3 members are alive")
-    print("started again it is back")
+    print("the killed broker is back after a restart")
 
     with brokers[1].cut_off():
         brokers[0].until_seen({"1": "dead", "2": "alive"})
@@ -118,14 +119,14 @@ def live_through(brokers, page):
         brokers[0].until_measured(ONE_IS_DEAD)
         brokers[1].until_measured({'phalanx_members{state="dead"}': 2})
         assert brokers[1].metrics()["phalanx_suspicions_total"] > 0
-        print("the one that was cut off is dead to the others, and they to it")
+        print("both sides of the cut see each other as dead")
     for broker in brokers:
         broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#members tr[data-member='1']", "alive")
     page.until("#verdict", "All 3 members are alive")
     for words in ["1 is dead, says", "2 is dead, says", "1 joined", "2 joined"]:
         page.until("#timeline", words)
-    print("healed, all see each other again")
+    print("all brokers see each other again after the cut")
 
 
 def find_engine():
@@ -160,13 +161,13 @@ class Engine:
         )
 
     def base(self, work):
-        """The base of the Dockerfile where a registry gives it, else one of our own."""
+        """Returns the base image of the Dockerfile, or makes one if no registry has it."""
         if quiet([self.command, "image", "inspect", BASE]):
             return BASE
         official = "docker.io/library/debian:bookworm-slim"
         if quiet([self.command, "pull", "-q", official]):
             return official
-        print("no image registry: a base is made with debootstrap", flush=True)
+        print("no registry has the base image, so debootstrap makes one", flush=True)
         system = work / "base"
         run(["debootstrap", "--variant=minbase", "bookworm", system], stdout=subprocess.DEVNULL)
         archive = work / "base.tar"
@@ -254,7 +255,7 @@ class Container:
         return {member["id"]: member["state"] for member in json.loads(asked.stdout)}
 
     def events(self):
-        """What this broker tells of others: kinds and members."""
+        """Returns the kind and the member of each of this broker's events."""
         answer = self.run("exec", self.name, "phalanx", "events", "--format", "json")
         return {(event["kind"], event["member"]) for event in json.loads(answer.stdout)}
 
@@ -271,21 +272,21 @@ class Container:
             time.sleep(0.2)
 
     def metrics(self):
-        """What a scraper in the broker's own network reads: values by names with labels."""
+        """Scrapes the broker from its own network. Returns the values by name and labels."""
         scraped = run(self.inside(sys.executable, "-c", SCRAPE, TOKEN), stdout=subprocess.PIPE)
         samples = [line.rsplit(" ", 1) for line in scraped.stdout.splitlines() if line[:1] not in "#"]
         return {name: float(value) for name, value in samples}
 
     def inside(self, *command):
-        """A command of the host's in the network of this container, where the management port of each is reached."""
+        """Returns a command that runs a program of the host in the network of this container."""
         process = self.run("inspect", "--format", "{{.State.Pid}}", self.name).stdout.strip()
         return ["nsenter", "-t", process, "-n", *command]
 
     @contextlib.contextmanager
     def page(self):
-        """The dashboard in a browser, or what stands for it where there is none."""
+        """Opens the dashboard in a browser. Without a browser, the page checks nothing."""
         if not (shutil.which("chromium") and shutil.which("chromedriver")):
-            print("left out: the dashboard, for which it takes chromium and chromedriver")
+            print("skipped: the dashboard needs chromium and chromedriver")
             yield NoPage()
             return
         driver = subprocess.Popen(
@@ -309,7 +310,7 @@ class NoPage:
 
 
 class Page:
-    """The dashboard that compose publishes in a browser on this machine, by the WebDriver protocol (W3C)."""
+    """The dashboard in a browser on this machine, which is driven by WebDriver (W3C)."""
 
     def __init__(self):
         deadline = time.monotonic() + PATIENCE
@@ -347,7 +348,7 @@ class Page:
         self.ask("DELETE", self.session, None)
 
     def ask(self, method, path, body):
-        """What the driver answers; None if it does not."""
+        """Returns the driver's answer, or None if there is none."""
         data = None if body is None else json.dumps(body).encode()
         url = f"http://127.0.0.1:{DRIVER_PORT}{path}"
         headers = {"Content-Type": "application/json"}

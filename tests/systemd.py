@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The unit under systemd itself, the first process of a container: it is started, killed when it hangs, started again, and stopped.
+"""Runs the unit under systemd in a container. systemd starts, restarts and stops the broker.
 
     tests/systemd.py target/dist/phalanx
 
-Needs root and podman. Without them it says so and passes.
+The test needs root and podman. Without them, it says so and passes.
 """
 
 import os
@@ -55,7 +55,7 @@ def main():
 
 
 def install(binary, work):
-    """What the page on systemd says goes to /etc/phalanx and /usr/local/bin."""
+    """Prepares the files that the page on systemd installs in /etc/phalanx and /usr/local/bin."""
     run(["install", "-s", "-m", "755", binary, work / "phalanx"])
     run([binary, "certs", "ca", work / "authority"], stdout=subprocess.DEVNULL)
     authority = work / "authority/ca.pem"
@@ -102,7 +102,7 @@ def boot(work):
 
 
 def tell():
-    """The story."""
+    """Starts the broker, lets it hang, and stops it."""
     # The command returns after the broker has reported that it is ready.
     inside("systemctl", "enable", "--quiet", "--now", UNIT)
     assert systemctl("is-active", UNIT) == "active"
@@ -113,7 +113,7 @@ def tell():
     until("the watchdog has barked", lambda: shown("NRestarts") == "1")
     until("it is active again", lambda: systemctl("is-active", UNIT) == "active")
     inside("phalanx", "ready")
-    print("one that hung was killed and started again")
+    print("systemd has killed and restarted a broker that hung")
 
     inside("systemctl", "stop", UNIT)
     ended = [shown(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
@@ -121,7 +121,7 @@ def tell():
     assert ended == ["inactive", "success", "1", "0"], ended
     said = inside("journalctl", "--no-pager", "-o", "cat", "-u", UNIT).stdout
     assert "left the cluster" in said, said
-    print("told to stop, it said goodbye and ended with 0")
+    print("the stopped broker left and ended with code 0")
 
 
 def until(what, is_so):

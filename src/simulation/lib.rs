@@ -74,7 +74,7 @@
 //! | `tls` | `Credentials`: certificates, key and truststore of a node |
 //! | `process` | `Process`: one life of a node, with its core |
 //! | `hosts` | `Hosts`: what outlives processes, with addresses and member ids |
-//! | `fabric` | `Fabric`: links, rules in force, and what becomes of each packet |
+//! | `fabric` | `Fabric`: links, active rules, and the fate of each packet |
 //! | `udp` | `Datagrams`: datagrams on their way, and the forgeries of an attacker |
 //! | `connections`, `tcp` | `TcpConnections`: the state of both ends of each; `Tcp`: handshakes, segments, cuts and resets |
 //! | `ports` | how hosts answer a connection that only shows whether a process listens |

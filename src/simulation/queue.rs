@@ -14,7 +14,7 @@ use std::collections::BinaryHeap;
 
 use phalanx_time::Timestamp;
 
-/// How many buckets there are.
+/// The number of buckets.
 const BUCKETS: u64 = 4_096;
 /// The binary logarithm of a bucket's length in microseconds.
 const BUCKET_BITS: u32 = 8;
@@ -121,7 +121,7 @@ const fn bucket(at: Timestamp) -> u64 {
     at.as_micros() >> BUCKET_BITS
 }
 
-/// Where a bucket lies among those near.
+/// Returns the position of a bucket among the near ones.
 fn place(bucket: u64) -> usize {
     usize::try_from(bucket % BUCKETS).expect("BUCKETS is small")
 }

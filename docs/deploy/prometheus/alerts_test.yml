@@ -1,4 +1,4 @@
-# Each alert, quiet while all is well and told when it is not: `promtool test rules alerts_test.yml`.
+# Tests that each alert fires only if its fault is present. Run `promtool test rules alerts_test.yml`.
 rule_files:
   - alerts.yml
 evaluation_interval: 1m

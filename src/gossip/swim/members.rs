@@ -194,7 +194,7 @@ impl MemberTable {
     }
 
     /// Takes over a newer record. If the member has a later generation or comes back, its state
-    /// begins anew.
+    /// begins again.
     pub(super) fn replace_record(
         &mut self,
         now: Timestamp,
