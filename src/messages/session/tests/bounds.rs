@@ -4,13 +4,14 @@
 use super::*;
 use crate::wire::{Encoding, RequestHead};
 
-const OPTIONS: SessionOptions = SessionOptions {
+pub(super) const OPTIONS: SessionOptions = SessionOptions {
     message_len_max: 64 * 1024,
     requests_window: 128 * 1024,
     replies_window: 128 * 1024,
     calls_max: 16,
     streams_max: 8,
     stream_window: 32 * 1024,
+    are_streams_carried: false,
     compression: Compression::None,
     heartbeat_interval: Duration::from_secs(5),
     heartbeat_timeout: Duration::from_secs(15),

@@ -9,10 +9,7 @@ const OPTIONS: SessionOptions = SessionOptions {
     calls_max: 16,
     streams_max: 0,
     stream_window: 1,
-    compression: Compression::None,
-    heartbeat_interval: Duration::from_secs(5),
-    heartbeat_timeout: Duration::from_secs(15),
-    idle_timeout: Duration::MAX,
+    ..bounds::OPTIONS
 };
 
 /// Returns the calls that the listener receives, by subject and length.
