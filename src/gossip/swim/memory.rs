@@ -15,12 +15,14 @@ use crate::member::MemberRecord;
 use crate::wire::hash::{id_hash, view_term};
 use crate::wire::update::RecordRef;
 
-/// A record, its bytes and its hashes.
+/// A record, its bytes and its hashes. The fields keep their order in memory, because most updates
+/// need only the first one, and it then lies close to the bytes.
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct StoredRecord {
-    pub(super) record: MemberRecord,
     /// The bytes from its owner.
     pub(super) encoded: Arc<[u8]>,
+    pub(super) record: MemberRecord,
     /// The [`id_hash`] of the member.
     pub(super) id_hash: u64,
     /// Its term in the view hash.
