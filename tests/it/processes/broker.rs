@@ -203,6 +203,14 @@ impl Broker {
             .map_or(0, |refusal| refusal["count"].as_u64().unwrap())
     }
 
+    /// Waits until it has counted refusals with `code`. It does that after it has sent them.
+    pub(super) fn wait_for_refusals(&self, code: &str, count: u64) {
+        wait_until(code, PATIENCE, || match self.refusals(code) {
+            seen if seen >= count => Ok(()),
+            seen => Err(format!("{seen} of {count} refusals")),
+        });
+    }
+
     /// Returns an answer from its management port.
     pub(super) fn get(&self, path: &str) -> Result<Value, String> {
         let (head, body) = request(self.admin_port, "GET", path)?;

@@ -130,8 +130,7 @@ fn whatever_would_refuse_the_join_is_found_before() {
         let (found, reached, by_us, all) = only_failure(&variables);
         let expected = (code.into(), step.into(), (whose == "ours").into());
         assert_eq!((found, reached, by_us), expected, "{what}: {all:#}");
-        // The contact point counts its refusals.
-        assert!(whose == "ours" || cluster[0].refusals(code) > 0, "{what}");
+        cluster[0].wait_for_refusals(code, u64::from(whose == "theirs"));
     }
     for broker in &cluster {
         assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");

@@ -123,12 +123,7 @@ fn a_death_is_still_told_after_a_flood_of_strangers() {
     for _ in 0..STRANGERS {
         knock(site.port(0), b"GET / HTTP/1.1\r\n\r\n");
     }
-    wait_until("all are counted", PATIENCE, || {
-        let count = survivor.refusals("ProtocolViolation");
-        (count >= STRANGERS)
-            .then_some(())
-            .ok_or_else(|| count.to_string())
-    });
+    survivor.wait_for_refusals("ProtocolViolation", STRANGERS);
 
     let events = survivor.get("/events/recent").unwrap();
     let events = events["events"].as_array().unwrap();

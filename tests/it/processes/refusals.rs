@@ -24,10 +24,12 @@ fn a_broker_that_differs_from_its_cluster_in_tls_exits_with_4() {
         let mut outsider = site.start_with(2, outside, &[0, 1]);
         expect_refused(&mut outsider);
         for broker in &cluster {
-            assert!(broker.refusals("SecurityMismatch") > 0, "by {}", broker.id);
+            broker.wait_for_refusals("SecurityMismatch", 1);
             assert_eq!(broker.states().unwrap(), alive(0..2), "nobody else");
-            let log = broker.process.stderr();
-            assert!(log.contains("SecurityMismatch"), "{log}");
+            wait_until("it is logged", PATIENCE, || {
+                let log = broker.process.stderr();
+                log.contains("SecurityMismatch").then_some(()).ok_or(log)
+            });
         }
     }
 }
