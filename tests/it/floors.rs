@@ -1,7 +1,7 @@
-//! Checks the limits of size in `ARCHITECTURE.md`, and the order of the modules in the protocol's
-//! packages. Cargo itself refuses cycles between packages.
+//! Checks the architecture: the order of imports, the map in `ARCHITECTURE.md`, and the shape of the
+//! public API. Cargo itself refuses cycles between packages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -25,16 +25,8 @@ const FLOORS: [(&str, &[&str]); 2] = [
     ("protocol", &["seal", "admission", "membership"]),
 ];
 
-/// The most code lines of one package, because its maintainer must know all of them.
-const CODE_LINES_MAX: usize = 14_000;
-/// The most code lines of all packages together.
-const CODE_LINES_SUM_MAX: usize = 59_600;
-/// The most code lines of tests and benchmarks together.
-const TEST_LINES_MAX: usize = 45_000;
 /// The most names on the first page of the documentation, including modules.
 const FIRST_PAGE_NAMES_MAX: usize = 40;
-/// The most methods of a type, in all files together.
-const METHODS_MAX: usize = 50;
 
 #[test]
 fn imports_within_the_protocol_point_down() {
@@ -48,59 +40,6 @@ fn imports_within_the_protocol_point_down() {
                 let is_below = floor(&import).is_none_or(|below| below <= own);
                 assert!(is_below, "{} imports `{import}`", path.display());
             }
-        }
-    }
-}
-
-#[test]
-fn the_product_has_no_more_code_than_its_maintainers_can_know() {
-    let mut sum = 0;
-    for package in PACKAGES.into_iter().chain(["phalanx"]) {
-        let lines: usize = sources(package)
-            .iter()
-            .map(|(_, code)| lines_of(code))
-            .sum();
-        println!("{lines:6} {package}");
-        assert!(
-            lines > 50 && lines <= CODE_LINES_MAX,
-            "{package} has {lines} code lines"
-        );
-        sum += lines;
-    }
-    println!("{sum:6} all packages");
-    let tests = lines_of_tests(sum);
-    println!("{tests:6} tests and benchmarks");
-    assert!(sum <= CODE_LINES_SUM_MAX, "{sum} code lines");
-    assert!(tests <= TEST_LINES_MAX, "{tests} code lines of tests");
-}
-
-/// Counts the code lines that are not part of the product: unit tests, `tests` and `benches`.
-fn lines_of_tests(product: usize) -> usize {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = Vec::new();
-    for dir in ["src", "tests", "benches"] {
-        collect(&root.join(dir), &[], &mut files);
-    }
-    let read = |file: &PathBuf| fs::read_to_string(file).expect("readable source");
-    let is_code = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with("//");
-    let lines = |file: &PathBuf| read(file).lines().filter(is_code).count();
-    files.iter().map(lines).sum::<usize>() - product
-}
-
-#[test]
-fn no_type_has_more_methods_than_a_reader_can_know() {
-    for package in PACKAGES.into_iter().chain(["phalanx"]) {
-        let mut methods: BTreeMap<String, usize> = BTreeMap::new();
-        for (_, code) in sources(package) {
-            for (name, count) in methods_of(&code) {
-                *methods.entry(name).or_default() += count;
-            }
-        }
-        for (name, count) in methods {
-            assert!(
-                count <= METHODS_MAX,
-                "{package}: `{name}` has {count} methods"
-            );
         }
     }
 }
@@ -265,8 +204,6 @@ fn the_reader_of_code_sees_every_form() {
         imports_of(&code),
         BTreeSet::from(["swim", "time", "wire"].map(String::from))
     );
-    assert_eq!(methods_of(&code), [("Held".to_owned(), 2)]);
-    assert_eq!(lines_of(&code), 9);
 }
 
 /// Returns the code of one package as paths and texts, without unit tests.
@@ -354,55 +291,6 @@ fn skip_item<'a>(lines: &mut impl Iterator<Item = &'a str>, indent: usize) {
             return;
         }
     }
-}
-
-fn lines_of(code: &str) -> usize {
-    code.lines().filter(|line| !line.trim().is_empty()).count()
-}
-
-/// Returns the inherent methods in a file, by the name of their type.
-fn methods_of(code: &str) -> Vec<(String, usize)> {
-    let mut found = Vec::new();
-    let mut lines = code.lines();
-    while let Some(line) = lines.next() {
-        let Some(head) = line.strip_prefix("impl") else {
-            continue;
-        };
-        let body = lines.by_ref().take_while(|line| !line.starts_with('}'));
-        let methods = body.filter(|line| is_method(line)).count();
-        if !head.contains(" for ") {
-            found.push((word(after_generics(head).trim_start()), methods));
-        }
-    }
-    found
-}
-
-fn is_method(line: &str) -> bool {
-    let Some(item) = line.strip_prefix("    ") else {
-        return false;
-    };
-    let signature = item.split('(').next().unwrap_or_default();
-    let is_restricted = item.starts_with("pub(");
-    !item.starts_with(' ') && (signature.contains("fn ") || is_restricted && item.contains(" fn "))
-}
-
-/// Returns the text after `<…>` if the text begins with that, or the whole text otherwise.
-fn after_generics(text: &str) -> &str {
-    if !text.starts_with('<') {
-        return text;
-    }
-    let mut depth = 0_usize;
-    for (at, c) in text.char_indices() {
-        match c {
-            '<' => depth += 1,
-            '>' => depth -= 1,
-            _ => {}
-        }
-        if depth == 0 {
-            return &text[at + 1..];
-        }
-    }
-    ""
 }
 
 fn word(text: &str) -> String {

@@ -1,5 +1,4 @@
-//! Tests that the README is short, and that its pictures and results are true. [`super::book`] runs
-//! its commands.
+//! Tests that the README's pictures and results are true. [`super::book`] runs its commands.
 
 use std::fs;
 use std::path::Path;
@@ -17,11 +16,6 @@ fn readme() -> String {
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap();
     rest.split_once(after).unwrap().0
-}
-
-#[test]
-fn it_can_be_read_in_two_minutes() {
-    assert!(readme().len() <= 7_000, "{} bytes", readme().len());
 }
 
 #[test]

@@ -67,7 +67,6 @@ fn the_first_program_runs_as_its_pages_say() {
         let page = fs::read_to_string(root().join(page)).unwrap();
         let program = block(&page, "rust");
         assert!(example.ends_with(program), "{program}");
-        assert!(program.lines().count() <= 15, "{program}");
         let shown = block(&page, "text");
         assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
     }

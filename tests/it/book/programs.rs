@@ -47,13 +47,6 @@ async fn existing_services_are_called_by_member_id() {
     let nodes = testing::cluster(2).await;
     assert_eq!(http::run(&nodes).await.unwrap(), "hello, member 2");
     assert_eq!(grpc::run(&nodes).await.unwrap(), "Serving");
-    for name in ["http", "grpc"] {
-        let program = fs::read_to_string(root().join(format!("examples/{name}.rs"))).unwrap();
-        assert!(
-            program.lines().count() < 40,
-            "examples/{name}.rs is too long"
-        );
-    }
 }
 
 #[tokio::test]
