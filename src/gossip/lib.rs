@@ -9,7 +9,8 @@
 //! | 4 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
 //! A module imports only from floors below it. A test checks this. `sabotage` has switches with
-//! which tests break a node. They do nothing in builds without debug assertions.
+//! which tests break a node. It exists only with the feature `fault-injection`, which only
+//! dev-dependencies enable.
 //!
 //! `phalanx-protocol` drives [`swim::Swim`]. It decides which nodes may join and whose records are
 //! trusted, and it knows how bytes reach a member. For this reason, [`swim`] has no keys and names
@@ -31,6 +32,7 @@
 
 pub mod event;
 pub mod member;
+#[cfg(feature = "fault-injection")]
 #[doc(hidden)]
 pub mod sabotage;
 pub mod swim;

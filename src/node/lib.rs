@@ -74,7 +74,7 @@ mod start;
 pub mod succession;
 pub mod surroundings;
 mod system;
-#[cfg(all(debug_assertions, target_os = "linux"))]
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests;
 mod token;

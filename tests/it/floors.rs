@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The packages below `src`. The other files there are the package `phalanx`.
 const PACKAGES: [&str; 9] = [
@@ -191,6 +192,35 @@ fn the_errors_of_an_embedder_say_what_is_wrong_and_what_to_do() {
     assert!(errors.len() > 12, "{errors:?}");
     let silent: Vec<_> = errors.difference(&told).collect();
     assert!(silent.is_empty(), "{silent:?}");
+}
+
+#[test]
+fn only_dev_dependencies_enable_fault_injection() {
+    let features = |edges: &str| {
+        let output = Command::new(env!("CARGO"))
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .args(["tree", "--offline", "--format", "{p} {f}", "--edges", edges])
+            .args(["--package", "phalanx", "--package", "phalanx-simulation"])
+            .arg("--all-features")
+            .output()
+            .expect("Cargo runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("Cargo prints UTF-8")
+    };
+    assert!(features("normal,dev").contains("fault-injection"));
+    let of_users = features("normal,build");
+    assert!(!of_users.contains("fault-injection"), "{of_users}");
+}
+
+/// Otherwise, a program could compile in debug builds and fail to compile in release builds.
+#[test]
+fn no_item_depends_on_the_profile() {
+    for package in PACKAGES.into_iter().chain(["phalanx"]) {
+        for (path, code) in sources(package) {
+            let path = path.display();
+            assert!(!code.contains("debug_assertions"), "{package}/{path}");
+        }
+    }
 }
 
 #[test]

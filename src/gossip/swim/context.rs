@@ -6,7 +6,8 @@ use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::{Action, Event, Params, Stats, Timer};
-use crate::sabotage::Saboteur;
+#[cfg(feature = "fault-injection")]
+use crate::sabotage::Sabotage;
 
 /// The number of actions for which memory is kept while no action waits.
 const ACTIONS_SPARE: usize = 8;
@@ -18,7 +19,8 @@ pub(super) struct Context {
     pub(super) rng: Pcg64,
     pub(super) stats: Stats,
     pub(super) blocking: Blocking,
-    pub(super) saboteur: Saboteur,
+    #[cfg(feature = "fault-injection")]
+    pub(super) sabotage: Option<Sabotage>,
     actions: VecDeque<Action>,
 }
 
@@ -29,7 +31,8 @@ impl Context {
             rng: Pcg64::seed_from_u64(seed),
             stats: Stats::default(),
             blocking: Blocking::default(),
-            saboteur: Saboteur::default(),
+            #[cfg(feature = "fault-injection")]
+            sabotage: None,
             actions: VecDeque::new(),
         }
     }

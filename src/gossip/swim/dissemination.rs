@@ -15,6 +15,7 @@ use super::members::{Member, MemberIndex, MemberTable};
 use super::queue::{Room, UpdateQueue, transmissions_max};
 use super::view::View;
 use crate::member::{Generation, MemberId, MemberState};
+#[cfg(feature = "fault-injection")]
 use crate::sabotage::Sabotage;
 use crate::wire::datagram;
 use crate::wire::message::{Asked, GossipMessage, MessageKind, Proof, encode_message};
@@ -369,9 +370,11 @@ impl MessageSender<'_> {
         let (local, to) = (self.view.local.id(), self.view.members.member(to).id());
         let params = &self.context.params;
         let overhead = datagram::overhead(local.as_str(), to.as_str(), params.tagged);
-        let transmissions_max = match self.context.saboteur.does(Sabotage::RetransmitLimitIgnored) {
-            true => u32::MAX,
-            false => transmissions_max(self.view.live_len()),
+        let transmissions_max = transmissions_max(self.view.live_len());
+        #[cfg(feature = "fault-injection")]
+        let transmissions_max = match self.context.sabotage {
+            Some(Sabotage::RetransmitLimitIgnored) => u32::MAX,
+            _ => transmissions_max,
         };
         Room {
             bodies_max,

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use super::context::Context;
 use super::{Action, Member};
 use crate::member::{Generation, Incarnation, MemberId, MemberRecord, Participation};
+#[cfg(feature = "fault-injection")]
 use crate::sabotage::Sabotage;
 use crate::wire::update::{
     AccusationRef, RecordRef, SIGNATURE_LEN, UpdateRef, encode_record, record_body,
@@ -186,12 +187,11 @@ impl LocalRecord {
             return false;
         };
         context.stats.contested += 1;
-        if context.saboteur.does(Sabotage::RefutationDropped) {
-            return false;
-        }
-        let incarnation = match context.saboteur.does(Sabotage::IncarnationNotRaised) {
-            true => held.incarnation,
-            false => incarnation,
+        #[cfg(feature = "fault-injection")]
+        let incarnation = match context.sabotage {
+            Some(Sabotage::RefutationDropped) => return false,
+            Some(Sabotage::IncarnationNotRaised) => held.incarnation,
+            _ => incarnation,
         };
         let record = MemberRecord {
             incarnation,

@@ -90,9 +90,8 @@ use self::farewell::Farewell;
 use self::members::MemberIndex;
 use self::order::ProbeOrder;
 use crate::member::{Generation, MemberId, MemberRecord};
+#[cfg(feature = "fault-injection")]
 use crate::sabotage::Sabotage;
-#[cfg(debug_assertions)]
-use crate::sabotage::Saboteur;
 use crate::wire::message::{GossipBody, GossipMessage, Proof, Updates};
 use crate::wire::update::UpdateRef;
 use phalanx_time::Timestamp;
@@ -178,15 +177,17 @@ impl Swim {
     }
 
     /// Breaks this node in one way, for tests.
-    #[cfg(debug_assertions)]
+    #[cfg(feature = "fault-injection")]
     #[doc(hidden)]
     pub fn sabotage(&mut self, sabotage: Sabotage) {
-        self.context.saboteur = Saboteur::of(sabotage);
+        self.context.sabotage = Some(sabotage);
     }
 
     /// Returns whether this node is broken in this way.
+    #[cfg(feature = "fault-injection")]
+    #[doc(hidden)]
     pub fn does(&self, sabotage: Sabotage) -> bool {
-        self.context.saboteur.does(sabotage)
+        self.context.sabotage == Some(sabotage)
     }
 }
 

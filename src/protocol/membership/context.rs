@@ -12,9 +12,9 @@ use super::output::{Event, Output};
 use crate::admission::{Admission, LinkId};
 use crate::seal::Secrets;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::sabotage::Sabotage;
 use phalanx_gossip::swim::{Member, Swim};
 use phalanx_gossip::wire::frame::Frame;
+#[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_time::Timestamp;
 
@@ -81,15 +81,12 @@ impl Context<'_> {
     }
 
     /// Applies all updates of a body without any check. Only sabotage uses this.
+    #[cfg(any(test, feature = "fault-injection"))]
     pub(super) fn believe(&mut self, body: &[u8]) {
         let updates = GossipBody::decode(body).ok().into_iter();
         for update in updates.flat_map(|body| body.updates()).flatten() {
             self.swim.handle_update(self.now, &update);
         }
-    }
-
-    pub(super) fn does(&self, sabotage: Sabotage) -> bool {
-        self.swim.does(sabotage)
     }
 }
 

@@ -21,6 +21,7 @@ use super::output::Output;
 use crate::admission::Allowance;
 use crate::seal::{Replay, Sequence, ShownKeys, TagError};
 use phalanx_gossip::member::{Generation, MemberId};
+#[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::sabotage::Sabotage;
 use phalanx_gossip::swim::BodyError;
 use phalanx_gossip::wire::codec::DecodeError;
@@ -190,7 +191,8 @@ impl Datagrams {
         }
         let datagram = datagram::parse(payload)?;
         let header = datagram.header;
-        if context.does(Sabotage::GarbageBelieved) {
+        #[cfg(any(test, feature = "fault-injection"))]
+        if context.swim.does(Sabotage::GarbageBelieved) {
             context.believe(datagram.body);
         }
         self.check_group(context, local, &mut basis, from, &datagram)?;

@@ -53,7 +53,7 @@ mod datagrams;
 mod dispatch;
 mod fetcher;
 mod frames;
-#[cfg(debug_assertions)]
+#[cfg(any(test, feature = "fault-injection"))]
 mod hostile;
 mod introductions;
 mod joining;
@@ -83,10 +83,11 @@ pub use connections::{
 };
 pub use datagrams::{DatagramError, DatagramStats, Traffic};
 pub use fetcher::FETCHES_MAX;
-#[cfg(debug_assertions)]
+#[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
 pub use hostile::{Hostile, Invention, introduction_of, sign_introduction};
-#[cfg(debug_assertions)]
+#[cfg(any(test, feature = "fault-injection"))]
+#[doc(hidden)]
 pub use introductions::IdClaim;
 pub use introductions::{
     ASKED_MAX, CertificateOffer, Certificates, PARKED_FOR, PARKED_MAX, PARKED_PAGES_MAX,
@@ -112,6 +113,7 @@ pub use crate::admission::{
 use crate::seal::{Secrets, Seed};
 use connections::Job;
 use phalanx_gossip::member::{Generation, MemberId};
+#[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::sabotage::Sabotage;
 use phalanx_gossip::swim::{self, LinkEnd, PortState, Swim};
 pub use phalanx_gossip::swim::{
@@ -343,11 +345,11 @@ impl Membership {
         frame: Frame,
     ) -> Result<(), FrameError> {
         self.now = now;
-        let (mut context, _) = self.split();
-        if context.does(Sabotage::GarbageBelieved)
+        #[cfg(any(test, feature = "fault-injection"))]
+        if self.swim.does(Sabotage::GarbageBelieved)
             && let Frame::Body(body) = &frame
         {
-            context.believe(body);
+            self.split().0.believe(body);
         }
         let admitted = self.admission.handle_frame(now, link, frame);
         self.settle();
@@ -583,7 +585,7 @@ impl Membership {
     }
 
     /// Breaks this node in one way, for tests.
-    #[cfg(debug_assertions)]
+    #[cfg(any(test, feature = "fault-injection"))]
     #[doc(hidden)]
     pub fn sabotage(&mut self, sabotage: Sabotage) {
         self.swim.sabotage(sabotage);

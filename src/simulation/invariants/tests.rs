@@ -415,7 +415,6 @@ fn invariants_are_seen_to_fail() {
 }
 
 #[test]
-#[cfg(debug_assertions)]
 fn invariants_inside_the_core_are_seen_to_fail() {
     for (fault, story, invariant) in FAULTS_INSIDE {
         let broken = first_violation(&[Interference::Core(*fault)], *story);

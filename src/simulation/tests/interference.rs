@@ -33,7 +33,6 @@ const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Interference {
     /// Breaks the core from inside. This is for faults that no change from outside can cause.
-    #[cfg(debug_assertions)]
     Core(phalanx_gossip::sabotage::Sabotage),
     /// Sees each input before the node receives it. `None` drops it.
     Input(fn(&mut World, NodeId, Input) -> Option<Input>),
@@ -89,7 +88,6 @@ impl World {
     fn change_output(&mut self, node: NodeId, mut output: Output) -> Option<Output> {
         for place in 0..self.interference.list.len() {
             output = match (self.interference.list[place], output) {
-                #[cfg(debug_assertions)]
                 (Interference::Core(switch), output) => {
                     let process = self.hosts.process_mut(node)?;
                     process.membership.sabotage(switch);

@@ -7,7 +7,7 @@ mod handshakes;
 mod identity;
 pub(crate) mod interference;
 mod live;
-#[cfg(all(debug_assertions, feature = "scenarios"))]
+#[cfg(feature = "scenarios")]
 mod membership;
 mod metadata;
 mod nodes;

@@ -1,5 +1,5 @@
 //! [`Hostile`] is a member that breaks the rules, with its own valid keys. Tests of several nodes
-//! use it. Only builds with debug assertions contain it, so no release does.
+//! use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable that.
 
 mod detection;
 mod invention;

@@ -39,7 +39,7 @@ pub struct UntrustedMember {
 /// The answer to whether a key may use an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
-    not(debug_assertions),
+    not(any(test, feature = "fault-injection")),
     expect(unreachable_pub, reason = "only tests of several nodes name it")
 )]
 pub enum IdClaim {

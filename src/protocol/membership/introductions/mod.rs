@@ -50,9 +50,9 @@ use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_s
 use phalanx_time::Timestamp;
 use phalanx_trust::GoodSignatures;
 
-#[cfg(not(debug_assertions))]
+#[cfg(not(any(test, feature = "fault-injection")))]
 pub(super) use certificates::IdClaim;
-#[cfg(debug_assertions)]
+#[cfg(any(test, feature = "fault-injection"))]
 pub use certificates::IdClaim;
 pub use certificates::{Certificates, SoonestExpiry, UNREACHED_MAX, UntrustedMember};
 pub use parking::{ASKED_MAX, PARKED_FOR, PARKED_MAX, PARKED_PAGES_MAX};
@@ -179,7 +179,7 @@ impl Introductions {
     }
 
     /// Returns when all introductions were last verified.
-    #[cfg(debug_assertions)]
+    #[cfg(any(test, feature = "fault-injection"))]
     pub(super) const fn judged_at(&self) -> Timestamp {
         self.roster.judged_at()
     }

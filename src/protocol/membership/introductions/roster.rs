@@ -129,7 +129,7 @@ impl Roster {
     }
 
     /// Returns when all were last verified.
-    #[cfg(debug_assertions)]
+    #[cfg(any(test, feature = "fault-injection"))]
     pub(super) const fn judged_at(&self) -> Timestamp {
         self.judged_at
     }
