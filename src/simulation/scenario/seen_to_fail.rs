@@ -56,9 +56,9 @@ const TABLE: &[(Fault, &[&str])] = {
                 "links/proxy-restarts",
                 "links/wan-two-zones",
                 "partitions/crash-during-partition",
-                "real/killed-rejected-and-unplugged",
-                "real/most-killed-at-once",
-                "real/two-members-one-killed",
+                "outages/killed-rejected-and-unplugged",
+                "outages/most-killed-at-once",
+                "outages/two-members-one-killed",
             ],
         ),
         (
@@ -145,7 +145,7 @@ const TABLE: &[(Fault, &[&str])] = {
                 "partitions/partition-minority",
                 "partitions/partition-thirds",
                 "partitions/switch-restarts-twice",
-                "real/parted-stopped-and-vanished",
+                "outages/parted-stopped-and-vanished",
             ],
         ),
         (
@@ -216,7 +216,7 @@ const TABLE: &[(Fault, &[&str])] = {
                 "admission/two-clusters-side-by-side",
                 "admission/wrong-cluster-id",
                 "admission/wrong-cluster-name",
-                "real/who-has-the-majority",
+                "outages/who-has-the-majority",
             ],
         ),
         (
@@ -404,7 +404,7 @@ directories! {
     scenarios_of_hostility_fail: "hostility", Quick;
     scenarios_of_links_fail: "links", Quick;
     scenarios_of_partitions_fail: "partitions", Quick;
-    scenarios_for_real_processes_fail: "real", Quick;
+    scenarios_of_outages_fail: "outages", Quick;
     scenarios_of_rotation_fail: "rotation", Quick;
     scenarios_of_slowness_fail: "slowness", Quick;
     #[ignore = "takes minutes without --release"]

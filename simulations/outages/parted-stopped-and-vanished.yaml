@@ -2,8 +2,7 @@ version: 1
 name: parted-stopped-and-vanished
 about: >
   A partition divides five nodes with TLS into three and two. One process pauses for as long as a suspicion
-  lasts. A host loses power and comes back. The timings are short, because this scenario also runs with real
-  processes.
+  lasts. A host loses power and comes back.
 cost: quick
 duration: 47s
 nodes:
