@@ -87,9 +87,8 @@
 //!
 //! # Tests
 //!
-//! `cargo test -p phalanx-simulation --features scenarios` runs all quick tests. The tests with
-//! members that lie take a minute, and need `-- --ignored tests::membership`. Name a test or a
-//! module to run only a part, such as `scenario::tests` or `invariants`.
+//! `cargo test -p phalanx-simulation --features scenarios` runs the tests. Name a test or a module
+//! to run only a part, such as `scenario::tests` or `invariants`.
 //!
 //! # Tests that must fail
 //!

@@ -14,7 +14,6 @@ mod tls;
 use std::time::Duration;
 
 /// Twenty nodes join one after the other. Each node checks every version that it records only once.
-#[ignore = "all of them take a minute"]
 #[test]
 fn no_signature_is_checked_twice() {
     let (mut network, nodes) = tls::formed(20, 3);

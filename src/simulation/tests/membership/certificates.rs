@@ -30,7 +30,6 @@ fn time_to_know(certificates: &[u32], silent: usize, runs: u64) -> Duration {
     all[all.len() / 2]
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_silent_host_is_known_in_time_however_certificates_are_shared() {
     let groups: Vec<_> = (0..30).map(|node| node / 10).collect();

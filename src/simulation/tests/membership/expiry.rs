@@ -44,7 +44,6 @@ fn untrusted(network: &Network, node: NodeId) -> Vec<Code> {
         .collect()
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_kept_beyond_its_certificate_stays_in_views_without_connections() {
     let (mut network, nodes) = formed(ExpiredMember::Keep, None);
@@ -68,7 +67,6 @@ fn a_member_kept_beyond_its_certificate_stays_in_views_without_connections() {
     assert!(links_to(&network, first, 1) > 0, "others keep theirs");
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_evicted_with_its_certificate_is_untrusted() {
     let (mut network, nodes) = formed(ExpiredMember::Evict, None);
@@ -83,7 +81,6 @@ fn a_member_evicted_with_its_certificate_is_untrusted() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_verdict_that_is_old_is_made_again_in_place() {
     let age = Some(Duration::from_secs(10));

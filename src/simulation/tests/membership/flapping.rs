@@ -59,7 +59,6 @@ fn is_unstable(network: &Network, observer: NodeId, subject: NodeId) -> bool {
 
 /// The last node is cut off and comes back, again and again for an hour. Each side declares the
 /// other dead and sees it return.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_flapping_link_causes_one_death_one_return_and_one_warning() {
     for (off, on) in [(20, 20), (60, 60), (8, 30)] {
@@ -108,7 +107,6 @@ fn a_flapping_link_causes_one_death_one_return_and_one_warning() {
 }
 
 /// Each process of the member dies only once.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_process_that_is_killed_and_restarted_is_never_unstable() {
     for seed in 1..=SEEDS {

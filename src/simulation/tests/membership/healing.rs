@@ -40,7 +40,6 @@ fn assert_fast(what: &str, story: impl Fn(u64) -> Duration) {
 }
 
 /// The first node is the contact point of all others.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_partition_heals_fast_although_a_hundred_members_died_before() {
     assert_fast("after a hundred deaths", |seed| {
@@ -55,7 +54,6 @@ fn a_partition_heals_fast_although_a_hundred_members_died_before() {
 }
 
 /// Their only contact point is dead. Therefore each has only the other's last address.
-#[ignore = "all of them take a minute"]
 #[test]
 fn two_members_without_a_contact_point_find_each_other() {
     assert_fast("two members", |seed| {

@@ -109,7 +109,6 @@ fn elsewhere() -> SocketAddr {
     plain_options(9).local.advertised
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_does_not_join_through_an_impostor() {
     for addr in [held_addr(), elsewhere()] {
@@ -118,7 +117,6 @@ fn a_member_does_not_join_through_an_impostor() {
 }
 
 /// The impostor says that it knows the member, so neither needs to join first.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_does_not_talk_to_an_impostor() {
     let jobs: [(&str, Deed); 3] = [
@@ -139,7 +137,6 @@ fn a_member_does_not_talk_to_an_impostor() {
 
 /// The joiner was admitted while its id was free. Before its join was complete, another node has
 /// proven that the id belongs to it.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_joiner_that_has_become_an_impostor_is_not_taken_in_and_its_keys_neither() {
     let mut story = Story::new(held_addr());
@@ -171,7 +168,6 @@ fn a_joiner_that_has_become_an_impostor_is_not_taken_in_and_its_keys_neither() {
 /// The impostor may be the same host, restored without its key. It does not prevent the death of
 /// the earlier generation, although a process answers at the address. It is admitted after the
 /// member has been dead for long enough.
-#[ignore = "all of them take a minute"]
 #[test]
 fn who_was_an_impostor_is_let_in_once_the_id_is_free() {
     let Story {
@@ -202,7 +198,6 @@ fn is_let_in(
 }
 
 /// The member has left, and an impostor asks for its id until the member is back.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_that_restarts_in_good_order_keeps_its_id() {
     let authority = Authority::new(1);
@@ -220,7 +215,6 @@ fn a_member_that_restarts_in_good_order_keeps_its_id() {
 }
 
 /// The member has a new certificate at each start.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_rule_lets_a_member_with_a_new_key_back_at_once_and_no_other_certificate_ever() {
     let authority = Authority::new(1);

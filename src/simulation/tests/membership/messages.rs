@@ -27,7 +27,6 @@ fn connect(network: &mut Network, node: NodeId, number: u32) -> LinkId {
 }
 
 /// These connections exist only between members, and do not belong to the pool that gossip uses.
-#[ignore = "all of them take a minute"]
 #[test]
 fn members_are_connected_with_and_both_ends_know_of_it() {
     let (mut network, nodes) = formed(3, 41);
@@ -48,7 +47,6 @@ fn members_are_connected_with_and_both_ends_know_of_it() {
     assert_eq!(links_to(&network, nodes[1], 0), 0);
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn who_is_no_live_member_is_not_connected_with() {
     let (mut network, nodes) = formed(3, 42);
@@ -84,7 +82,6 @@ fn standing(network: &Network, node: NodeId, number: u32) -> Code {
         .standing(&id(number))
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_connection_ends_with_the_membership_it_rests_on() {
     let stories: [(&str, Code, Story); 4] = [
@@ -146,7 +143,6 @@ fn a_connection_ends_with_the_membership_it_rests_on() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_connection_lives_no_longer_than_the_certificate_under_it() {
     let authority = Authority::new(1);

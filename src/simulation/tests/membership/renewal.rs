@@ -41,7 +41,6 @@ fn busy(authority: &Authority, seed: u64) -> (Network, Vec<NodeId>) {
 }
 
 /// First all certificates are replaced, then the CA, then the gossip keys.
-#[ignore = "all of them take a minute"]
 #[test]
 fn all_that_trust_hangs_on_is_replaced_in_order_and_no_exchange_fails() {
     let authorities = [Authority::new(1), Authority::new(2)];
@@ -84,7 +83,6 @@ fn all_that_trust_hangs_on_is_replaced_in_order_and_no_exchange_fails() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn push_pulls_with_a_member_that_is_gone_are_counted_as_failed() {
     let (mut network, nodes) = busy(&Authority::new(1), 25);
@@ -96,7 +94,6 @@ fn push_pulls_with_a_member_that_is_gone_are_counted_as_failed() {
     assert!(failed(&network, &nodes[..4]).1 > before);
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn who_is_no_longer_believed_is_dropped_but_counted_and_comes_back_with_trust() {
     let (mut network, nodes, authorities) = two_authorities(22);
@@ -143,7 +140,6 @@ fn who_is_no_longer_believed_is_dropped_but_counted_and_comes_back_with_trust() 
     assert!(at(&network, nodes[0]).certificates().untrusted().is_empty());
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_newcomer_counts_whom_it_does_not_believe() {
     let (mut network, nodes, authorities) = two_authorities(23);
@@ -178,7 +174,6 @@ fn hashes(network: &Network, nodes: &[NodeId]) -> Vec<u64> {
     nodes.iter().map(hash).collect()
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_node_alone_renews_its_introduction() {
     let mut network = Network::new(NetworkOptions::default(), 1);
@@ -196,7 +191,6 @@ fn a_node_alone_renews_its_introduction() {
 
 /// The files change again before the last change is complete. At the end, they are the same as at
 /// the beginning.
-#[ignore = "all of them take a minute"]
 #[test]
 fn the_last_of_several_changes_counts() {
     let authorities = [Authority::new(1), Authority::new(2)];
@@ -227,7 +221,6 @@ fn the_last_of_several_changes_counts() {
 }
 
 /// The files list another CA than the one that has signed the certificates, or none.
-#[ignore = "all of them take a minute"]
 #[test]
 fn nobody_is_lost_when_the_overlap_ends_because_files_forget_the_authority_in_use() {
     let [old, new] = [Authority::new(1), Authority::new(2)];
@@ -267,7 +260,6 @@ fn nobody_is_lost_when_the_overlap_ends_because_files_forget_the_authority_in_us
 }
 
 /// The owner of a leaked CA is a member, and reports every new certificate as untrusted.
-#[ignore = "all of them take a minute"]
 #[test]
 fn healthy_nodes_stay_together_while_one_after_the_other_is_told_that_its_files_alone_count() {
     let [old, new] = [Authority::new(1), Authority::new(2)];
@@ -293,7 +285,6 @@ fn healthy_nodes_stay_together_while_one_after_the_other_is_told_that_its_files_
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_node_that_waits_asks_again_once_a_member_has_a_new_certificate() {
     let [old, new] = [Authority::new(1), Authority::new(2)];
@@ -320,7 +311,6 @@ fn doubt_everything(_: &mut World, node: NodeId, input: Input) -> Option<Input> 
     })
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_member_that_doubts_a_renewed_certificate_delays_it_by_ten_minutes_at_most() {
     let authority = Authority::new(1);

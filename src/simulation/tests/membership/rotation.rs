@@ -30,7 +30,6 @@ fn refused_datagrams(network: &Network, nodes: &[NodeId]) -> u64 {
     stats.map(|stats| stats.unknown_key + stats.bad_tag).sum()
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_rotation_loses_no_datagram_and_makes_nobody_suspect() {
     let (mut network, nodes) = formed(20, 5);
@@ -55,7 +54,6 @@ fn a_rotation_loses_no_datagram_and_makes_nobody_suspect() {
 
 /// Member 0 does not follow the schedule, which does not stop the others. The member with the
 /// lowest id among them creates each key. When it is gone, the next member does.
-#[ignore = "all of them take a minute"]
 #[test]
 fn one_member_keeps_the_schedule_and_the_next_one_when_it_is_gone() {
     let authority = Authority::new(1);
@@ -76,7 +74,6 @@ fn one_member_keeps_the_schedule_and_the_next_one_when_it_is_gone() {
     );
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_node_that_slept_through_a_rotation_is_back_at_once() {
     let (mut network, nodes) = formed(5, 9);
@@ -94,7 +91,6 @@ fn a_node_that_slept_through_a_rotation_is_back_at_once() {
     assert!(all_use(&network, &nodes, 2));
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_node_alone_drops_its_old_key_after_a_rotation() {
     let (mut network, alone) = formed(1, 1);

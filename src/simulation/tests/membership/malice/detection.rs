@@ -218,7 +218,6 @@ fn time_to_know(
 }
 
 /// This test prints the median for every attack.
-#[ignore = "all of them take a minute"]
 #[test]
 fn no_lie_delays_the_detection_of_a_silent_host_by_a_fifth() {
     let measure = |attack: &Attack, count, goes_on| {
@@ -248,7 +247,6 @@ fn no_lie_delays_the_detection_of_a_silent_host_by_a_fifth() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn no_lie_delays_the_detection_of_a_killed_process_by_a_second() {
     for count in [4, 10] {
@@ -265,7 +263,6 @@ fn no_lie_delays_the_detection_of_a_killed_process_by_a_second() {
 
 /// All members are accused ten times a second, in the names of several members. One member is
 /// paused, and cannot refute.
-#[ignore = "all of them take a minute"]
 #[test]
 fn no_accusation_turns_a_pause_into_a_death() {
     let nobody = MemberId::new("nobody").unwrap();

@@ -131,7 +131,6 @@ fn median(mut all: Vec<Duration>) -> Duration {
     all[all.len() / 2]
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn invented_members_do_not_delay_the_detection_of_a_silent_host() {
     let detect = |attack: fn(&mut Attack)| {
@@ -206,7 +205,6 @@ fn answer(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// All invented members share one UDP socket.
-#[ignore = "all of them take a minute"]
 #[test]
 fn invented_members_that_answer_hide_no_death() {
     let detect = |lose: fn(&mut Network, NodeId), invented: u32, runs| {
@@ -232,7 +230,6 @@ fn invented_members_that_answer_hide_no_death() {
     assert!(during <= Duration::from_millis(500));
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn all_see_newcomers_although_members_are_invented() {
     let mut story = Attack::new(1);
@@ -249,7 +246,6 @@ fn all_see_newcomers_although_members_are_invented() {
     );
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_killed_node_is_known_dead_within_a_second_although_members_are_invented() {
     let mut story = Attack::new(1);
@@ -304,7 +300,6 @@ fn assert_spared(liar: NodeId, third_party: SocketAddr) {
     });
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_third_party_that_is_named_as_a_member_gets_next_to_nothing() {
     let third_party = nowhere(1);
@@ -356,7 +351,6 @@ fn a_third_party_that_is_named_as_a_member_gets_next_to_nothing() {
 }
 
 /// The limit on members with one key must not exclude members that really run.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_hundred_members_may_share_one_certificate() {
     let trust = Authority::new(1).trust(0, 0);
@@ -364,7 +358,6 @@ fn a_hundred_members_may_share_one_certificate() {
 }
 
 /// The liar tells the victims that the owner is dead and forgotten. Then it claims the owner's id.
-#[ignore = "all of them take a minute"]
 #[test]
 fn the_id_of_a_member_cannot_be_taken_by_having_it_forgotten() {
     let mut story = Story::new();
@@ -390,7 +383,6 @@ fn the_id_of_a_member_cannot_be_taken_by_having_it_forgotten() {
 }
 
 /// The member has crashed or left, and will start again. Its id still belongs to it.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_restarting_members_id_cannot_be_taken_by_having_it_forgotten() {
     let endings: [(Ending, MemberState); 2] = [

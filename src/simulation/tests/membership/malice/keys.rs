@@ -129,7 +129,6 @@ fn held(network: &Network, node: NodeId) -> Vec<u64> {
     network.membership(node).unwrap().keys().ids()
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn seventy_thousand_junk_keys_block_no_rotation_and_hide_nobody() {
     let mut siege = Siege::new(4);
@@ -150,7 +149,6 @@ fn seventy_thousand_junk_keys_block_no_rotation_and_hide_nobody() {
     siege.assert_nobody_was_doubted();
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn other_junk_keys_for_each_member_part_nobody_and_block_no_rotation() {
     for (count, has_rules) in [(3, false), (3, true), (4, false), (10, false)] {
@@ -178,7 +176,6 @@ fn other_junk_keys_for_each_member_part_nobody_and_block_no_rotation() {
 }
 
 /// The invented members say again and again that they have only the old key.
-#[ignore = "all of them take a minute"]
 #[test]
 fn invented_members_block_no_rotation() {
     for has_rules in [false, true] {
@@ -222,7 +219,6 @@ fn invented_members_block_no_rotation() {
 }
 
 /// The liar admits a newcomer, and gives it a key of the last epoch that no other member has.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_newcomer_that_a_liar_lets_in_ends_up_with_the_key_of_the_others() {
     for epoch in [1, 1 << 16, u64::MAX] {
@@ -254,7 +250,6 @@ fn a_newcomer_that_a_liar_lets_in_ends_up_with_the_key_of_the_others() {
 
 /// Each node is a contact point of others. Therefore most nodes have given away their own key
 /// before they are admitted.
-#[ignore = "all of them take a minute"]
 #[test]
 fn fifty_nodes_that_start_together_end_up_with_one_key() {
     let mut network = Network::new(NetworkOptions::default(), SEED);
@@ -281,7 +276,6 @@ fn fifty_nodes_that_start_together_end_up_with_one_key() {
 
 /// The checks of datagrams from outsiders depend on this. A tag covers every byte and the pair of
 /// members.
-#[ignore = "all of them take a minute"]
 #[test]
 fn no_byte_of_a_datagram_can_be_changed_and_nobody_else_can_send_it() {
     let mut siege = Siege::new(3);

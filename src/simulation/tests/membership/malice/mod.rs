@@ -166,7 +166,6 @@ fn forgeries(story: &mut Story, lie: Lie) -> [Vec<u8>; 5] {
     ]
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liar_cannot_speak_for_another_member() {
     let mut story = Story::new();
@@ -189,7 +188,6 @@ fn a_liar_cannot_speak_for_another_member() {
 }
 
 /// The same lie fails in a sync or a join, because a page with a forged record ends the exchange.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liar_cannot_speak_for_another_member_in_a_page() {
     let mut story = Story::new();
@@ -210,7 +208,6 @@ fn a_liar_cannot_speak_for_another_member_in_a_page() {
 
 /// The liar sends metadata in the owner's name, without a request. The victim closes the
 /// connection, and ignores the metadata.
-#[ignore = "all of them take a minute"]
 #[test]
 fn metadata_that_nobody_asked_for_ends_the_connection_it_came_on() {
     let mut story = Story::new();
@@ -244,7 +241,6 @@ fn metadata_that_nobody_asked_for_ends_the_connection_it_came_on() {
     assert!(story.at(story.victims[0]).metadata(&owner).is_none());
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liars_verdict_in_a_page_makes_nobody_suspect() {
     let mut story = Story::new();
@@ -259,7 +255,6 @@ fn a_liars_verdict_in_a_page_makes_nobody_suspect() {
     assert_eq!(story.network.transcript().changes().find(doubts), None);
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liar_cannot_raise_the_incarnation_of_whom_it_lies_to() {
     let mut story = Story::new();
@@ -283,7 +278,6 @@ fn a_liar_cannot_raise_the_incarnation_of_whom_it_lies_to() {
 /// In a larger cluster, three of ten datagrams are lost, and the liar accuses one member after the
 /// other for five minutes. Each record still has only its owner's data, and all members are alive
 /// as soon as the liar stops.
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liar_in_a_lossy_cluster_changes_nothing_that_lasts() {
     let (mut network, nodes) = formed(10, SEED);
@@ -367,7 +361,6 @@ fn introduce(story: &mut Story, introduction: &Introduction) {
     story.run(100);
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn a_liar_cannot_take_a_members_id_with_its_own_key() {
     for later in [0, 1, 1_000] {
@@ -383,7 +376,6 @@ fn a_liar_cannot_take_a_members_id_with_its_own_key() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn an_id_is_free_for_another_key_once_its_holder_has_been_gone_for_long_enough() {
     let wait = 2 * plain_options(0).params.failure_timeout;
@@ -414,7 +406,6 @@ fn an_id_is_free_for_another_key_once_its_holder_has_been_gone_for_long_enough()
 
 /// An earlier generation has no claim, even if the id is free because its owner has begun a later
 /// one.
-#[ignore = "all of them take a minute"]
 #[test]
 fn an_earlier_life_of_another_key_has_no_claim_to_an_id() {
     for (later, claim) in [(-1, IdClaim::Refused), (1, IdClaim::Granted)] {
@@ -434,7 +425,6 @@ fn an_earlier_life_of_another_key_has_no_claim_to_an_id() {
     }
 }
 
-#[ignore = "all of them take a minute"]
 #[test]
 fn nothing_an_outsider_sends_changes_anything() {
     let mut story = Story::new();
