@@ -1,5 +1,7 @@
 //! `phalanx certs reload`: makes a running node load its certificate files at once.
 
+use hyper::body::Bytes;
+
 use super::super::Exit;
 use super::super::client::{self, ClientError, Place};
 use super::super::doctor::former_needed;
@@ -26,7 +28,8 @@ async fn ask(Args { place, files_alone }: &Args) -> Result<Exit, ClientError> {
         true => "/certificates/reload?overlap=false",
         false => "/certificates/reload",
     };
-    let reload = client::post(&place.admin, path).await?;
+    // The node asks its members about a new certificate before it replies.
+    let reload = client::ask_all(&place.admin, path, Some(Bytes::new())).await?;
     let certificates = client::get::<CertificatesView>(&place.admin, "/certificates").await?;
     if let Some(text) = former_needed(&certificates) {
         eprintln!("warning: {text}");
