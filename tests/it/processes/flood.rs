@@ -159,28 +159,40 @@ fn a_lack_of_file_descriptors_is_told_once_with_its_remedy() {
         .status();
     assert!(status.unwrap().success());
 
+    let warnings = || {
+        let log = broker.process.stderr();
+        let is_warning = |line: &&str| line.contains("cannot accept connections");
+        log.lines()
+            .filter(is_warning)
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    let is_full = |wanted: bool| {
+        let open = open();
+        ((open >= limit) == wanted)
+            .then_some(())
+            .ok_or_else(|| format!("{open} descriptors of {limit}"))
+    };
+    let start = tokio::time::Instant::now();
+
     // Each time connections end, the node accepts others, until there is no free descriptor again.
     for _ in 0..20 {
-        let held: Vec<_> = (0..5)
+        // More than 4 descriptors can be free, because the count may include closing connections.
+        let connections: Vec<_> = (0..12)
             .map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, site.port(0))).unwrap())
             .collect();
-        let is_full = |wanted: bool| {
-            let open = open();
-            ((open >= limit) == wanted)
-                .then_some(())
-                .ok_or_else(|| format!("{open} descriptors of {limit}"))
-        };
         wait_until("no descriptor is left", PATIENCE, || is_full(true));
-        drop(held);
+        let warning = wait_until("the log has a warning", PATIENCE, || {
+            warnings().pop().ok_or_else(|| broker.process.stderr())
+        });
+        assert!(warning.contains("LimitNOFILE"), "{warning}");
+        drop(connections);
         wait_until("some are free", PATIENCE, || is_full(false));
     }
-    let log = broker.process.stderr();
-    let told: Vec<_> = log
-        .lines()
-        .filter(|line| line.contains("cannot accept connections"))
-        .collect();
-    assert!((1..=2).contains(&told.len()), "{log}");
-    assert!(told[0].contains("LimitNOFILE"), "{log}");
+    // The warning repeats once a minute.
+    let warnings = warnings();
+    let minutes = start.elapsed().as_secs() / 60;
+    assert!(warnings.len() as u64 <= 1 + minutes, "{warnings:#?}");
 }
 
 /// Connects, sends `words` and waits until the other end closes the connection.
