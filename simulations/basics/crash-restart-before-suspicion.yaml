@@ -15,6 +15,6 @@ expect:
     - {no_false_positives: all}
     - {never: {who: n4, as: dead}, from: back.end + 2s}
   eventually:
-    - {within: 3s, of: back.end, views: truth}
+    - {within: 2s, of: back.end, views: truth}
   finally:
     - {after: 5s, views: truth}

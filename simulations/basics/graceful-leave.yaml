@@ -1,7 +1,7 @@
 version: 1
 name: graceful-leave
 about: >
-  Two of eight nodes leave. All members know that within two seconds. No member suspects them or declares them
+  Two of eight nodes leave. All members know that within one second. No member suspects them or declares them
   dead.
 cost: quick
 duration: 60s
@@ -14,7 +14,7 @@ expect:
     - {never: {who: n3..n4, as: dead}}
     - {no_false_positives: all}
   eventually:
-    - {within: 2s, of: leave.start, seen: {who: n3..n4, as: left}}
+    - {within: 1s, of: leave.start, seen: {who: n3..n4, as: left}}
     - {within: 6s, of: leave.start, stopped: n3..n4}
   finally:
     - {after: 5s, seen: {who: n3..n4, as: left}}

@@ -21,8 +21,8 @@ use phalanx_trust::Trust;
 /// The number of addresses of strangers, and of the connections that each address holds.
 const SOURCES: u8 = 64;
 const EACH: usize = 8;
-/// The longest time that a member may take to join.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// No handshake times out during a test, so a member can join only if it displaces another peer.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The first bytes of strangers.
 const SILENCE: &[u8] = &[];
@@ -57,19 +57,19 @@ async fn start(trust: Option<&Trust>, id: &str, contact: Option<SocketAddr>) -> 
     if let Some(trust) = trust {
         builder = builder.trust(trust.clone());
     }
-    builder.start().await.unwrap()
+    let mut config = builder.config().unwrap();
+    config.handshake_timeout = HANDSHAKE_TIMEOUT;
+    Node::start(config).await.unwrap()
 }
 
-/// Returns how long it takes until a node sees this number of live members.
-async fn until_it_sees(node: &Node, count: usize) -> Duration {
-    let began = Instant::now();
+/// Waits until a node sees this number of live members.
+async fn until_it_sees(node: &Node, count: usize) {
     let live = || {
         let members = node.members();
         let is_live = |member: &&phalanx_gossip::swim::Member| member.state() == MemberState::Alive;
         members.iter().filter(is_live).count()
     };
     until("it sees all", || live() == count, || live().to_string()).await;
-    began.elapsed()
 }
 
 async fn a_newcomer_and_a_returning_member_get_in(is_tls: bool, words: &'static [u8]) {
@@ -84,12 +84,10 @@ async fn a_newcomer_and_a_returning_member_get_in(is_tls: bool, words: &'static 
     // After this time, the strangers have all the connections that they can get.
     sleep(Duration::from_millis(500)).await;
     let newcomer = start(trust(2), "2", Some(addr)).await;
-    let took = until_it_sees(&newcomer, 3).await;
-    assert!(took < PATIENCE, "the newcomer got in after {took:?}");
+    until_it_sees(&newcomer, 3).await;
     member.abort().await;
     let returned = start(trust(1), "1", Some(addr)).await;
-    let took = until_it_sees(&returned, 3).await;
-    assert!(took < PATIENCE, "the member got in again after {took:?}");
+    until_it_sees(&returned, 3).await;
     drop(strangers);
     for node in [contact, newcomer, returned] {
         node.abort().await;
@@ -138,10 +136,9 @@ async fn many_connections_from_one_address_are_all_answered() {
     node.abort().await;
 }
 
-/// The 3,540 handshakes need an optimised build and a quiet machine. Therefore this test is started
-/// by hand.
+/// The 3,540 handshakes need an optimised build and a quiet machine.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an optimised build and a quiet machine"]
+#[ignore = "needs a release build: .ci/run long"]
 async fn sixty_members_on_one_address_find_no_fault_with_each_other() {
     const COUNT: usize = 60;
     let authority = Authority::new("company");

@@ -1,13 +1,13 @@
 //! Brokers die, pause, leave and come back, with Zeebe's default timings.
+//!
+//! These tests print their times and do not limit them, because real times depend on the machine.
+//! The scenarios in `simulations/basics` limit them in virtual time.
 
 use std::env;
 use std::time::{Duration, Instant};
 
 use super::broker::{Broker, PATIENCE, Security, Site, alive, all_but, all_see, request};
 use crate::support::wait_until;
-
-const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of runs. The figures in `docs/RESULTS.md` need 10.
 const RUNS: &str = "PHALANX_KILL_RUNS";
@@ -27,7 +27,6 @@ fn a_killed_broker_is_suspected_then_dead_and_back_at_once() {
         let others = others(&brokers, victim);
         let suspected = seen_by_all(&others, victim, &["suspect", "dead"], killed);
         let dead = seen_by_all(&others, victim, &["dead"], killed);
-        assert!(dead <= FAILURE_TIMEOUT + 3 * PROBE_INTERVAL, "{dead:?}");
         for other in others {
             let log = other.process.stderr();
             let line = |what: &str| {
@@ -41,7 +40,6 @@ fn a_killed_broker_is_suspected_then_dead_and_back_at_once() {
         brokers[victim] = site.start(victim, &security[victim]);
         all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
         let back = started.elapsed();
-        assert!(back < Duration::from_secs(2), "{back:?}");
         println!(
             "run {run}: suspect at both after {suspected:.1?}, dead {dead:.1?}; back after {back:.1?}"
         );
@@ -91,7 +89,6 @@ fn a_broker_told_to_stop_says_goodbye() {
         all_see(&others(&brokers, 0), &all_but(0..3, 0, "left"));
         let left = told.elapsed();
         println!("left as seen by all {left:.1?} after SIG{signal}");
-        assert!(left < Duration::from_secs(1), "{left:?}");
         assert_eq!(brokers[0].wait().code(), Some(0));
     }
 }

@@ -19,11 +19,14 @@ fn a_local_cluster_forms_and_leaves_with_figures_last() {
         &["--nodes", "5", "--tls", "--keep"],
     ] {
         let mut command = phalanx(&[("RUST_LOG", "phalanx=debug".to_owned())]);
+        let start = tokio::time::Instant::now();
         let (code, text, errors) = run(command.args(["local", "--check"]).args(options));
+        let took = start.elapsed().as_secs_f64();
         assert_eq!(code, Some(0), "{text}{errors}");
         let figures = text.lines().last().unwrap();
         let [formed, left] = seconds(figures);
-        assert!(formed < 3.0 && left < 10.0, "{figures}");
+        // Both figures are parts of the run, and each is rounded to a tenth of a second.
+        assert!(formed + left <= took + 0.2, "{figures}");
         let directory = logs(&text).next().and_then(Path::parent).unwrap();
         assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");
         if !directory.exists() {
