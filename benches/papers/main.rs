@@ -5,7 +5,7 @@
 //! | `lifeguard [--full] [--at-once] [µs]` | Lifeguard's table: SWIM, each part alone, and all together |
 //! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory |
 //! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
-//! | `verdicts [ROW…] [--seeds N]` | how soon and how correctly members are declared dead, compared with limits |
+//! | `verdicts [ROW…] [--seeds N] [--short]` | how soon and how correctly members are declared dead, compared with limits |
 //!
 //! Runs use all processors. `PAPERS_JOBS` can set another number of runs at a time. Seeds are
 //! fixed, so every run gives the same figures, except for real times.
@@ -46,14 +46,16 @@ fn main() -> ExitCode {
 /// Reads the names of rows and the number of runs from the arguments, and runs the rows.
 fn run_verdicts(args: &[String]) -> ExitCode {
     let (mut rows, mut runs) = (Vec::new(), None);
+    let mut is_short = false;
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {
         match arg {
             // Cargo adds this argument.
             "--bench" => {}
             "--seeds" => runs = args.next().and_then(|runs| runs.parse().ok()),
+            "--short" => is_short = true,
             row => rows.push(row),
         }
     }
-    verdicts::run(&rows, runs)
+    verdicts::run(&rows, runs, is_short)
 }

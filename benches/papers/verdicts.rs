@@ -1,8 +1,9 @@
 //! The time until members learn that another one is gone, and the number of false verdicts:
-//! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N]`.
+//! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--short]`.
 //!
 //! Each row of [`ROWS`] is a test that runs with many seeds. The table shows its figure, its limit,
-//! and whether it passes. A row is chosen by its name or the beginning of its name.
+//! and whether it passes. A row is chosen by its name or the beginning of its name. `--short`
+//! skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the others.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,6 +19,8 @@ use super::lifeguard::{Cell, Parts, Setup, interval};
 use super::parallel;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// The most runs of a row in the short form. It covers each of the 176 cells of `grid`.
+const SHORT_RUNS_MAX: u64 = 200;
 
 /// A test and its limit.
 struct Row {
@@ -287,7 +290,7 @@ const ROWS: &[Row] = &[
 ];
 
 /// Runs the rows whose names begin with one of these words, or all of them. Succeeds if all pass.
-pub(crate) fn run(words: &[&str], runs: Option<u64>) -> ExitCode {
+pub(crate) fn run(words: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
     let is_chosen = |row: &&Row| {
         let mut words = words.iter();
         words.len() == 0 || words.any(|word| row.name.starts_with(word))
@@ -296,7 +299,11 @@ pub(crate) fn run(words: &[&str], runs: Option<u64>) -> ExitCode {
     println!("|---|---|---|---|---|---|---|");
     let mut pass = true;
     for row in ROWS.iter().filter(is_chosen) {
-        pass &= row.run(runs.unwrap_or(row.runs));
+        if !is_short {
+            pass &= row.run(runs.unwrap_or(row.runs));
+        } else if !row.name.ends_with("1000") {
+            pass &= row.run(runs.unwrap_or(row.runs).min(SHORT_RUNS_MAX));
+        }
     }
     match pass {
         true => ExitCode::SUCCESS,
