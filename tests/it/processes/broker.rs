@@ -280,9 +280,7 @@ pub(super) fn request_with(
 ) -> Result<(String, String), String> {
     let text = |error: std::io::Error| error.to_string();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream
-        .set_read_timeout(Some(Duration::from_secs(5)))
-        .map_err(text)?;
+    stream.set_read_timeout(Some(PATIENCE)).map_err(text)?;
     write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).map_err(text)?;

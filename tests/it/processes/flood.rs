@@ -198,9 +198,7 @@ fn a_lack_of_file_descriptors_is_told_once_with_its_remedy() {
 /// Connects, sends `words` and waits until the other end closes the connection.
 pub(super) fn knock(port: u16, words: &[u8]) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(5)))
-        .unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let _ = stream.write_all(words);
     let _ = stream.shutdown(Shutdown::Write);
     let _ = stream.read_to_end(&mut Vec::new());
