@@ -4,7 +4,11 @@
 //! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the answer is only a status |
 //! | `/` | all, because the page has no data. It asks the user for the token |
 //! | `/metrics`, `/actuator/prometheus` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
-//! | the rest | clients with the token, if there is one |
+//! | the rest | clients with the token |
+//!
+//! The default is to deny. Only a server on loopback without a token answers clients without
+//! credentials. If it has `management.server.ssl.trustCertificate`, its metrics still need a
+//! certificate.
 //!
 //! A browser on this machine can reach loopback for any page that it shows. Therefore requests from
 //! pages of another origin are refused. Requests for an unknown host name are refused too, because
@@ -13,12 +17,13 @@
 //! metrics may use any name, because they prove more than a page can.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{PoisonError, RwLock};
 
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use phalanx_config::Management;
 use phalanx_protocol::seal::JoinToken;
 use phalanx_trust::ClientFault;
 
@@ -41,9 +46,40 @@ const METRICS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
 #[derive(Debug)]
 pub(super) struct Guard {
     token: RwLock<Option<JoinToken>>,
-    metrics_public: bool,
+    policy: Policy,
     hosts: BTreeSet<String>,
     scheme: &'static str,
+}
+
+/// The requests that need neither a token nor a certificate. The default allows none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Policy {
+    /// All clients may read metrics, with any host name.
+    metrics_public: bool,
+    /// Metrics need no credentials, but `Host` and `Origin` are validated.
+    anonymous_metrics: bool,
+    /// The same for all other paths.
+    anonymous_api: bool,
+}
+
+impl Policy {
+    /// Returns the policy for the addresses on which the management port and the port for metrics
+    /// listen. The address of a client does not count, because a proxy can connect from loopback.
+    pub(super) fn new(
+        options: &Management,
+        api_addr: Option<SocketAddr>,
+        metrics_addr: Option<SocketAddr>,
+    ) -> Self {
+        let is_loopback = |addr: SocketAddr| addr.ip().to_canonical().is_loopback();
+        let anonymous_api = options.token.is_none() && api_addr.is_none_or(is_loopback);
+        Self {
+            metrics_public: options.metrics_public,
+            anonymous_metrics: anonymous_api
+                && !options.has_client_ca()
+                && metrics_addr.is_none_or(is_loopback),
+            anonymous_api,
+        }
+    }
 }
 
 /// The client, as far as the connection shows it.
@@ -62,7 +98,7 @@ pub(super) enum Denied {
     ForeignHost,
     /// It comes from a page of another origin.
     ForeignOrigin,
-    /// It has no token, or a wrong one.
+    /// It has no valid token. For metrics, it has no client certificate either.
     NoToken,
 }
 
@@ -71,7 +107,7 @@ impl Guard {
     /// `localhost`.
     pub(super) fn new(
         token: Option<JoinToken>,
-        metrics_public: bool,
+        policy: Policy,
         hosts: impl IntoIterator<Item = String>,
         is_tls: bool,
     ) -> Self {
@@ -79,7 +115,7 @@ impl Guard {
         let hosts = own.into_iter().chain(hosts);
         Self {
             token: RwLock::new(token),
-            metrics_public,
+            policy,
             hosts: hosts.map(|host| host.to_ascii_lowercase()).collect(),
             scheme: if is_tls { "https" } else { "http" },
         }
@@ -103,11 +139,15 @@ impl Guard {
             return Ok(());
         }
         let token = self.token.read().unwrap_or_else(PoisonError::into_inner);
-        let shows_token = token.as_ref().map(|token| is_shown(token, headers));
+        let has_token = token.as_ref().is_some_and(|token| is_shown(token, headers));
         drop(token);
-        let is_scraper = self.metrics_public || client.has_certificate || shows_token == Some(true);
-        if METRICS.contains(&path) && is_scraper && is_reading {
-            return Ok(());
+        if METRICS.contains(&path) && is_reading {
+            if self.policy.metrics_public || client.has_certificate || has_token {
+                return Ok(());
+            }
+            if !self.policy.anonymous_metrics {
+                return Err(Denied::NoToken);
+            }
         }
         let authority = authority(uri, headers)?;
         let host = authority.as_ref().map(Authority::host);
@@ -125,10 +165,10 @@ impl Guard {
         {
             return Err(Denied::ForeignOrigin);
         }
-        match shows_token {
-            Some(false) if path == PAGE && is_reading => Ok(()),
-            Some(false) => Err(Denied::NoToken),
-            _ => Ok(()),
+        if has_token || self.policy.anonymous_api || (path == PAGE && is_reading) {
+            Ok(())
+        } else {
+            Err(Denied::NoToken)
         }
     }
 
@@ -194,8 +234,8 @@ impl Denied {
                 "no_token",
                 ClientFault {
                     what: "the request has no token, or a wrong one",
-                    remedy: "send management.server.token as a bearer token; for metrics, management.server.ssl.trustCertificate or \
-                             metricsPublic will do",
+                    remedy: "send management.server.token as a bearer token; for metrics, a client certificate of a CA in \
+                             management.server.ssl.trustCertificate or metricsPublic will do",
                 },
             ),
         }
@@ -216,6 +256,9 @@ fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, Denied
 #[cfg(test)]
 mod tests {
     use axum::http::HeaderName;
+    use phalanx_config::{ClientCertificates, ManagementTls};
+    use phalanx_node::TokenSource;
+    use phalanx_trust::TrustOptions;
 
     use super::*;
 
@@ -237,7 +280,9 @@ mod tests {
         public | GET /metrics | none | Ok
         public | POST /metrics | none | NoToken
         token | GET /metrics | Host: any.example; Authorization: Bearer TOKEN | Ok
-        token | GET /metrics | Host: any.example | ForeignHost
+        token | GET /metrics | Host: any.example | NoToken
+        open | GET /metrics | Host: any.example | ForeignHost
+        open | GET /metrics | none | Ok
         token | GET /members | Host: any.example; Authorization: Bearer TOKEN | ForeignHost
         public | GET /metrics | Host: any.example | Ok
         public | GET /members | Host: any.example | ForeignHost
@@ -267,6 +312,65 @@ mod tests {
         open | GET /members | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-site | ForeignOrigin
         open | GET / | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | Ok";
 
+    fn options(has_token: bool, has_client_ca: bool, metrics_public: bool) -> Management {
+        Management {
+            token: has_token.then(|| TokenSource::Given(TOKEN.into())),
+            metrics_public,
+            tls: Some(ManagementTls {
+                trust: TrustOptions::default(),
+                clients: has_client_ca.then(|| ClientCertificates {
+                    authorities: "scrapers.pem".into(),
+                    is_required: false,
+                }),
+            }),
+            ..Management::default()
+        }
+    }
+
+    /// This includes the combinations that a node refuses at its start.
+    #[test]
+    fn access_is_denied_unless_granted() {
+        let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];
+        let addrs = addrs.map(|addr| addr.map(|addr| addr.parse::<SocketAddr>().unwrap()));
+        let is_remote = |addr: Option<SocketAddr>| addr.is_some_and(|it| it.ip().is_unspecified());
+        let listeners = addrs.map(|api| addrs.map(|metrics| (api, metrics)));
+        for (api, metrics) in listeners.into_iter().flatten() {
+            for bits in 0..32 {
+                let [has_token, has_ca, is_public, sends_token, has_certificate] =
+                    [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
+                let policy = Policy::new(&options(has_token, has_ca, is_public), api, metrics);
+                let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+                let guard = Guard::new(token, policy, [], true);
+                let mut headers = HeaderMap::new();
+                if sends_token {
+                    headers.insert(AUTHORIZATION, format!("Bearer {TOKEN}").parse().unwrap());
+                }
+                let client = Client {
+                    has_certificate,
+                    addr: Some([127, 0, 0, 1].into()),
+                };
+                let verify = |method: Method, path: &str, is_allowed: bool| {
+                    let result = guard.judge(client, (&method, &path.parse().unwrap()), &headers);
+                    let expected = is_allowed.then_some(()).ok_or(Denied::NoToken);
+                    assert_eq!(result, expected, "{path} {api:?} {metrics:?} {bits:05b}");
+                };
+                let is_authenticated = has_token && sends_token;
+                let is_open = !has_token && !is_remote(api);
+                let may_scrape = is_authenticated
+                    || has_certificate
+                    || is_public
+                    || (is_open && !has_ca && !is_remote(metrics));
+                for path in METRICS {
+                    verify(Method::GET, path, may_scrape);
+                    verify(Method::HEAD, path, may_scrape);
+                }
+                verify(Method::GET, "/members", is_authenticated || is_open);
+                verify(Method::POST, "/leave", is_authenticated || is_open);
+                verify(Method::GET, "/ready", true);
+            }
+        }
+    }
+
     #[test]
     fn only_clients_that_may_ask_are_answered() {
         for row in ROWS.trim().lines().map(str::trim) {
@@ -274,12 +378,13 @@ mod tests {
             let [server, request, headers, expected] = columns[..] else {
                 panic!("{row}");
             };
-            let token = JoinToken::new(TOKEN).unwrap();
-            let token = ["token", "public"].contains(&server).then_some(token);
+            let has_token = ["token", "public"].contains(&server);
+            let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+            let policy = Policy::new(&options(has_token, false, server == "public"), None, None);
             let names = ["node-1".to_owned(), "*.phalanx.svc".to_owned()];
             let is_named = server == "named";
             let names = names.into_iter().filter(|_| is_named);
-            let guard = Guard::new(token, server == "public", names, is_named);
+            let guard = Guard::new(token, policy, names, is_named);
             let mut shown = HeaderMap::new();
             for (name, value) in headers.split("; ").filter_map(|it| it.split_once(": ")) {
                 let value = value.replace("TOKEN", TOKEN);

@@ -59,7 +59,7 @@ pub use view::{
 
 pub use metrics::LOG_LINES_LOST;
 
-use access::Guard;
+use access::{Guard, Policy};
 use context::Context;
 use phalanx_config::{Configuration, Management};
 use phalanx_node::{EventStream, Node, TokenLoadError, TokenSource};
@@ -177,7 +177,10 @@ impl Admin {
         let certificate = options.tls.as_ref().map(Certificate::load).transpose()?;
         let token = options.token.as_ref();
         let token = token.map(|token| token.load(TOKEN)).transpose()?;
-        let guard = guard(options, certificate.as_ref(), token.clone());
+        let [api_addr, metrics_addr] =
+            [&all, &metrics].map(|listener| listener.as_ref().map(|(_, addr)| *addr));
+        let policy = Policy::new(options, api_addr, metrics_addr);
+        let guard = guard(options, policy, certificate.as_ref(), token.clone());
         let is_remote = |(_, addr): &(_, SocketAddr)| !addr.ip().to_canonical().is_loopback();
         if certificate.is_none() && all.as_ref().is_some_and(is_remote) {
             tracing::warn!(
@@ -222,6 +225,7 @@ impl Admin {
 /// Returns the rules for clients: the token, and the allowed host names.
 fn guard(
     options: &Management,
+    policy: Policy,
     certificate: Option<&Certificate>,
     token: Option<JoinToken>,
 ) -> Guard {
@@ -230,7 +234,7 @@ fn guard(
         .unwrap_or_default()
         .into_iter()
         .chain([options.address.clone()]);
-    Guard::new(token, options.metrics_public, hosts, certificate.is_some())
+    Guard::new(token, policy, hosts, certificate.is_some())
 }
 
 /// Opens a port if it is wanted, unless other machines could reach it without a token. The settings

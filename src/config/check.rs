@@ -413,6 +413,13 @@ impl<'a> Check<'a> {
 }
 
 impl Management {
+    /// Returns whether there are CAs for client certificates. Then metrics need a certificate or
+    /// the token on every address, unless they are public.
+    #[must_use]
+    pub fn has_client_ca(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
+    }
+
     /// Returns the setting that is missing before the management port may use `ip`, or `None`.
     /// Loopback needs nothing.
     #[must_use]
@@ -425,8 +432,7 @@ impl Management {
     /// Metrics need a token or a certificate, unless they are public.
     #[must_use]
     pub fn missing_metrics_guard(&self, ip: IpAddr) -> Option<&'static str> {
-        let has_clients = self.tls.as_ref().is_some_and(|tls| tls.clients.is_some());
-        let is_open = !self.metrics_public && !has_clients;
+        let is_open = !self.metrics_public && !self.has_client_ca();
         self.missing_guard(ip)
             .filter(|_| is_open)
             .map(|_| "management.server.metricsPublic")

@@ -52,6 +52,10 @@ impl Guarded {
 
     /// Returns the HTTP status of the answer, or `000` if there is no connection.
     fn status(&self, path: &str, with_certificate: bool) -> String {
+        self.status_at(self.site.admin_port(0), path, with_certificate)
+    }
+
+    fn status_at(&self, port: u16, path: &str, with_certificate: bool) -> String {
         let mut command = Command::new("curl");
         command
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
@@ -60,7 +64,7 @@ impl Guarded {
             let (chain, key) = &self.scraper;
             command.arg("--cert").arg(chain).arg("--key").arg(key);
         }
-        let url = format!("https://localhost:{}{path}", self.site.admin_port(0));
+        let url = format!("https://localhost:{port}{path}");
         let output = command.args(["--ipv4", &url]).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
@@ -97,6 +101,43 @@ fn a_scraper_shows_a_certificate_of_its_own_and_reads_metrics_alone() {
         ..needing
     };
     assert_eq!(own.status("/metrics", true), "000");
+}
+
+#[test]
+fn metrics_without_token_require_client_certificate() {
+    if !is_installed("curl") {
+        println!("SKIPPED: curl is not installed");
+        return;
+    }
+    let site = Site::new(1);
+    let metrics_port = *free_ports(1).start();
+    let (authority, chain, key) = certificate(site.directory(), "management");
+    let (scrapers, client, client_key) = certificate(site.directory(), "client");
+    let text = |path: &Path| path.display().to_string();
+    let mut variables = site.variables(0, &Security::Plain, &[]);
+    variables.extend([
+        ("MANAGEMENT_SERVER_METRICS_PORT", metrics_port.to_string()),
+        ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
+        ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
+    ]);
+    let guarded = Guarded {
+        broker: site.start_as(0, &variables),
+        site,
+        authority,
+        scraper: (client, client_key),
+    };
+    for port in [metrics_port, guarded.site.admin_port(0)] {
+        for path in ["/metrics", "/actuator/prometheus"] {
+            wait_until("metrics are answered", PATIENCE, || {
+                let status = guarded.status_at(port, path, true);
+                (status == "200").then_some(()).ok_or(status)
+            });
+            assert_eq!(guarded.status_at(port, path, false), "401", "{port}{path}");
+        }
+    }
+    assert_eq!(guarded.status("/members", false), "200");
 }
 
 /// The rest of the management port stays on loopback, or is off.
