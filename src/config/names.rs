@@ -19,6 +19,11 @@ const CHECKED: [&str; 6] = [
 ];
 /// Camunda's section for TLS, without separators. Phalanx ignores most other names of Camunda.
 const CAMUNDA_TLS: &str = "camundasecuritytransportlayersecurity";
+/// Camunda's section for the network, without separators. An unknown name in it may be a security
+/// setting of a newer version of Camunda.
+const CAMUNDA_NETWORK: &str = "camundaclusternetwork";
+/// Camunda's name for `zeebe.broker.network.commandApi`, without separators.
+const CAMUNDA_COMMAND_API: &str = "camundaclusternetworkcommandapi";
 /// The most wrong letters in a name outside of these sections.
 const SLIP_MAX: usize = 2;
 
@@ -67,15 +72,24 @@ impl Findings {
         self.problems.push(problem);
     }
 
-    /// Adds a problem or a warning for a name outside of these sections, if it asks for TLS or is
-    /// nearly the name of a setting.
+    /// Adds a problem or a warning for a name outside of these sections, if it asks for TLS, is
+    /// nearly the name of a setting, or is in Camunda's section for the network.
     pub(super) fn note_stray(&mut self, name: &str, value: &str, place: &Source, section: Role) {
+        let word = collapse(name);
         if let Some(request) = Request::new(name, value, place, section) {
             self.requests.push(request);
-        } else if let Some(key) = misspelled(&collapse(name)) {
+        } else if word.starts_with(CAMUNDA_COMMAND_API) {
+            let name = before(place, name);
+            let text = format!("{name}belongs to Zeebe, and Phalanx ignores it");
+            self.warnings.push(Problem::new(None, place, text, ""));
+        } else if let Some(key) = misspelled(&word) {
             let text = format!("{}is not read by Phalanx", before(place, name));
             let warning = Problem::new(None, place, text, did_you_mean(place, name, key));
             self.warnings.push(warning);
+        } else if word.starts_with(CAMUNDA_NETWORK) {
+            let text = format!("{}is not read by Phalanx", before(place, name));
+            let remedy = "remove it, or look up the right name with `phalanx config env`";
+            self.warnings.push(Problem::new(None, place, text, remedy));
         }
     }
 }

@@ -15,6 +15,13 @@ const DEPTH_MAX: usize = 16;
 /// the memory. The rest stays as it is.
 const TEXT_LEN_MAX: usize = 1 << 20;
 
+/// The treatment of a placeholder whose value is empty or only whitespace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Empty {
+    Allow,
+    Reject,
+}
+
 /// The values of placeholders.
 pub(super) struct Placeholders<'v> {
     variables: &'v Variables,
@@ -51,10 +58,22 @@ impl<'v> Placeholders<'v> {
     ///
     /// The placeholder without a value and without a default.
     pub(super) fn expand(&self, text: &str) -> Result<String, String> {
-        self.expand_to(text, DEPTH_MAX, &mut { TEXT_LEN_MAX })
+        self.expand_to(text, Empty::Allow, DEPTH_MAX, &mut { TEXT_LEN_MAX })
     }
 
-    fn expand_to(&self, text: &str, depth: usize, room: &mut usize) -> Result<String, String> {
+    /// Like [`Self::expand`], but an empty placeholder is an error too, even as a part of the text.
+    /// Otherwise, the rule `${PREFIX}.*` could match every name.
+    pub(super) fn expand_non_empty(&self, text: &str) -> Result<String, String> {
+        self.expand_to(text, Empty::Reject, DEPTH_MAX, &mut { TEXT_LEN_MAX })
+    }
+
+    fn expand_to(
+        &self,
+        text: &str,
+        empty: Empty,
+        depth: usize,
+        room: &mut usize,
+    ) -> Result<String, String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while depth > 0
             && *room > 0
@@ -66,19 +85,22 @@ impl<'v> Placeholders<'v> {
                 Some(colon) => (&inside[..colon], Some(&inside[colon + 1..])),
                 None => (inside, None),
             };
-            let name = self.expand_to(name, depth - 1, room)?;
+            let name = self.expand_to(name, empty, depth - 1, room)?;
             let name = name.trim();
             let value = match (
                 self.variable(name),
                 self.settings.get(&schema::collapse(name)),
             ) {
                 (Some(value), _) => value.clone(),
-                (None, Some(value)) => self.expand_to(value, depth - 1, room)?,
+                (None, Some(value)) => self.expand_to(value, empty, depth - 1, room)?,
                 (None, None) => match default {
-                    Some(default) => self.expand_to(default, depth - 1, room)?,
+                    Some(default) => self.expand_to(default, empty, depth - 1, room)?,
                     None => return Err(format!("${{{name}}}")),
                 },
             };
+            if empty == Empty::Reject && value.trim().is_empty() {
+                return Err(format!("${{{name}}}"));
+            }
             *room = room.saturating_sub(value.len() + 1);
             expanded.push_str(before);
             expanded.push_str(&value);

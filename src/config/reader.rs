@@ -29,17 +29,52 @@ pub(super) struct Given {
     /// The whole text under `None`, or the elements of a list by their numbers, each with its
     /// place.
     texts: BTreeMap<Option<usize>, (String, Source)>,
-    /// A placeholder without a value.
+    /// A placeholder, or an element of identity rules, without a value.
     pub(super) unset: Option<String>,
+    pub(super) form: Form,
+}
+
+/// The way in which a value is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// `[]`.
+    EmptyList,
+    /// A scalar of YAML or JSON with a placeholder.
+    Placeholder,
+    /// Any other scalar of YAML or JSON.
+    Scalar,
+    /// An environment variable.
+    Variable,
 }
 
 impl Given {
-    /// Returns whether the value of a scalar is empty. An empty list is a value.
+    /// Returns whether the value is empty. An empty list is a value, but for identity rules it must
+    /// be written as `[]`.
     pub(super) fn is_blank(&self) -> bool {
+        let can_be_blank = if self.key.is_identity_rule() {
+            self.form != Form::EmptyList
+        } else {
+            !self.key.row.is_list
+        };
+        can_be_blank && !self.has_value()
+    }
+
+    /// Returns whether there is a text, or a placeholder that should have had one.
+    pub(super) fn has_value(&self) -> bool {
+        self.unset.is_some() || self.texts().iter().any(|(text, _)| !text.trim().is_empty())
+    }
+
+    /// Returns the place of an empty value, or of the first empty element of a list.
+    pub(super) fn first_empty(&self) -> Option<&Source> {
+        if self.form == Form::EmptyList || self.unset.is_some() {
+            return None;
+        }
+        if !self.has_value() {
+            return Some(&self.place);
+        }
         let mut texts = self.texts.values();
-        !self.key.row.is_list
-            && self.unset.is_none()
-            && texts.all(|(text, _)| text.trim().is_empty())
+        let (_, place) = texts.find(|(text, _)| text.trim().is_empty())?;
+        Some(place)
     }
 
     /// Returns the text of a scalar, or the elements of a list. The list may be one text.
@@ -53,7 +88,9 @@ impl Given {
             // Rules and tokens may have commas. The lines of a private key must stay together, so
             // that it is recognised and masked.
             let is_contact = self.key.row.kind == Kind::ContactPoint && !text.contains('@');
-            let is_one = is_material(text) || (index.is_some() && !is_contact);
+            // A file has its own syntax for lists. A split `.*,prod` would match all names.
+            let is_one_rule = self.key.is_identity_rule() && self.form != Form::Variable;
+            let is_one = is_material(text) || is_one_rule || (index.is_some() && !is_contact);
             let separators = if is_one { &[][..] } else { &[',', '\n'] };
             let items = text.split(separators).map(str::trim);
             let items = items.filter(|item| !item.is_empty());
@@ -96,7 +133,7 @@ pub(super) fn read_variables(
     variables.sort_by_key(|(name, _)| name.len());
     for (name, value) in variables {
         let place = Source::environment(name);
-        reader.take(name, value, place.clone(), &place);
+        reader.take(name, value, Form::Variable, place.clone(), &place);
     }
     reader.finish()
 }
@@ -148,7 +185,14 @@ impl<'a> Reader<'a> {
         for leaf in tree::leaves(root) {
             let (path, place) = (&leaf.path, source(leaf.at));
             if !tree::is_section(path) {
-                self.take(path, leaf.text, place, &source(leaf.named));
+                let form = if leaf.is_empty_list {
+                    Form::EmptyList
+                } else if leaf.text.contains("${") {
+                    Form::Placeholder
+                } else {
+                    Form::Scalar
+                };
+                self.take(path, leaf.text, form, place, &source(leaf.named));
             } else if !leaf.text.is_empty() {
                 let name = if path.is_empty() { "the file" } else { path };
                 let text = format!("{name} needs further keys, not a value");
@@ -160,12 +204,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the text at `place` with the name at `named`.
-    fn take(&mut self, name: &str, text: &str, place: Source, named: &Source) {
+    fn take(&mut self, name: &str, text: &str, mut form: Form, place: Source, named: &Source) {
+        let found = schema::find(name, self.section);
+        let is_access_control = found.is_some_and(|found| found.key.is_access_control());
         let expanded = match self.placeholders {
+            Some(placeholders) if is_access_control => placeholders.expand_non_empty(text),
             Some(placeholders) => placeholders.expand(text),
             None => Ok(text.to_owned()),
         };
-        let found = schema::find(name, self.section);
         let Some(found) = found.filter(|found| found.key.is_read_by(self.section)) else {
             // Without its variables, it is unknown whether the value asks for something.
             let value = expanded.unwrap_or_else(|placeholder| placeholder);
@@ -186,7 +232,7 @@ impl<'a> Reader<'a> {
             let warning = Problem::new(None, &place, text, "");
             return self.findings.warnings.push(warning);
         }
-        let (text, unset) = match expanded {
+        let (mut text, mut unset) = match expanded {
             // Otherwise, all brokers would be node 0, and TLS would be off.
             Ok(blank) if blank.trim().is_empty() && text.contains("${") && key.is_vital() => {
                 (blank, Some(text.to_owned()))
@@ -194,6 +240,18 @@ impl<'a> Reader<'a> {
             Ok(text) => (text, None),
             Err(placeholder) => (String::new(), Some(placeholder)),
         };
+        if key.is_identity_rule() && unset.is_none() {
+            match found.index {
+                None if form == Form::Variable && text.trim() == "[]" => {
+                    text.clear();
+                    form = Form::EmptyList;
+                }
+                Some(index) if form != Form::Variable && text.trim().is_empty() => {
+                    unset = Some(format!("element {index}"));
+                }
+                _ => {}
+            }
+        }
         if key.is_tls_switch()
             && let Some(is_on) = parse::boolean(text.trim())
         {
@@ -205,6 +263,7 @@ impl<'a> Reader<'a> {
             rank: found.rank,
             texts: BTreeMap::from([(found.index, (text, place.clone()))]),
             unset,
+            form,
             place,
         });
     }
@@ -231,7 +290,8 @@ impl<'a> Reader<'a> {
         if rank(&loser) < rank(held) {
             std::mem::swap(held, &mut loser);
         }
-        if loser.is_blank() {
+        let is_reported = key.is_access_control() && loser.form == Form::Variable;
+        if loser.is_blank() && !is_reported {
             return;
         }
         let winner = &held.place;

@@ -10,7 +10,7 @@ use super::contact::{self, Contact};
 use super::misplaced;
 use super::parse::boolean;
 use super::problem::{Findings, Problem};
-use super::reader::Given;
+use super::reader::{Form, Given};
 use super::schema::{self, Key};
 use super::source::Source;
 use super::value::{Kind, Value, is_wildcard};
@@ -79,7 +79,13 @@ impl Settings {
                 let mut layer = layer.iter();
                 layer.find(|given| given.key.path == key.path)
             });
+            if let Some(variable) = variable {
+                validate_override(variable, beneath, findings);
+            }
             match variable.or(beneath) {
+                Some(blank) if blank.is_blank() && key.is_access_control() => {
+                    Setting::default_of(key)
+                }
                 Some(blank) if blank.is_blank() => {
                     note_blank(blank, beneath, findings);
                     Setting::default_of(key)
@@ -146,7 +152,11 @@ impl Setting {
         let Given { key, place, .. } = given;
         if let Some(placeholder) = &given.unset {
             let text = format!("{placeholder} has no value");
-            let remedy = "set this environment variable, or write the value into the file";
+            let remedy = if key.is_access_control() {
+                format!("give it a value. {}", removal_hint(key))
+            } else {
+                "set this environment variable, or write the value into the file".to_owned()
+            };
             let problem = Problem::new(Some(key), place, text, remedy);
             findings.problems.push(problem);
             return Self::default_of(key);
@@ -323,6 +333,48 @@ impl Setting {
     }
 }
 
+/// Adds a problem if an empty `variable` would remove access control that the file has. If it
+/// overrides nothing, this adds a warning.
+fn validate_override(variable: &Given, in_file: Option<&Given>, findings: &mut Findings) {
+    let key = variable.key;
+    let Some(place) = variable.first_empty() else {
+        return;
+    };
+    let in_file = in_file.filter(|given| given.has_value());
+    let is_lost = |given: &&Given| {
+        key.is_access_control() || (has_contact_token(given) && !variable.has_value())
+    };
+    if let Some(in_file) = in_file.filter(is_lost) {
+        let text = format!("is empty, but overrides the value at {}", in_file.place);
+        let remedy = format!(
+            "give the variable a value, or unset it. {}",
+            removal_hint(key)
+        );
+        let problem = Problem::new(Some(key), place, text, remedy);
+        findings.problems.push(problem);
+    } else if key.is_access_control() {
+        let text = "is empty, so it has no effect";
+        let remedy = "give the variable a value, or unset it";
+        let warning = Problem::new(Some(key), place, text, remedy);
+        findings.warnings.push(warning);
+    }
+}
+
+/// Returns whether one of the contact points has the join token.
+fn has_contact_token(given: &Given) -> bool {
+    given.key.row.kind == Kind::ContactPoint
+        && given.texts().iter().any(|(text, _)| text.contains('@'))
+}
+
+/// Explains how to remove a setting on purpose.
+const fn removal_hint(key: &Key) -> &'static str {
+    if key.is_identity_rule() {
+        "To remove the rules, delete the key from the file or write []"
+    } else {
+        "To remove the setting, delete the key from the file"
+    }
+}
+
 /// Adds a warning or a problem, because an empty value brings back the default instead of the value
 /// `beneath` it in the file.
 fn note_blank(blank: &Given, beneath: Option<&Given>, findings: &mut Findings) {
@@ -343,6 +395,7 @@ fn note_blank(blank: &Given, beneath: Option<&Given>, findings: &mut Findings) {
         findings.problems.push(problem);
     } else if beneath.is_some()
         || key.is_vital()
+        || (blank.form == Form::Placeholder && key.is_security() && !key.row.default.is_empty())
         || (place.is_variable() && !key.row.default.is_empty())
     {
         let value = match key.row.default {

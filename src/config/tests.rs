@@ -1,6 +1,7 @@
 //! Tests of [`load`] as a whole, and of the files in the repository that repeat the schema. These
 //! are the example and the table of variables.
 
+mod access_control;
 mod camunda;
 mod tls;
 

@@ -12,6 +12,8 @@ pub(super) struct Leaf<'n> {
     pub(super) path: String,
     /// The text. It is empty for null, and for a mapping or a list without elements.
     pub(super) text: &'n str,
+    /// True for `[]`.
+    pub(super) is_empty_list: bool,
     pub(super) at: Position,
     /// The position of its name, or of the element of a list.
     pub(super) named: Position,
@@ -51,6 +53,7 @@ fn add<'n>(node: &'n Node, named: Position, path: String, leaves: &mut Vec<Leaf<
     leaves.push(Leaf {
         path,
         text,
+        is_empty_list: matches!(node.content, Content::Sequence(_)),
         at,
         named,
     });

@@ -217,6 +217,29 @@ impl Key {
         self.path.ends_with(".security.enabled")
     }
 
+    /// Returns whether the key is a list of identity rules.
+    pub(super) const fn is_identity_rule(&self) -> bool {
+        matches!(self.row.kind, Kind::Rule(_))
+    }
+
+    /// Returns whether a node accepts more peers or clients if the key has no value. A missing
+    /// secret often arrives as an empty variable, so an empty text never removes such a setting.
+    pub(super) fn is_access_control(&self) -> bool {
+        let ends = [
+            ".token",
+            ".tokenFile",
+            ".revokedCertificatesPath",
+            ".ssl.trustCertificate",
+        ];
+        self.is_identity_rule() || ends.iter().any(|end| self.path.ends_with(end))
+    }
+
+    /// Returns whether the key is about authentication or encryption.
+    pub(super) fn is_security(&self) -> bool {
+        let parts = [".security.", ".ssl.", ".udpEnabled"];
+        parts.iter().any(|part| self.path.contains(part))
+    }
+
     /// Returns whether a node must not start with the default because a placeholder is empty.
     pub(super) fn is_vital(&self) -> bool {
         self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"

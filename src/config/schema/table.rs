@@ -68,6 +68,7 @@ pub(super) const ALIASES: &[Alias] = &[
     alias("camunda.cluster.network.max-message-size", Some("zeebe.broker.network.maxMessageSize"), Some("zeebe.gateway.cluster.maxMessageSize")),
     alias("camunda.cluster.network.socket-send-buffer", Some("zeebe.broker.network.socketSendBuffer"), Some("zeebe.gateway.cluster.socketSendBuffer")),
     alias("camunda.cluster.network.socket-receive-buffer", Some("zeebe.broker.network.socketReceiveBuffer"), Some("zeebe.gateway.cluster.socketReceiveBuffer")),
+    alias("camunda.cluster.network.udp-enabled", Some("zeebe.broker.network.udpEnabled"), Some("zeebe.gateway.cluster.udpEnabled")),
     alias("camunda.cluster.network.port-offset", Some("zeebe.broker.network.portOffset"), None),
     alias("camunda.cluster.network.heartbeat-interval", Some("zeebe.broker.network.heartbeatInterval"), None),
     alias("camunda.cluster.network.heartbeat-timeout", Some("zeebe.broker.network.heartbeatTimeout"), None),

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::super::*;
 
 /// Returns the values of a node with these settings as `path=value`, and the warnings.
-fn show(
+pub(super) fn show(
     section: Role,
     yaml: &str,
     variables: &[(&str, &str)],
@@ -413,5 +413,52 @@ fn variables_that_kubernetes_makes_for_services() {
     ] {
         let error = show(section, "", &[(name, "tcp://10.96.0.1:80")]).unwrap_err();
         assert!(error.contains("enableServiceLinks: false"), "{error}");
+    }
+}
+
+#[test]
+fn camunda_udp_switch_disables_udp() {
+    for section in [Role::Broker, Role::Gateway] {
+        for (yaml, variable) in [
+            ("camunda.cluster.network.udp-enabled: false", None),
+            ("camunda: {cluster: {network: {udpEnabled: false}}}", None),
+            ("", Some("CAMUNDA_CLUSTER_NETWORK_UDPENABLED")),
+            ("", Some("CAMUNDA_CLUSTER_NETWORK_UDP_ENABLED")),
+        ] {
+            let root = raw::parse(yaml).unwrap();
+            let variables = variable.map(|name| (name.to_owned(), "false".to_owned()));
+            let loaded = load_mappings(
+                section,
+                Path::new("c.yaml"),
+                &[&root],
+                variables.into_iter(),
+            );
+            let loaded = loaded.unwrap();
+            assert!(!loaded.node.udp, "{section} {yaml} {variable:?}");
+            assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
+        }
+    }
+}
+
+#[test]
+fn unknown_camunda_network_key_warns() {
+    for (end, expected) in [
+        ("udp-enable", "did you mean"),
+        ("unicast", "is not read by Phalanx"),
+        ("internal-api.backlog", "is not read by Phalanx"),
+        ("security.enabled", "is not read by Phalanx"),
+        ("command-api.port", "Phalanx ignores it"),
+    ] {
+        let path = format!("camunda.cluster.network.{end}");
+        let variable = schema::variable(&path);
+        for section in [Role::Broker, Role::Gateway] {
+            let in_file = show(section, &format!("{path}: false"), &[]);
+            let in_variable = show(section, "", &[(&variable, "false")]);
+            for (name, result) in [(&path, in_file), (&variable, in_variable)] {
+                let (_, warnings) = result.unwrap();
+                assert!(warnings.contains(name), "{name}: {warnings}");
+                assert!(warnings.contains(expected), "{name}: {warnings}");
+            }
+        }
     }
 }
