@@ -121,10 +121,7 @@ async fn start(
         Some(_) => "TLS 1.3 on every connection",
         None => "plaintext, because TLS is off",
     };
-    let gossip = match config.udp {
-        true => "signed, not encrypted; carries ids, addresses and states only",
-        false => "over TCP, because UDP is off",
-    };
+    let gossip = gossip_protection(config.udp, config.security.is_some());
     let management = admin.as_ref().and_then(Admin::addr).map(display);
     let metrics = admin.as_ref().and_then(Admin::metrics_addr).map(display);
     tracing::info!(
@@ -141,6 +138,17 @@ async fn start(
         tokio::spawn(admin.serve(node.clone(), events, configuration));
     }
     Ok(node)
+}
+
+/// Describes the protection of gossip for the log. Signatures need the keys of TLS.
+const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
+    if !has_udp {
+        "over TCP, because UDP is off"
+    } else if has_tls {
+        "signed, not encrypted; carries ids, addresses and states only"
+    } else {
+        "plaintext and unauthenticated, because TLS is off"
+    }
 }
 
 async fn serve(node: Node, configuration: &Configuration, args: &Args) -> Result<Exit, Failure> {

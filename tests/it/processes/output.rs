@@ -1,4 +1,4 @@
-//! A node runs on even if its output cannot be written or read.
+//! The log of a node. A node runs on even if its output cannot be written or read.
 
 use std::fs::OpenOptions;
 use std::io::{PipeReader, Read, Write, pipe};
@@ -118,4 +118,19 @@ fn a_local_cluster_outlives_what_it_says() {
         let whole = |metrics: &str| metrics.contains("phalanx_members{state=\"alive\"} 2");
         outlive(log, command.stdout(stdout), base + 5, whole);
     }
+}
+
+#[test]
+fn plaintext_node_logs_unauthenticated_gossip() {
+    let site = Site::new(1);
+    let broker = site.start(0, &Security::Plain);
+    let line = wait_until("the start is logged", PATIENCE, || {
+        let log = broker.process.stderr();
+        let line = log.lines().find(|line| line.contains("broker started"));
+        line.map(str::to_owned).ok_or(log)
+    });
+    assert!(
+        line.contains("unauthenticated") && !line.contains("signed"),
+        "{line}"
+    );
 }
