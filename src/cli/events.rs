@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
-use super::Exit;
 use super::client::{self, ClientError, Follower, Message, Place};
 use super::output::{Format, answer, closed};
+use super::{Exit, escape};
 use phalanx_admin::{EventView, EventsView, SnapshotView};
 
 /// Arguments of `phalanx events`.
@@ -25,14 +25,14 @@ pub(super) fn run(args: &Args) -> Exit {
 async fn ask(args: &Args) -> Result<Exit, ClientError> {
     let place = &args.place;
     if !args.follow {
-        let recent: EventsView = client::get(&place.admin, "/events/recent").await?;
+        let recent: EventsView = client::get_for_output(place, "/events/recent").await?;
         let human = |events: &[EventView]| {
             let lines: Vec<_> = events.iter().map(line).collect();
             lines.join("\n")
         };
         return Ok(answer(place.format, &recent.events[..], human));
     }
-    let mut follower = Follower::begin(&place.admin).await?;
+    let mut follower = Follower::begin(&place.admin, place.format).await?;
     loop {
         let message = tokio::select! {
             message = follower.next() => message,
@@ -40,7 +40,9 @@ async fn ask(args: &Args) -> Result<Exit, ClientError> {
         };
         let text = match place.format {
             Format::Human => human(message),
-            Format::Json => (message.event == "happened").then(|| message.data.to_string()),
+            Format::Json => {
+                (message.event == "happened").then(|| escape::json(&message.data.to_string()))
+            }
         };
         let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
         if written.is_err() {

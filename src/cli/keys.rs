@@ -27,7 +27,7 @@ pub(super) fn run(args: &Args) -> Exit {
     client::run(async {
         match &args.command {
             Command::Rotate(place) => {
-                let keys = client::post(&place.admin, "/keys/rotate").await?;
+                let keys = client::post(place, "/keys/rotate").await?;
                 Ok(answer(place.format, &keys, human))
             }
             Command::Show(place) => client::show(place, "/keys", human).await,

@@ -55,7 +55,9 @@ pub(super) fn run(args: &Args) -> Exit {
         let shown = match args.place.format {
             Format::Human => client::show(&args.place, "/topology", human).await?,
             // The answer is printed unchanged, because a newer node may have more fields.
-            Format::Json => print_json(&client::get::<Value>(&args.place.admin, "/members").await?),
+            Format::Json => {
+                print_json(&client::get_for_output::<Value>(&args.place, "/members").await?)
+            }
         };
         Ok(if has_come { shown } else { Exit::CheckFailed })
     })

@@ -5,16 +5,19 @@ use std::io::{self, Read};
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use hyper::Method;
+use hyper::body::Bytes;
 
-use super::Exit;
 use super::client::{self, ClientError, Place};
 use super::orders::{escaped, member_id};
-use super::output::{answer, columns};
+use super::output::{Format, answer, columns};
+use super::{Exit, escape};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
 
 /// The most characters of a value that a table shows.
 const VALUE_LEN_MAX: usize = 60;
+/// Asks for the original texts, because [`human`] has stricter escapes than the client.
+const UNESCAPED: Format = Format::Json;
 
 /// Arguments of `phalanx metadata`.
 #[derive(Debug, clap::Args)]
@@ -82,7 +85,7 @@ pub(super) fn run(args: Args) -> Exit {
     };
     client::run(async {
         let path = format!("/metadata/{}", escaped(&key));
-        let own = client::ask(&place.admin, method, &path, value.into()).await?;
+        let own = client::ask(&place.admin, method, &path, value.into(), UNESCAPED).await?;
         Ok(answer(place.format, &[own][..], human))
     })
 }
@@ -100,7 +103,14 @@ fn read_value(value: String) -> io::Result<Vec<u8>> {
 }
 
 async fn all(Show { of, place }: &Show) -> Result<Exit, ClientError> {
-    let mut all: Vec<MetadataView> = client::get(&place.admin, "/metadata").await?;
+    let mut all: Vec<MetadataView> = client::ask(
+        &place.admin,
+        Method::GET,
+        "/metadata",
+        Bytes::new(),
+        UNESCAPED,
+    )
+    .await?;
     if let Some(id) = of {
         all.retain(|one| one.member == id.as_str());
         if all.is_empty() {
@@ -123,10 +133,10 @@ fn human(all: &[MetadataView]) -> String {
         entries.sort();
         let mut rows: Vec<_> = entries
             .into_iter()
-            .map(|(key, value)| [one.member.clone(), shortened(key), value])
+            .map(|(key, value)| [escape::line(&one.member), shortened(key), value])
             .collect();
         if rows.is_empty() {
-            rows.push([one.member.clone(), "-".to_owned(), "-".to_owned()]);
+            rows.push([escape::line(&one.member), "-".to_owned(), "-".to_owned()]);
         }
         rows
     });

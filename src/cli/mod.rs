@@ -8,6 +8,7 @@ mod config;
 #[cfg(test)]
 mod docs;
 mod doctor;
+mod escape;
 mod events;
 mod exit;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::Serialize;
 #[cfg(unix)]
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
-use super::Exit;
+use super::{Exit, escape};
 use phalanx_config::{ConfigError, Problem};
 use phalanx_time::Chain;
 
@@ -81,7 +81,7 @@ pub(super) fn answer<T: Serialize + ?Sized>(
 pub(super) fn print_json<T: Serialize + ?Sized>(answer: &T) -> Exit {
     let json =
         serde_json::to_string_pretty(answer).expect("answers have text keys and finite numbers");
-    print(&json)
+    print(&escape::json(&json))
 }
 
 /// Prints an answer. If the reader has ended, as with `| head`, this is not a failure.

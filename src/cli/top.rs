@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use super::Exit;
 use super::client::{self, ClientError, Place};
 use super::clock::now;
-use super::members;
 use super::output::Format;
+use super::{escape, members};
 use phalanx_admin::{EventView, EventsView, TopologyView};
 use phalanx_time::Utc;
 
@@ -69,9 +69,10 @@ async fn watch(args: &Args) -> Result<Exit, ClientError> {
 }
 
 async fn look(place: &Place) -> Result<String, ClientError> {
-    let topology: TopologyView = client::get(&place.admin, "/topology").await?;
+    let topology: TopologyView = client::get_for_output(place, "/topology").await?;
     if place.format == Format::Json {
-        return Ok(serde_json::to_string(&topology).expect("a view has text keys"));
+        let json = serde_json::to_string(&topology).expect("a view has text keys");
+        return Ok(escape::json(&json));
     }
     let recent: EventsView = client::get(&place.admin, "/events/recent").await?;
     let live = topology.members.iter();

@@ -10,6 +10,7 @@ mod commands;
 mod correlation;
 mod dashboard;
 mod doctor;
+mod escapes;
 mod failures;
 mod flood;
 mod judges;

@@ -39,6 +39,7 @@ pub(super) fn run(args: &Args) -> Exit {
         &args.place.admin,
         "/certificates/rehearse",
         Some(pem.into()),
+        args.place.format,
     );
     let examined: Vec<ExaminedView> = match client::block_on(asked) {
         Ok(examined) => examined,

@@ -29,7 +29,7 @@ async fn ask(Args { place, files_alone }: &Args) -> Result<Exit, ClientError> {
         false => "/certificates/reload",
     };
     // The node asks its members about a new certificate before it replies.
-    let reload = client::ask_all(&place.admin, path, Some(Bytes::new())).await?;
+    let reload = client::ask_all(&place.admin, path, Some(Bytes::new()), place.format).await?;
     let certificates = client::get::<CertificatesView>(&place.admin, "/certificates").await?;
     if let Some(text) = former_needed(&certificates) {
         eprintln!("warning: {text}");

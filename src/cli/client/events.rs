@@ -7,6 +7,8 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Uri};
 use tokio::time::{sleep, timeout};
 
+use super::super::escape;
+use super::super::output::Format;
 use super::parser::{Message, Parser};
 use super::{ANSWER_LEN_MAX, ClientError, PATIENCE, send, within};
 
@@ -19,19 +21,21 @@ const SILENCE: Duration = Duration::from_secs(45);
 #[derive(Debug)]
 pub(in crate::cli) struct Follower<'a> {
     base: &'a Uri,
+    format: Format,
     body: Option<Incoming>,
     parser: Parser,
 }
 
 impl<'a> Follower<'a> {
-    /// Begins to read.
+    /// Begins to read messages for printing in `format`.
     ///
     /// # Errors
     ///
     /// [`ClientError`] if the node does not answer at once.
-    pub(in crate::cli) async fn begin(base: &'a Uri) -> Result<Self, ClientError> {
+    pub(in crate::cli) async fn begin(base: &'a Uri, format: Format) -> Result<Self, ClientError> {
         let mut follower = Self {
             base,
+            format,
             body: None,
             parser: Parser::default(),
         };
@@ -43,7 +47,10 @@ impl<'a> Follower<'a> {
     /// last message.
     pub(in crate::cli) async fn next(&mut self) -> Message {
         loop {
-            if let Some(message) = self.parser.messages.pop_front() {
+            if let Some(mut message) = self.parser.messages.pop_front() {
+                if self.format == Format::Human {
+                    escape::strings(&mut message.data);
+                }
                 return message;
             }
             let Some(body) = &mut self.body else {

@@ -3,6 +3,9 @@
 //! `--admin` or `PHALANX_ADMIN` has its address. `PHALANX_ADMIN_TOKEN` or
 //! `PHALANX_ADMIN_TOKEN_FILE` has the token, if the port requires one. `PHALANX_ADMIN_CA` names a
 //! PEM file with the CA of its certificate. The default is the CAs of the system.
+//!
+//! The other end may be hostile, so this module escapes control characters in errors and answers.
+//! Only an answer for [`Format::Json`] is unchanged, because it is escaped when it is printed.
 
 mod address;
 mod connection;
@@ -13,6 +16,7 @@ pub(super) use address::address;
 pub(super) use events::Follower;
 pub(super) use parser::Message;
 
+use std::fmt;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
@@ -21,12 +25,13 @@ use hyper::header::{AUTHORIZATION, HOST};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use super::Exit;
 use super::output::{Format, answer};
 use super::terminal::Progress;
+use super::{Exit, escape};
 use phalanx_admin::ErrorView;
 
 /// The longest time for a connection and an answer.
@@ -56,22 +61,27 @@ pub(super) struct ClientError {
 }
 
 /// The cause, with the remedy.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 enum Cause {
     /// The node answered with an error.
-    #[error("{1}")]
     Answer(StatusCode, String),
     /// The request is wrong, so it is useless to repeat it.
-    #[error("{0}")]
     Question(String),
     /// There was no answer, or none in HTTP.
-    #[error("{0}")]
     Silence(String),
 }
 
 impl Cause {
     const fn is_answer(&self) -> bool {
         matches!(self, Self::Answer(..))
+    }
+}
+
+impl fmt::Display for Cause {
+    /// Indents further lines, so that the other end cannot make them look like our own.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Answer(_, text) | Self::Question(text) | Self::Silence(text)) = self;
+        f.write_str(&escape::lines(text, "\n    "))
     }
 }
 
@@ -130,18 +140,27 @@ pub(super) async fn show<T: DeserializeOwned + Serialize>(
     path: &str,
     human: impl FnOnce(&T) -> String,
 ) -> Result<Exit, ClientError> {
-    let view = get(&place.admin, path).await?;
+    let view = get_for_output(place, path).await?;
     Ok(answer(place.format, &view, human))
 }
 
-/// Returns the answer to a request for `path` at the management port `base`.
+/// Returns the answer to a request for `path` at the management port `base`. Its texts are
+/// escaped.
 pub(super) async fn get<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
-    ask(base, Method::GET, path, Bytes::new()).await
+    ask(base, Method::GET, path, Bytes::new(), Format::Human).await
 }
 
-/// Returns the answer to a command.
-pub(super) async fn post<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
-    ask(base, Method::POST, path, Bytes::new()).await
+/// Like [`get`], for an answer that is only printed in the format of `place`.
+pub(super) async fn get_for_output<T: DeserializeOwned>(
+    place: &Place,
+    path: &str,
+) -> Result<T, ClientError> {
+    ask(&place.admin, Method::GET, path, Bytes::new(), place.format).await
+}
+
+/// Returns the answer to a command, for printing in the format of `place`.
+pub(super) async fn post<T: DeserializeOwned>(place: &Place, path: &str) -> Result<T, ClientError> {
+    ask(&place.admin, Method::POST, path, Bytes::new(), place.format).await
 }
 
 /// Sends a request that has only a status as its answer. Every status except success is an error.
@@ -156,6 +175,7 @@ pub(super) async fn ask_all<T: DeserializeOwned>(
     base: &Uri,
     path: &str,
     body: Option<Bytes>,
+    format: Format,
 ) -> Result<T, ClientError> {
     let method = if body.is_some() {
         Method::POST
@@ -167,7 +187,7 @@ pub(super) async fn ask_all<T: DeserializeOwned>(
         "asking all members, for at most {} s",
         MEMBERS_PATIENCE.as_secs()
     ));
-    let answer = fetch(base, method, path, body.unwrap_or_default());
+    let answer = fetch(base, method, path, body.unwrap_or_default(), format);
     within(base, MEMBERS_PATIENCE, answer).await
 }
 
@@ -177,8 +197,9 @@ pub(super) async fn ask<T: DeserializeOwned>(
     method: Method,
     path: &str,
     body: Bytes,
+    format: Format,
 ) -> Result<T, ClientError> {
-    within(base, PATIENCE, fetch(base, method, path, body)).await
+    within(base, PATIENCE, fetch(base, method, path, body, format)).await
 }
 
 async fn within<T>(
@@ -200,16 +221,26 @@ async fn fetch<T: DeserializeOwned>(
     method: Method,
     path: &str,
     body: Bytes,
+    format: Format,
 ) -> Result<T, Cause> {
     let response = send(base, method, path, body).await?;
     let status = response.status();
     let body = read(response).await?;
-    serde_json::from_slice(&body).map_err(|error| {
+    decode(&body, format).map_err(|error| {
         let text = format!(
             "the answer is not the expected JSON ({error}). Is this the management port of a node?"
         );
         Cause::Answer(status, text)
     })
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8], format: Format) -> serde_json::Result<T> {
+    if format == Format::Json {
+        return serde_json::from_slice(body);
+    }
+    let mut value: Value = serde_json::from_slice(body)?;
+    escape::strings(&mut value);
+    serde_json::from_value(value)
 }
 
 /// Sends a request. Returns a successful answer as soon as its head has come.

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::super::Exit;
 use super::super::output::{Format, print, print_json, report_error, report_warnings};
 use super::super::start_failure;
 use super::super::terminal::Progress;
+use super::super::{Exit, escape};
 use super::shared_key;
 use phalanx_gossip::member::Role;
 use phalanx_node::rehearsal::{Attempt, Failure, JoinReport, Skew, rehearse_joins};
@@ -52,7 +52,8 @@ pub(super) async fn run(role: Role, file: Option<&Path>, format: Format) -> Exit
         eprintln!("warning: {}", shared_key(&members));
     }
     let printed = match format {
-        Format::Human => print(&human(&report)),
+        // The report has texts of the contact points and of their certificates.
+        Format::Human => print(&escape::lines(&human(&report), "\n")),
         Format::Json => print_json(&entries(&report)),
     };
     match printed {

@@ -14,7 +14,7 @@ use phalanx_admin::{CertificatesView, ExaminedView, NextCertificateView};
 
 /// Asks a running node to make all members connect to each other.
 pub(super) async fn run(admin: &Uri, format: Format) -> Result<Exit, ClientError> {
-    let examined: Vec<ExaminedView> = client::ask_all(admin, "/doctor", None).await?;
+    let examined: Vec<ExaminedView> = client::ask_all(admin, "/doctor", None, format).await?;
     let exit = show(&examined, format, "verifies");
     // Without TLS, there are no certificates.
     if let Ok(certificates) = client::get::<CertificatesView>(admin, "/certificates").await {
