@@ -3,8 +3,8 @@
 //!
 //! Each holder of a certificate can invent members, and give them the addresses of others. For this
 //! reason, a member counts as *reached* only when this node itself has a proof that it is at its
-//! address. The proof is an answer to a ping, or a proven connection to that address. The ping has
-//! a number that only its receiver learns.
+//! address. The proof is an answer to a ping, or a proven connection to that address. The ping is a
+//! datagram with a secret number, which only a receiver at that address learns.
 //!
 //! The application sees the members that are not reached yet, and this node passes on news about
 //! them. But they are not in the [`ProbeOrder`](super::order::ProbeOrder), so they get no gossip
@@ -54,11 +54,20 @@ pub(super) struct Newcomers {
 struct Newcomer {
     /// The address of the member. A proof is valid for one address only.
     addr: SocketAddr,
-    /// The number of all pings to it, after the first one. No relay learns this number.
-    number: Option<u64>,
+    /// The challenge of all pings to it. The first ping sets it.
+    challenge: Option<Challenge>,
     steps: u32,
     next_at: Timestamp,
     pinged_at: Option<Timestamp>,
+}
+
+/// The numbers of the pings that validate an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Challenge {
+    /// The number in the pings. It is sent only to that address, and never to a relay.
+    secret: u64,
+    /// The position of the first ping among this node's probe numbers.
+    sequence: u64,
 }
 
 /// The next step to reach a newcomer.
@@ -80,7 +89,7 @@ impl Newcomers {
         self.remove(index);
         let newcomer = Newcomer {
             addr,
-            number: None,
+            challenge: None,
             steps: 0,
             next_at: at,
             pinged_at: None,
@@ -102,8 +111,14 @@ impl Newcomers {
 
     /// Returns whether an answer proves that a member is at its address.
     pub(super) fn is_proof(&self, number: u64, from: MemberIndex) -> bool {
-        let held = self.waiting.get(&from);
-        held.is_some_and(|held| held.number == Some(number))
+        self.sequence_of(number, from).is_some()
+    }
+
+    /// Returns the position of a ping among this node's probe numbers, if `number` is the secret of
+    /// the pings to this member.
+    pub(super) fn sequence_of(&self, number: u64, from: MemberIndex) -> Option<u64> {
+        let challenge = self.waiting.get(&from)?.challenge?;
+        (challenge.secret == number).then_some(challenge.sequence)
     }
 
     /// Returns whether to ping back a member that has pinged this node. That is the case if the
@@ -125,11 +140,11 @@ impl Newcomers {
         is_due
     }
 
-    /// Returns the number for pings to a member. Before the first ping, it takes `next` as this
-    /// number.
-    fn number(&mut self, index: MemberIndex, next: u64) -> Option<u64> {
-        let held = self.waiting.get_mut(&index)?;
-        Some(*held.number.get_or_insert(next))
+    /// Returns the number for pings to a member. Before the first ping, it takes `next` as the
+    /// challenge.
+    fn number(&mut self, index: MemberIndex, next: Challenge) -> Option<u64> {
+        let newcomer = self.waiting.get_mut(&index)?;
+        Some(newcomer.challenge.get_or_insert(next).secret)
     }
 
     /// Takes the next step that is due by `now`.
@@ -230,8 +245,17 @@ impl ProbeHandler<'_> {
     }
 
     fn ping_newcomer(&mut self, index: MemberIndex) {
-        let number = self.probing.next_number();
-        if let Some(number) = self.probing.newcomers.number(index, number) {
+        let sequence = self.probing.next_number();
+        let view = self.sender.view;
+        if !(view.local.member().record().udp && view.members.member(index).record().udp) {
+            // This ping goes over a connection, which the member may have opened from anywhere. So
+            // it must not carry the secret. A dial to the address validates such a member.
+            self.sender.ping(index, sequence);
+            return;
+        }
+        let secret = self.probing.challenge_numbers.next();
+        let challenge = Challenge { secret, sequence };
+        if let Some(number) = self.probing.newcomers.number(index, challenge) {
             self.sender.ping(index, number);
         }
     }
@@ -245,6 +269,13 @@ mod tests {
 
     fn addr(port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, 1], port))
+    }
+
+    fn challenge(secret: u64) -> Challenge {
+        Challenge {
+            secret,
+            sequence: 1,
+        }
     }
 
     fn waiting() -> Newcomers {
@@ -274,14 +305,18 @@ mod tests {
     fn an_answer_proves_one_address_only() {
         let mut newcomers = waiting();
         assert!(!newcomers.is_proof(7, MEMBER), "nobody has asked");
-        assert_eq!(newcomers.number(MEMBER, 7), Some(7));
+        assert_eq!(newcomers.number(MEMBER, challenge(7)), Some(7));
         assert!(newcomers.is_proof(7, MEMBER));
         assert!(!newcomers.is_proof(8, MEMBER) && !newcomers.is_proof(7, MemberIndex(2)));
         newcomers.insert(Timestamp::ZERO, MEMBER, addr(1));
-        assert_eq!(newcomers.number(MEMBER, 8), Some(7), "the same address");
+        assert_eq!(
+            newcomers.number(MEMBER, challenge(8)),
+            Some(7),
+            "the same address"
+        );
         newcomers.insert(Timestamp::ZERO, MEMBER, addr(2));
         assert!(!newcomers.is_proof(7, MEMBER));
-        assert_eq!(newcomers.number(MEMBER, 9), Some(9));
+        assert_eq!(newcomers.number(MEMBER, challenge(9)), Some(9));
     }
 
     #[test]

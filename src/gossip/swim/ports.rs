@@ -146,7 +146,8 @@ impl ProbeHandler<'_> {
         has_ended.then_some(Finding::HasEnded(member))
     }
 
-    /// Records that a member still runs, because it has answered a message with this number.
+    /// Records that a member still runs, because it has answered a message with this number. The
+    /// number must come from the counter, because it is compared by size.
     pub(super) fn note_life(&mut self, member: MemberIndex, number: u64) {
         let seen = self.probing.ports.evidence.get(&member);
         if seen.is_some_and(|seen| seen.is_proof && seen.number < number) {

@@ -67,7 +67,10 @@ pub struct Probing {
     answerers: Vec<MemberIndex>,
     /// The last probe number that was used.
     last_number: u64,
+    /// The numbers of requests to relays.
     secret_numbers: SecretNumbers,
+    /// The numbers of pings that validate an address.
+    pub(super) challenge_numbers: SecretNumbers,
     /// When the next probe starts, if there is a member to probe.
     next_at: Timestamp,
 }
@@ -88,7 +91,8 @@ impl Probing {
             refuted_at: None,
             answerers: Vec::new(),
             last_number: 0,
-            secret_numbers: SecretNumbers { seed, given: 0 },
+            secret_numbers: SecretNumbers::new(b"Phalanx probe v1", seed),
+            challenge_numbers: SecretNumbers::new(b"Phalanx reach v1", seed),
             next_at: now,
         }
     }
@@ -111,6 +115,13 @@ impl Probing {
     pub(super) const fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
+    }
+
+    /// Returns the position of an answered message among the probe numbers, if it has one. Secret
+    /// numbers are random, so their size does not tell when they were sent.
+    fn sequence_of(&self, number: u64, from: MemberIndex) -> Option<u64> {
+        let counted = (number <= self.last_number).then_some(number);
+        self.newcomers.sequence_of(number, from).or(counted)
     }
 
     /// Returns the target of the probe in flight whose request to relays has this number.
@@ -204,19 +215,30 @@ impl Probing {
     }
 }
 
-/// Makes the numbers for requests to relays. Nobody can guess the next number from the earlier
-/// ones. Otherwise, a relay could collect answers for later numbers in advance, and use them when
-/// the target is dead.
+/// Makes numbers that nobody can guess from the earlier ones. Otherwise, a relay could collect
+/// answers for later numbers in advance, and use them when the target is dead. And a member could
+/// answer a ping that went to a third party.
 #[derive(Debug)]
-struct SecretNumbers {
+pub(super) struct SecretNumbers {
+    /// Separates the sequences that have the same seed.
+    label: &'static [u8; 16],
     seed: u64,
     given: u64,
 }
 
 impl SecretNumbers {
-    fn next(&mut self) -> u64 {
+    const fn new(label: &'static [u8; 16], seed: u64) -> Self {
+        Self {
+            label,
+            seed,
+            given: 0,
+        }
+    }
+
+    pub(super) fn next(&mut self) -> u64 {
         self.given += 1;
-        let mut bytes = *b"Phalanx probe v1................";
+        let mut bytes = [0; 32];
+        bytes[..16].copy_from_slice(self.label);
         bytes[16..24].copy_from_slice(&self.seed.to_be_bytes());
         bytes[24..].copy_from_slice(&self.given.to_be_bytes());
         let hash = sha256(&bytes);
@@ -324,7 +346,9 @@ impl ProbeHandler<'_> {
         proof: Option<Proof>,
     ) -> bool {
         self.probing.note_answer(self.now);
-        self.note_life(from, number);
+        if let Some(sequence) = self.probing.sequence_of(number, from) {
+            self.note_life(from, sequence);
+        }
         let was_called = self.probing.roll_call.handle_ack(number, from);
         if was_called {
             self.probing.note_answerer(from);

@@ -60,7 +60,8 @@ pub enum GossipMessage<'a> {
     },
     /// A ping.
     Ping {
-        /// The number of the ping. No number is used twice in a generation.
+        /// The number of the ping. No number is used twice in a generation. If the ping validates
+        /// an address, the number has 64 bits that nobody can guess.
         probe: u64,
         /// The view hash of the sender.
         view: u64,

@@ -337,6 +337,7 @@ impl Membership {
                 let datagrams = &mut parts.datagrams;
                 let unsent = datagrams.send(context, &parts.local, introductions, keys, &to, body);
                 if let Some(body) = unsent {
+                    parts.connections.validate_address(context, &to);
                     self.reach(&to, Job::Body(body));
                 }
             }

@@ -136,3 +136,85 @@ fn a_member_that_pings_is_pinged_back() {
         ]
     ));
 }
+
+/// Returns the numbers of the pings and the requests to relays whose recipient matches.
+fn numbers_sent(actions: &[Action], is_recipient: impl Fn(&str) -> bool) -> Vec<u64> {
+    let mut numbers = Vec::new();
+    for (to, body) in sends(actions) {
+        if let GossipMessage::Ping { probe, .. } | GossipMessage::PingReq { probe, .. } =
+            GossipBody::decode(body).unwrap().message
+            && is_recipient(to)
+        {
+            numbers.push(probe);
+        }
+    }
+    numbers
+}
+
+/// `a` has invented `b`. It tries all small numbers, and those around each number that it has seen.
+#[test]
+fn guessed_numbers_validate_no_address() {
+    let mut swim = hears_of_b();
+    let request = GossipMessage::PingReq {
+        probe: 77,
+        target: "b",
+    };
+    hear(&mut swim, START, "a", &request, &[]);
+    let mut guesses: Vec<u64> = (0..300).collect();
+    let mut has_asked_relay = false;
+    // This covers the pings, the probe, and its request to relays.
+    for step in 0..75 {
+        let now = START + step * SECOND / 10;
+        let actions = run_until(&mut swim, now);
+        for seen in numbers_sent(&actions, |to| to == "a") {
+            has_asked_relay |= seen > u64::from(u32::MAX);
+            guesses.extend([seen.wrapping_sub(1), seen, seen.wrapping_add(1)]);
+            hear(&mut swim, now, "a", &ack(seen), &[]);
+        }
+        // Acks would end the probe before it asks a relay.
+        if step < 70 || has_asked_relay {
+            for &probe in &guesses {
+                let generation = Generation::new(1);
+                for message in [ack(probe), GossipMessage::Nack { probe, generation }] {
+                    hear(&mut swim, now, "b", &message, &[]);
+                }
+            }
+        }
+        assert!(!swim.member("b").unwrap().is_reached(), "step {step}");
+    }
+    assert!(has_asked_relay);
+}
+
+#[test]
+fn secret_of_another_address_validates_nothing() {
+    let mut swim = hears_of_b();
+    let news = encode_record(&record("c", 1, 0), &[]);
+    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+    let actions = run_until(&mut swim, START);
+    let secret = numbers_sent(&actions, |to| to == "c")[0];
+    for guess in [secret.wrapping_sub(1), secret, secret.wrapping_add(1)] {
+        hear(&mut swim, START, "b", &ack(guess), &[]);
+    }
+    assert!(!swim.member("b").unwrap().is_reached());
+}
+
+/// A member without UDP gets its pings over a connection, which it may have opened from anywhere.
+#[test]
+fn ping_over_connection_validates_no_address() {
+    let mut swim = hears_of_b();
+    let secret = ping_to_b(&mut swim);
+    let without_udp = MemberRecord {
+        udp: false,
+        ..record("b", 1, 1)
+    };
+    let news = encode_record(&without_udp, &[]);
+    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+    let now = START + 2 * SECOND;
+    let numbers = numbers_sent(&run_until(&mut swim, now), |to| to == "b");
+    assert!(!numbers.is_empty());
+    assert!(!numbers.contains(&secret));
+    for number in numbers {
+        hear(&mut swim, now, "b", &ack(number), &[]);
+    }
+    assert!(!swim.member("b").unwrap().is_reached());
+}

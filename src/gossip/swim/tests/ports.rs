@@ -181,3 +181,39 @@ fn a_newer_record_of_a_process_that_has_ended_does_not_hide_its_death() {
     run_until(&mut swim, START + 3 * PAUSE);
     assert_eq!(state(&swim, "a"), Some(MemberState::Dead));
 }
+
+#[test]
+fn secret_ack_counts_by_send_order() {
+    for is_pinged_first in [true, false] {
+        let mut swim = knows(Params::lan(), &[record("b", 1, 0)]);
+        let news = encode_record(&record("a", 1, 0), &[]);
+        hear(&mut swim, START, "b", &GossipMessage::Gossip, &[news]);
+        if !is_pinged_first {
+            lose_link(&mut swim, START, Closed);
+            assert!(!is_proven(&mut swim, START, Silent));
+        }
+        let actions = run_until(&mut swim, START);
+        let sent = sends(&actions);
+        let (_, ping) = sent.iter().find(|(to, _)| *to == "a").unwrap();
+        let GossipMessage::Ping { probe, .. } = GossipBody::decode(ping).unwrap().message else {
+            panic!("a new member gets a ping");
+        };
+        if is_pinged_first {
+            lose_link(&mut swim, START, Closed);
+            assert!(!is_proven(&mut swim, START, Silent));
+        }
+        hear(&mut swim, START, "a", &ack(probe), &[]);
+        let index = swim.view.members.find("a").unwrap();
+        swim.probes(START).check_port(index);
+        assert_eq!(is_proven(&mut swim, START, Refused), is_pinged_first);
+    }
+}
+
+/// A relay's ack repeats a secret number, and may have been sent before the relay was killed.
+#[test]
+fn relayed_ack_keeps_evidence_of_death() {
+    let mut swim = five();
+    lose_link(&mut swim, START, Closed);
+    hear(&mut swim, START, "a", &ack(u64::MAX / 3), &[]);
+    assert!(is_proven(&mut swim, START, Refused));
+}

@@ -357,6 +357,20 @@ impl Connections {
         }
     }
 
+    /// Dials a member that is connected, but whose address is not validated. An answer over the
+    /// existing connection proves nothing, because the member may have opened it from anywhere.
+    pub(super) fn validate_address(&mut self, context: &mut Context<'_>, id: &MemberId) {
+        let member = context.swim.member(id.as_str());
+        let is_needed = member.is_some_and(|it| it.state().is_live() && !it.is_reached());
+        if !is_needed || !self.is_connected(id) || self.dials.is_dialed(id) {
+            return;
+        }
+        if let Some(addr) = self.dials.address(context, id) {
+            let link = context.admission.dial_member(context.now, id, addr);
+            self.dials.start(id, link, Vec::new());
+        }
+    }
+
     /// Returns whether there is a proven connection with a member that carries frames.
     pub(super) fn is_connected(&self, id: &MemberId) -> bool {
         self.with_member(id).any(|(_, open)| open.is_shared())
