@@ -114,6 +114,11 @@ impl Acceptor {
         echo: Option<[u8; 32]>,
     ) -> Result<(), Code> {
         let pending = self.pending.get(&join).ok_or(Code::NotPending)?;
+        // A dial-back can outlive its join, and the joiner chooses the join id. So a later join with
+        // that id may advertise another address, of which this connection proves nothing.
+        if pending.stage != Stage::DialedBack(link) {
+            return Err(Code::NotPending);
+        }
         let first = links.connection(pending.link.id());
         let ours = first.and_then(Connection::ours).ok_or(Code::NotPending)?;
         let joiner = &pending.peer;

@@ -594,3 +594,36 @@ fn a_joiner_that_is_busy_elsewhere_does_not_hold_up_the_others() {
     world.pass(Duration::from_secs(1));
     world.assert_idle(0);
 }
+
+/// The joiner delays its answer to a dial-back until the join has timed out. Then it joins with the
+/// same join id, and nobody answers at its address.
+#[test]
+fn stale_dial_back_validates_no_address() {
+    let mut world = World::tls(2);
+    let nowhere = SocketAddr::new(world.nodes[0].addr.ip(), 1);
+    world.black_holes.insert(nowhere);
+    let within = PENDING_TIMEOUT - Duration::from_secs(1);
+    world.nodes[0].verdict = JoinVerdict::AskOldAddress(OldAddress {
+        addr: nowhere,
+        within,
+        pause: None,
+    });
+    world.join(1, 0);
+    world.meddle = Some(Box::new(|from, frame| {
+        from != 1 || !matches!(frame, Frame::Hello { .. })
+    }));
+    world.pass(within);
+    let (from, delayed) = world.frames.last().cloned().unwrap();
+    assert!(from == 1 && matches!(delayed, Frame::Hello { .. }));
+    let dial_back = LinkId::dialed(1);
+    world.meddle = None;
+    world.pass(Duration::from_secs(1));
+    assert_eq!(world.outcomes(1).len(), 1, "the first join has ended");
+
+    world.nodes[0].verdict = JoinVerdict::GoOn;
+    world.black_holes.insert(world.nodes[1].addr);
+    world.nodes[1].admission.shared.secrets = Secrets::new(seed(1));
+    world.join(1, 0);
+    world.inject(0, dial_back, delayed);
+    assert!(world.committed(0).is_empty());
+}
