@@ -210,7 +210,8 @@ impl Calling {
             }
             Phase::Sending(None) => {
                 self.lines.end(&call.subject, call.message.len);
-                self.window += call.message.len;
+                // The peer may have filled the window with credit in the meantime.
+                self.window = self.window.saturating_add(call.message.len);
                 self.begun -= 1;
                 self.renumbered.remove(&call.id);
                 self.calls.remove(&id);

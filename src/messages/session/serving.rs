@@ -390,7 +390,8 @@ impl Serving {
                 // is not sent.
                 self.backlog -= message.wire_len() - sent.unwrap_or(0);
                 if sent.is_none() {
-                    self.window += message.len;
+                    // The peer may have filled the window with credit in the meantime.
+                    self.window = self.window.saturating_add(message.len);
                 }
                 self.fail(id, failure, agenda);
             }

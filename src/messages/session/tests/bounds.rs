@@ -2,7 +2,7 @@
 //! nothing.
 
 use super::*;
-use crate::wire::{Encoding, RequestHead};
+use crate::wire::{Encoding, RequestHead, WINDOW_LEN_MAX};
 
 pub(super) const OPTIONS: SessionOptions = SessionOptions {
     message_len_max: 64 * 1024,
@@ -161,4 +161,70 @@ fn calls_begun_and_given_up_while_nothing_is_read_leave_nothing_behind() {
         check(&mut end);
     }
     assert!(end.session.calls() <= 16 && end.session.streams() <= 8);
+}
+
+/// The length of a message, of which [`OVERFLOW_COUNT`] have more bytes than a window can count.
+const OVERFLOW_LEN: u32 = 4 << 20;
+const OVERFLOW_COUNT: u64 = 1_024;
+
+/// Returns a listener whose peer offers the largest windows, and does not read a byte.
+fn with_largest_windows() -> End {
+    let mut end = End::new(Side::Listener, SessionOptions::default());
+    let settings = Settings {
+        requests_window: WINDOW_LEN_MAX,
+        replies_window: WINDOW_LEN_MAX,
+        calls_max: u32::MAX,
+        ..SessionOptions::default().settings()
+    };
+    end.put_frame(0, &Frame::Settings(settings));
+    end
+}
+
+#[test]
+fn cancelled_replies_overflow_no_window() {
+    let mut end = with_largest_windows();
+    let reply = Message::plain(vec![0; OVERFLOW_LEN as usize].into());
+    for number in 1..=OVERFLOW_COUNT {
+        end.put_frame(number * 2, &request(true, 0, 0));
+    }
+    for event in end.events() {
+        if let Event::Called(called) = event {
+            end.session.answer(START, called.id, Ok(reply.clone()));
+            let credit = Frame::Credit {
+                requests: 0,
+                replies: OVERFLOW_LEN,
+                streams: 0,
+            };
+            end.put_frame(0, &credit);
+        }
+    }
+    for number in 1..=OVERFLOW_COUNT {
+        end.put_frame(number * 2, &Frame::Cancel);
+    }
+    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.calls(), 0);
+}
+
+#[test]
+fn expired_requests_overflow_no_window() {
+    let mut end = with_largest_windows();
+    let message = Message::plain(vec![0; OVERFLOW_LEN as usize].into());
+    for _ in 0..OVERFLOW_COUNT {
+        let call = NewCall {
+            subject: "x",
+            message: message.clone(),
+            wants_reply: true,
+            deadline: LATER,
+        };
+        end.session.call(START, call).unwrap();
+        let credit = Frame::Credit {
+            requests: OVERFLOW_LEN,
+            replies: 0,
+            streams: 0,
+        };
+        end.put_frame(0, &credit);
+    }
+    end.session.handle_timeout(LATER);
+    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.calls(), 0);
 }
