@@ -19,7 +19,7 @@ use phalanx_trust::{ClientAuth, Trust, TrustPem};
 
 pub(super) const SIZE: usize = 3;
 /// This is for steps that take milliseconds on an idle machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The CA that signs the certificates.
 pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -61,6 +61,22 @@ pub(super) struct Cluster {
     pub(super) taps: Vec<Arc<Tap>>,
     /// The certificates, by node. A restarted node keeps its certificate.
     trusts: Vec<Trust>,
+    options: ClusterOptions,
+}
+
+/// The settings in which clusters differ.
+pub(super) struct ClusterOptions {
+    pub(super) sync_interval: Duration,
+    pub(super) udp: bool,
+}
+
+impl Default for ClusterOptions {
+    fn default() -> Self {
+        Self {
+            sync_interval: Params::lan().sync_interval,
+            udp: true,
+        }
+    }
 }
 
 /// The records that one node has of all members.
@@ -69,6 +85,11 @@ pub(super) type View = Vec<(MemberRecord, MemberState)>;
 impl Cluster {
     /// Starts three nodes that know each other. The last one was restarted once.
     pub(super) async fn form() -> Self {
+        Self::form_with(ClusterOptions::default()).await
+    }
+
+    /// Like [`Cluster::form`], but with these settings.
+    pub(super) async fn form_with(options: ClusterOptions) -> Self {
         let authority = Authority::new("cluster");
         let mut cluster = Self {
             trusts: (0..SIZE)
@@ -77,6 +98,7 @@ impl Cluster {
             authority,
             nodes: Vec::new(),
             taps: Vec::new(),
+            options,
         };
         for host in 10..10 + SIZE {
             cluster
@@ -103,6 +125,7 @@ impl Cluster {
             probe_timeout: Duration::from_secs(2),
             failure_timeout: Duration::from_secs(60),
             suspicion_floor: Duration::from_secs(60),
+            sync_interval: self.options.sync_interval,
             ..Params::lan()
         };
         let builder = Node::builder()
@@ -111,6 +134,7 @@ impl Cluster {
             .advertise(tap.addr.to_string())
             .contact_point(self.taps[0].addr)
             .trust(self.trusts[number].clone())
+            .udp(self.options.udp)
             .membership(params);
         builder.start().await.unwrap()
     }

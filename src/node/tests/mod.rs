@@ -1,5 +1,6 @@
-//! Real nodes on loopback sockets, and attacks from the same host without credentials.
+//! Real nodes on loopback sockets, and attacks by outsiders and by a hostile member.
 
+mod byzantine;
 mod cluster;
 mod connections;
 mod datagrams;

@@ -69,6 +69,13 @@ impl Hostile<'_> {
         }
     }
 
+    /// Returns whether this node has verified an invention, so that it can be announced.
+    #[must_use]
+    pub fn is_verified(&self, invention: &Invention) -> bool {
+        let tag = invention.introduction.hash().tag();
+        self.0.certificates().find(&tag).is_some()
+    }
+
     /// Adds an invented member to the view of this node, which then tells the others about it. Each
     /// call makes a new version of the member.
     ///

@@ -1,0 +1,356 @@
+//! An admitted member attacks real nodes, through its own driver and real sockets. Each test shows
+//! that the attack has arrived, and that the honest nodes keep running with a correct view.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::net::UdpSocket;
+use tokio::time::{sleep, timeout};
+
+use super::cluster::{Cluster, ClusterOptions, PATIENCE, SIZE, until};
+use crate::{DEFAULT_CLUSTER, EventStream, Node, NodeEvent, Operator};
+use phalanx_gossip::member::{Incarnation, MemberId, MemberRecord, MemberState, Participation};
+use phalanx_gossip::wire::datagram::parse;
+use phalanx_gossip::wire::frame::WireKey;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, MessageKind, encode_message};
+use phalanx_gossip::wire::update::{AccusationKind, encode_record, record_body, record_statement};
+use phalanx_protocol::membership::{Event, Hostile, Invention, Stats, UNREACHED_MAX};
+use phalanx_protocol::seal::{EPOCH_JUMP_MAX, GossipKey};
+
+/// The pause before an attack is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The incarnation of forged records. No honest member refutes that often in a test.
+const FORGED_INCARNATION: u32 = 1_000_000;
+
+/// A cluster whose last member is hostile.
+struct Attack {
+    cluster: Cluster,
+    /// The events of the honest nodes.
+    events: Vec<EventStream>,
+}
+
+impl Attack {
+    async fn start(options: ClusterOptions) -> Self {
+        let cluster = Cluster::form_with(options).await;
+        let events = cluster.nodes[..SIZE - 1].iter().map(Node::events).collect();
+        let attack = Self { cluster, events };
+        let nodes = &attack.cluster.nodes;
+        let are_validated = || {
+            nodes.iter().all(|node| {
+                let members = node.members();
+                members[1..].iter().all(|member| member.is_reached())
+            })
+        };
+        until("all addresses are validated", are_validated, || {
+            attack.describe()
+        })
+        .await;
+        attack
+    }
+
+    fn honest(&self) -> &[Node] {
+        &self.cluster.nodes[..SIZE - 1]
+    }
+
+    fn attacker(&self) -> &Node {
+        &self.cluster.nodes[SIZE - 1]
+    }
+
+    fn describe(&self) -> String {
+        let stats: Vec<_> = self.honest().iter().map(stats).collect();
+        format!("{:?}, {stats:?}", self.cluster.views())
+    }
+
+    /// Runs one step of an attack in the attacker's driver, which then sends the outputs.
+    async fn run<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Hostile<'_>) -> T + Send + 'static,
+    ) -> T {
+        let result = self
+            .attacker()
+            .act(|core, now| step(&mut Hostile::new(core, now)));
+        result.await.expect("the attacker runs")
+    }
+
+    /// Repeats a step until it has had its effect, because datagrams and dials can fail.
+    async fn repeat(
+        &self,
+        step: impl Fn(&mut Hostile<'_>) + Clone + Send + 'static,
+        has_arrived: impl Fn() -> bool,
+    ) {
+        let repeated = async {
+            loop {
+                self.run(step.clone()).await;
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = until("the attack has arrived", has_arrived, || self.describe()) => {}
+            () = repeated => {}
+        }
+    }
+
+    /// Invents a member with the attacker's certificate, and adds it to the attacker's view.
+    async fn invent(&self, name: &str, addr: SocketAddr) -> Invention {
+        let trust = self.attacker().shared.trust().unwrap();
+        let id = MemberId::new(name).unwrap();
+        let mut invention = self.run(move |it| it.invent(&trust, &id, addr)).await;
+        let is_verified = || self.with_attacker(|it| it.is_verified(&invention));
+        until("the invention is verified", is_verified, String::new).await;
+        self.run(move |attacker| {
+            attacker.announce(&mut invention);
+            invention
+        })
+        .await
+    }
+
+    /// Borrows the attacker for a call that has no outputs.
+    fn with_attacker<T>(&self, call: impl FnOnce(&mut Hostile<'_>) -> T) -> T {
+        let shared = &self.attacker().shared;
+        let mut core = shared.core();
+        call(&mut Hostile::new(&mut core, shared.clock.now()))
+    }
+
+    /// Asserts that the honest nodes run, that news spreads between them, and that none of them was
+    /// ever removed from the view of another one.
+    async fn assert_unharmed(mut self) {
+        for node in self.honest() {
+            assert!(node.responds().await);
+            node.set_metadata("attack", "over").await.unwrap();
+        }
+        let is_known_to_all = |owner: &Node| {
+            let local = owner.local();
+            self.honest().iter().all(|node| {
+                node.member(local.id()).is_some_and(|member| {
+                    member.state() == MemberState::Alive && member.record() == local.record()
+                })
+            })
+        };
+        let agree = || self.honest().iter().all(is_known_to_all);
+        until("the honest nodes agree", agree, || self.describe()).await;
+
+        let honest: Vec<_> = self.honest().iter().map(id).collect();
+        for stream in &mut self.events {
+            while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
+                match event {
+                    NodeEvent::Happened(
+                        Event::MemberDied { record, .. } | Event::MemberLeft(record),
+                    ) => assert!(!honest.contains(&record.id), "{record:?} was removed"),
+                    NodeEvent::Missed(count) => panic!("{count} events were not checked"),
+                    _ => {}
+                }
+            }
+        }
+        self.cluster.stop().await;
+    }
+}
+
+fn id(node: &Node) -> MemberId {
+    node.local().id().clone()
+}
+
+fn stats(node: &Node) -> Stats {
+    Operator::new(node).stats().membership
+}
+
+/// Returns newer records of a member, each with another lie, signed by the attacker.
+fn forge_records(attacker: &Hostile<'_>, original: &MemberRecord) -> Vec<Vec<u8>> {
+    let changes: [fn(&mut MemberRecord); 4] = [
+        |record| record.participation = Participation::Left,
+        |record| record.addr.set_port(9),
+        |record| record.udp = false,
+        |record| record.generation = record.generation.next(),
+    ];
+    let forge = |change: fn(&mut MemberRecord)| {
+        let mut record = original.clone();
+        record.incarnation = Incarnation::new(FORGED_INCARNATION);
+        change(&mut record);
+        let statement = record_statement(DEFAULT_CLUSTER, &record_body(&record));
+        encode_record(&record, &attacker.sign(&statement))
+    };
+    changes.map(forge).to_vec()
+}
+
+#[tokio::test]
+async fn forged_records_change_no_view() {
+    for udp in [true, false] {
+        let options = ClusterOptions {
+            udp,
+            ..ClusterOptions::default()
+        };
+        let attack = Attack::start(options).await;
+        let victim = &attack.honest()[0];
+        let original = attack.honest()[1].local().record().clone();
+        let forgeries = attack.with_attacker(|it| forge_records(it, &original));
+        let count = forgeries.len() as u64;
+        let to = id(victim);
+        let send = move |attacker: &mut Hostile<'_>| {
+            if udp {
+                attacker.say(&to, &GossipMessage::Gossip, &forgeries);
+            } else {
+                let mut body = Vec::new();
+                encode_message(&GossipMessage::Gossip, &mut body);
+                body.extend(forgeries.concat());
+                attacker.gossip(&to, body);
+            }
+        };
+        let are_counted = || stats(victim).records.forged >= count;
+        attack.repeat(send, are_counted).await;
+
+        let member = victim.member(&original.id).unwrap();
+        assert!(member.record().incarnation.get() < FORGED_INCARNATION);
+        assert_eq!(member.record().generation, original.generation);
+        attack.assert_unharmed().await;
+    }
+}
+
+#[tokio::test]
+async fn false_accusations_remove_no_member() {
+    let attack = Attack::start(ClusterOptions::default()).await;
+    for kind in [AccusationKind::Suspect, AccusationKind::Dead] {
+        let refutations = |node| stats(node).swim.refutations;
+        let before: Vec<_> = attack.honest().iter().map(refutations).collect();
+        let all_have_refuted = || {
+            let mut nodes = attack.honest().iter().zip(&before);
+            nodes.all(|(node, before)| refutations(node) > *before)
+        };
+        let spared = id(attack.attacker());
+        let accuse = move |attacker: &mut Hostile<'_>| attacker.accuse_all_but(&spared, kind);
+        attack.repeat(accuse, all_have_refuted).await;
+    }
+    attack.assert_unharmed().await;
+}
+
+#[tokio::test]
+async fn invented_members_stay_within_limit() {
+    let attack = Attack::start(ClusterOptions::default()).await;
+    let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let addr = third_party.local_addr().unwrap();
+    // The attacker is the only validated member with its key, which allows two more.
+    let limit = UNREACHED_MAX + 2;
+    let mut inventions = Vec::new();
+    for number in 0..limit + 10 {
+        inventions.push(attack.invent(&format!("invented-{number}"), addr).await);
+    }
+    let inventions = Arc::new(Mutex::new(inventions));
+    for victim in attack.honest() {
+        let to = id(victim);
+        let inventions = Arc::clone(&inventions);
+        let announce = move |attacker: &mut Hostile<'_>| {
+            // On a slow machine, the attacker's own node may have declared some of them dead.
+            if attacker.live().len() < limit + 10 {
+                for invention in inventions.lock().unwrap().iter_mut() {
+                    attacker.announce(invention);
+                }
+            }
+            attacker.push_pull(&to);
+        };
+        let is_limit_reached = || stats(victim).records.crowded > 0;
+        attack.repeat(announce, is_limit_reached).await;
+
+        let members = victim.members();
+        let invented = members.iter().filter(|it| it.record().addr == addr);
+        let invented: Vec<_> = invented.collect();
+        assert!((1..=limit).contains(&invented.len()), "{}", invented.len());
+        assert!(invented.iter().all(|member| !member.is_reached()));
+    }
+    attack.assert_unharmed().await;
+}
+
+/// Returns the number of the first ping that `sender` sends to this socket.
+async fn receive_ping(socket: &UdpSocket, sender: &MemberId) -> u64 {
+    let mut buffer = [0; 2_048];
+    loop {
+        let len = socket.recv(&mut buffer).await.unwrap();
+        let datagram = parse(&buffer[..len]).unwrap();
+        let message = GossipBody::decode(datagram.body).unwrap().message;
+        if let GossipMessage::Ping {
+            probe, asked: None, ..
+        } = message
+            && datagram.header.sender == sender.as_str()
+        {
+            return probe;
+        }
+    }
+}
+
+#[tokio::test]
+async fn guessed_acks_validate_no_address() {
+    let attack = Attack::start(ClusterOptions::default()).await;
+    let victim = &attack.honest()[0];
+    let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let addr = third_party.local_addr().unwrap();
+    let mut invention = attack.invent("invented", addr).await;
+    let invented = MemberId::new("invented").unwrap();
+    let to = id(victim);
+    let sync = move |attacker: &mut Hostile<'_>| attacker.push_pull(&to);
+    let is_known = || victim.member(&invented).is_some();
+    attack.repeat(sync, is_known).await;
+    let to = id(victim);
+    let secret = timeout(PATIENCE, receive_ping(&third_party, &to)).await;
+    let secret = secret.expect("the victim pings a new member");
+
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let acks = || stats(victim).datagrams.received_by_kind[MessageKind::Ack as usize].datagrams;
+    let mut send_ack = async |probe| {
+        let ack = GossipMessage::Ack {
+            probe,
+            generation: victim.local().record().generation,
+            view: 0,
+            proof: None,
+        };
+        let payload = attack.with_attacker(|it| it.speak_as(&mut invention, &to, &ack));
+        let before = acks();
+        let target = attack.cluster.behind(0);
+        socket.send_to(&payload, target).await.unwrap();
+        until("the ack is counted", || acks() > before, String::new).await;
+    };
+    let is_validated = || victim.member(&invented).unwrap().is_reached();
+    for guess in 1..100 {
+        send_ack(guess).await;
+    }
+    assert!(!is_validated());
+
+    // The right number works, so the guesses have failed only because of their numbers.
+    send_ack(secret).await;
+    until("the address is validated", is_validated, String::new).await;
+    attack.assert_unharmed().await;
+}
+
+#[tokio::test]
+async fn junk_keys_block_no_rotation() {
+    // A rotation waits for three sync intervals if a member lies about its keys.
+    let options = ClusterOptions {
+        sync_interval: Duration::from_secs(1),
+        ..ClusterOptions::default()
+    };
+    let attack = Attack::start(options).await;
+    let active = |node: &Node| node.shared.core().keys().active();
+    let operator = Operator::new(&attack.honest()[0]);
+    let epoch = operator.gossip_keys().unwrap().active_epoch;
+    let mut compromised = vec![active(attack.attacker())];
+    for (victim, byte) in attack.honest().iter().zip(1..) {
+        let secret = [byte; 32];
+        let junk = [epoch, epoch + EPOCH_JUMP_MAX].map(|epoch| WireKey { epoch, secret });
+        let ids = junk.each_ref().map(|key| GossipKey::from(key).id());
+        compromised.extend(ids);
+        let to = id(victim);
+        let offer = move |attacker: &mut Hostile<'_>| {
+            if !attacker.show_keys(&to, junk.to_vec()) {
+                attacker.push_pull(&to);
+            }
+        };
+        let has_junk = || victim.shared.core().keys().ids().contains(&ids[0].0);
+        attack.repeat(offer, has_junk).await;
+    }
+
+    operator.rotate_keys().await.unwrap();
+    let is_rotated = || {
+        let key = active(&attack.honest()[0]);
+        !compromised.contains(&key) && attack.honest().iter().all(|node| active(node) == key)
+    };
+    until("all use a new key", is_rotated, || attack.describe()).await;
+    attack.assert_unharmed().await;
+}
