@@ -12,7 +12,10 @@ impl Swim {
     /// like any new record.
     pub fn admit(&mut self, now: Timestamp, record: &RecordRef<'_>) {
         let is_news = self.apply(now, &UpdateRef::Record(record.clone()));
-        if let Some(index) = self.view.members.find(record.id) {
+        // The view may have a newer record, whose address is not validated.
+        if let Some(index) = self.view.members.find(record.id)
+            && self.view.members.member(index).record().addr == record.addr
+        {
             self.updates(now).set_reached(index);
             self.probes(now).seat(index);
         }

@@ -218,3 +218,23 @@ fn ping_over_connection_validates_no_address() {
     }
     assert!(!swim.member("b").unwrap().is_reached());
 }
+
+/// A joiner passes the dial-back, and gossips a newer record before its join is committed.
+#[test]
+fn admission_validates_only_the_dialed_address() {
+    let mut swim = knows(Params::lan(), &[record("a", 1, 0)]);
+    let moved = MemberRecord {
+        addr: "192.0.2.1:53".parse().unwrap(),
+        ..record("b", 1, 5)
+    };
+    let update = encode_record(&moved, &[]);
+    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[update]);
+
+    hear_record(&mut swim, START, &record("b", 1, 0));
+    let member = swim.member("b").unwrap();
+    assert_eq!(member.record().addr, moved.addr);
+    assert!(!member.is_reached());
+
+    hear_record(&mut swim, START, &moved);
+    assert!(swim.member("b").unwrap().is_reached());
+}
