@@ -113,6 +113,7 @@ pub(super) fn config(
         return (node, None);
     }
     management.tls = check.management_tls(management_tls);
+    check.unused_client_ca(&management);
     check.base_path(&mut management);
     check.guards(&management);
     check.same_ports(&node, &management);
@@ -250,6 +251,13 @@ impl<'a> Check<'a> {
         {
             self.token(contacts, given);
         }
+        if node.token.is_none()
+            && let Some(place) = &self.findings.contact_token
+        {
+            let text =
+                format!("overrides the contact points at {place}, so the node has no join token");
+            self.warning(contacts, text, &format!("set {}", token.key));
+        }
     }
 
     fn token(&mut self, setting: &Setting, token: &Secret) {
@@ -337,6 +345,29 @@ impl<'a> Check<'a> {
                 .for_each(|clients| clients.is_required = asked == "need"),
         }
         Some(tls)
+    }
+
+    /// Reports client CAs that protect nothing. Without TLS and a token, that is an error, because
+    /// the metrics would be open.
+    fn unused_client_ca(&mut self, management: &Management) {
+        let authorities = self.at(".ssl.trustCertificate");
+        if !authorities.is_set() || management.has_client_ca() {
+            return;
+        }
+        if management.tls.is_some() {
+            let client_auth = self.at(".ssl.clientAuth");
+            let text = format!("has no effect, because {} is none", client_auth.key);
+            return self.warning(authorities, text, "use want or need, or remove the CAs");
+        }
+        let switch = self.at(".ssl.enabled");
+        let text = format!("has no effect, because {} is false", switch.key);
+        if management.token.is_some() {
+            self.warning(authorities, text, "switch TLS on, or remove the CAs");
+        } else {
+            let text = format!("{text}, so every client could read the metrics");
+            let remedy = "switch TLS on, set management.server.token, or remove the CAs";
+            self.problem(authorities, text, remedy);
+        }
     }
 
     /// Changes the prefix of all paths to the form `/phalanx`.

@@ -24,6 +24,10 @@ const CAMUNDA_TLS: &str = "camundasecuritytransportlayersecurity";
 const CAMUNDA_NETWORK: &str = "camundaclusternetwork";
 /// Camunda's name for `zeebe.broker.network.commandApi`, without separators.
 const CAMUNDA_COMMAND_API: &str = "camundaclusternetworkcommandapi";
+/// The sections in which a name like that of a token is probably for Phalanx, without separators.
+const NEARBY: [&str; 3] = ["zeebe", "camundacluster", "management"];
+/// Parts of names in these sections that have tokens for other services.
+const OTHER_SERVICES: [&str; 4] = ["backup", "exporter", "metricsexport", "zeebeclient"];
 /// The most wrong letters in a name outside of these sections.
 const SLIP_MAX: usize = 2;
 
@@ -73,16 +77,23 @@ impl Findings {
     }
 
     /// Adds a problem or a warning for a name outside of these sections, if it asks for TLS, is
-    /// nearly the name of a setting, or is in Camunda's section for the network.
+    /// nearly the name of a setting, looks like access control, or is in Camunda's section for the
+    /// network.
     pub(super) fn note_stray(&mut self, name: &str, value: &str, place: &Source, section: Role) {
         let word = collapse(name);
+        let access_control = misplaced_access_control(&word, section);
         if let Some(request) = Request::new(name, value, place, section) {
+            let is_always_reported = request.is_ours;
             self.requests.push(request);
-        } else if word.starts_with(CAMUNDA_COMMAND_API) {
+            if is_always_reported || access_control.is_none() {
+                return;
+            }
+        }
+        if word.starts_with(CAMUNDA_COMMAND_API) {
             let name = before(place, name);
             let text = format!("{name}belongs to Zeebe, and Phalanx ignores it");
             self.warnings.push(Problem::new(None, place, text, ""));
-        } else if let Some(key) = misspelled(&word) {
+        } else if let Some(key) = misspelled(&word).or(access_control) {
             let text = format!("{}is not read by Phalanx", before(place, name));
             let warning = Problem::new(None, place, text, did_you_mean(place, name, key));
             self.warnings.push(warning);
@@ -136,6 +147,29 @@ fn nearest(word: &str, section: &str) -> &'static Key {
     let names = names.filter(|name| name.word.starts_with(section));
     let nearest = names.min_by_key(distance);
     nearest.expect("every checked section has keys").key
+}
+
+/// Returns the key for access control that `word` has in a wrong section.
+fn misplaced_access_control(word: &str, section: Role) -> Option<&'static Key> {
+    let is_nearby = NEARBY.iter().any(|start| word.starts_with(start));
+    if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {
+        return None;
+    }
+    let word = word.trim_end_matches(|c: char| c.is_ascii_digit());
+    let has_same_end = |key: &Key| {
+        let end = key.path.rsplit('.').next().unwrap_or_default();
+        word.ends_with(&collapse(end))
+    };
+    let is_meant = |key: &&Key| {
+        if key.is_identity_rule() {
+            word.contains("peeridentity")
+        } else {
+            key.is_access_control() && has_same_end(key)
+        }
+    };
+    let is_management = word.starts_with("management");
+    let keys = schema::keys_of(section).filter(is_meant);
+    keys.min_by_key(|key| (!has_same_end(key), key.section.is_none() != is_management))
 }
 
 /// Returns the key that `word` probably means.

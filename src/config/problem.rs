@@ -102,6 +102,8 @@ pub(super) struct Findings {
     pub(super) requests: Vec<Request>,
     /// The value of each name of the switch for TLS, by the index of the name.
     pub(super) switches: BTreeMap<usize, (bool, Source)>,
+    /// The place of a contact point with a join token, even if another source overrides it.
+    pub(super) contact_token: Option<Source>,
     /// True if there is a setting only for this kind of node.
     pub(super) has_own: bool,
     /// A setting for the other kind of node.

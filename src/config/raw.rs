@@ -24,7 +24,9 @@ pub struct Node {
 pub enum Content {
     /// Keys and values in the order of the file.
     Mapping(Vec<(Name, Node)>),
-    /// A text, which is empty for null.
+    /// No value: nothing, `~` or `null`, without quotes.
+    Null,
+    /// A text.
     Scalar(String),
     /// A list.
     Sequence(Vec<Node>),
@@ -55,7 +57,7 @@ const NODE_SIZE: usize = 168;
 /// The deepest nesting.
 const DEPTH_MAX: usize = 64;
 
-/// Returns the tree of a text with one document. An empty text is an empty scalar.
+/// Returns the tree of a text with one document. An empty text is null.
 pub fn parse(text: &str) -> Result<Node, SyntaxError> {
     Builder::new(text).document()
 }
@@ -93,7 +95,7 @@ impl<'t> Builder<'t> {
         }
         let empty = || Node {
             at: Position { line: 1, column: 1 },
-            content: Content::Scalar(String::new()),
+            content: Content::Null,
         };
         Ok(root.unwrap_or_else(empty))
     }
@@ -106,7 +108,7 @@ impl<'t> Builder<'t> {
         let (anchor, content) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 self.count(text.len(), span)?;
-                (anchor, Content::Scalar(scalar(&text, style)))
+                (anchor, scalar(&text, style))
             }
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
             Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
@@ -214,6 +216,7 @@ impl Node {
                     .map(|(name, node)| name.text.len() + node.size())
                     .sum()
             }
+            Content::Null => 0,
             Content::Scalar(text) => text.len(),
             Content::Sequence(items) => items.iter().map(Self::size).sum(),
         };
@@ -242,20 +245,20 @@ fn merge(merged: &mut Vec<(Name, Node)>, value: Node) -> Result<(), SyntaxError>
             Ok(())
         }
         Content::Sequence(items) => items.into_iter().try_for_each(|item| merge(merged, item)),
-        Content::Scalar(_) => Err(SyntaxError {
+        Content::Null | Content::Scalar(_) => Err(SyntaxError {
             at: value.at,
             message: "<< needs a mapping".to_owned(),
         }),
     }
 }
 
-/// Returns the text of a scalar. It is empty for an unquoted null.
-fn scalar(text: &str, style: ScalarStyle) -> String {
+/// Returns the content of a scalar.
+fn scalar(text: &str, style: ScalarStyle) -> Content {
     let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
     if is_null {
-        String::new()
+        Content::Null
     } else {
-        text.to_owned()
+        Content::Scalar(text.to_owned())
     }
 }
 
@@ -302,6 +305,7 @@ mod tests {
                     entries.iter().map(entry).collect::<Vec<_>>().join(", ")
                 )
             }
+            Content::Null => format!("null@{}", node.at),
             Content::Scalar(text) => format!("{text:?}@{}", node.at),
             Content::Sequence(items) => {
                 format!(
@@ -315,8 +319,8 @@ mod tests {
     #[test]
     fn scalars_stay_text_and_everything_has_a_position() {
         for (text, expected) in [
-            ("", "\"\"@1:1"),
-            ("# only a comment\n", "\"\"@1:1"),
+            ("", "null@1:1"),
+            ("# only a comment\n", "null@1:1"),
             ("a: 007\n", "{a@1:1: \"007\"@1:4}"),
             (
                 "a: 1_000 # so\nb: on\n",
@@ -324,7 +328,7 @@ mod tests {
             ),
             (
                 "a:\n  b: \"~\"\n  c: ~\n",
-                "{a@1:1: {b@2:3: \"~\"@2:6, c@3:3: \"\"@3:6}}",
+                "{a@1:1: {b@2:3: \"~\"@2:6, c@3:3: null@3:6}}",
             ),
             ("a: [x, 'y']\n", "{a@1:1: [\"x\"@1:5, \"y\"@1:8]}"),
             (

@@ -29,7 +29,8 @@ pub(super) struct Given {
     /// The whole text under `None`, or the elements of a list by their numbers, each with its
     /// place.
     texts: BTreeMap<Option<usize>, (String, Source)>,
-    /// A placeholder, or an element of identity rules, without a value.
+    /// The error for a value that is missing, such as an empty placeholder. It is only reported if
+    /// no other source overrides the value.
     pub(super) unset: Option<String>,
     pub(super) form: Form,
 }
@@ -39,6 +40,8 @@ pub(super) struct Given {
 pub(super) enum Form {
     /// `[]`.
     EmptyList,
+    /// A key of YAML or JSON without a value.
+    Null,
     /// A scalar of YAML or JSON with a placeholder.
     Placeholder,
     /// Any other scalar of YAML or JSON.
@@ -187,6 +190,8 @@ impl<'a> Reader<'a> {
             if !tree::is_section(path) {
                 let form = if leaf.is_empty_list {
                     Form::EmptyList
+                } else if leaf.is_null {
+                    Form::Null
                 } else if leaf.text.contains("${") {
                     Form::Placeholder
                 } else {
@@ -206,9 +211,9 @@ impl<'a> Reader<'a> {
     /// Reads the text at `place` with the name at `named`.
     fn take(&mut self, name: &str, text: &str, mut form: Form, place: Source, named: &Source) {
         let found = schema::find(name, self.section);
-        let is_access_control = found.is_some_and(|found| found.key.is_access_control());
+        let rejects_blank = found.is_some_and(|found| found.key.rejects_blank());
         let expanded = match self.placeholders {
-            Some(placeholders) if is_access_control => placeholders.expand_non_empty(text),
+            Some(placeholders) if rejects_blank => placeholders.expand_non_empty(text),
             Some(placeholders) => placeholders.expand(text),
             None => Ok(text.to_owned()),
         };
@@ -232,6 +237,9 @@ impl<'a> Reader<'a> {
             let warning = Problem::new(None, &place, text, "");
             return self.findings.warnings.push(warning);
         }
+        if key.row.kind == Kind::ContactPoint && expanded.as_deref().unwrap_or(text).contains('@') {
+            self.findings.contact_token = Some(place.clone());
+        }
         let (mut text, mut unset) = match expanded {
             // Otherwise, all brokers would be node 0, and TLS would be off.
             Ok(blank) if blank.trim().is_empty() && text.contains("${") && key.is_vital() => {
@@ -251,6 +259,11 @@ impl<'a> Reader<'a> {
                 }
                 _ => {}
             }
+        }
+        let mut unset = unset.map(|missing| format!("{missing} has no value"));
+        let is_intended = form == Form::Null || (form == Form::EmptyList && key.row.is_list);
+        if rejects_blank && place.is_file() && !is_intended && text.trim().is_empty() {
+            unset.get_or_insert_with(|| "is empty".to_owned());
         }
         if key.is_tls_switch()
             && let Some(is_on) = parse::boolean(text.trim())

@@ -116,6 +116,10 @@ impl Configuration {
             tracing::warn!("{warning}");
         }
         let held = self.settings();
+        let problems = held.validate_reload(&settings);
+        if !problems.is_empty() {
+            return Err(ConfigError::Settings { problems, warnings }.into());
+        }
         let changed = held.changed(&settings);
         let (applied, needs_restart): (Vec<_>, Vec<_>) =
             changed.into_iter().partition(|key| is_reloaded(key));

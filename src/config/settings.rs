@@ -27,6 +27,8 @@ const SHOWN_LEN_MAX: usize = 80;
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     settings: Vec<Setting>,
+    /// The keys that reject empty texts and are written without a value, each with its place.
+    bare_keys: Vec<(&'static Key, Source)>,
 }
 
 /// A key, its value, and the source of the value.
@@ -74,6 +76,7 @@ impl Settings {
         environment: &[Given],
         findings: &mut Findings,
     ) -> Self {
+        let mut bare_keys = Vec::new();
         let resolve = |key: &'static Key| {
             let [variable, beneath] = [environment, file].map(|layer| {
                 let mut layer = layer.iter();
@@ -83,7 +86,8 @@ impl Settings {
                 validate_override(variable, beneath, findings);
             }
             match variable.or(beneath) {
-                Some(blank) if blank.is_blank() && key.is_access_control() => {
+                Some(blank) if blank.is_blank() && key.rejects_blank() => {
+                    bare_keys.push((key, blank.place.clone()));
                     Setting::default_of(key)
                 }
                 Some(blank) if blank.is_blank() => {
@@ -95,7 +99,10 @@ impl Settings {
             }
         };
         let settings = schema::keys_of(section).map(resolve).collect();
-        Self { settings }
+        Self {
+            settings,
+            bare_keys,
+        }
     }
 
     /// Returns all settings.
@@ -128,6 +135,20 @@ impl Settings {
         changed.map(|(old, _)| old.key.path.clone()).collect()
     }
 
+    /// Returns a problem for each security setting that loses its value because `new` has only its
+    /// key. A template without quotes renders a missing secret like this.
+    pub(super) fn validate_reload(&self, new: &Self) -> Vec<Problem> {
+        let changed = self.changed(new);
+        let bare_keys = new.bare_keys.iter();
+        let lost = bare_keys.filter(|(key, _)| changed.contains(&key.path));
+        lost.map(|(key, place)| {
+            let text = "is empty, but the running node has a value";
+            let remedy = format!("give it a value. {}", removal_hint(key));
+            Problem::new(Some(key), place, text, remedy)
+        })
+        .collect()
+    }
+
     /// Returns these settings, but with the values of `new` for all keys that `is_taken` accepts.
     pub(super) fn with(mut self, new: &Self, is_taken: impl Fn(&str) -> bool) -> Self {
         for (held, new) in self.settings.iter_mut().zip(&new.settings) {
@@ -150,9 +171,8 @@ impl Setting {
     /// default.
     fn new(given: &Given, findings: &mut Findings) -> Self {
         let Given { key, place, .. } = given;
-        if let Some(placeholder) = &given.unset {
-            let text = format!("{placeholder} has no value");
-            let remedy = if key.is_access_control() {
+        if let Some(text) = &given.unset {
+            let remedy = if key.rejects_blank() {
                 format!("give it a value. {}", removal_hint(key))
             } else {
                 "set this environment variable, or write the value into the file".to_owned()
@@ -333,17 +353,16 @@ impl Setting {
     }
 }
 
-/// Adds a problem if an empty `variable` would remove access control that the file has. If it
-/// overrides nothing, this adds a warning.
+/// Adds a problem if an empty `variable` would reset a security setting of the file. If it
+/// changes nothing, this adds a warning.
 fn validate_override(variable: &Given, in_file: Option<&Given>, findings: &mut Findings) {
     let key = variable.key;
     let Some(place) = variable.first_empty() else {
         return;
     };
-    let in_file = in_file.filter(|given| given.has_value());
-    let is_lost = |given: &&Given| {
-        key.is_access_control() || (has_contact_token(given) && !variable.has_value())
-    };
+    let in_file = in_file.filter(|given| given.has_value() && !is_default(given));
+    let is_lost =
+        |given: &&Given| key.rejects_blank() || (has_contact_token(given) && !variable.has_value());
     if let Some(in_file) = in_file.filter(is_lost) {
         let text = format!("is empty, but overrides the value at {}", in_file.place);
         let remedy = format!(
@@ -352,12 +371,18 @@ fn validate_override(variable: &Given, in_file: Option<&Given>, findings: &mut F
         );
         let problem = Problem::new(Some(key), place, text, remedy);
         findings.problems.push(problem);
-    } else if key.is_access_control() {
+    } else if key.rejects_blank() {
         let text = "is empty, so it has no effect";
         let remedy = "give the variable a value, or unset it";
         let warning = Problem::new(Some(key), place, text, remedy);
         findings.warnings.push(warning);
     }
+}
+
+/// Returns whether the value is the default of its key.
+fn is_default(given: &Given) -> bool {
+    let default = given.key.row.default;
+    !default.is_empty() && matches!(given.texts()[..], [(text, _)] if text.trim() == default)
 }
 
 /// Returns whether one of the contact points has the join token.

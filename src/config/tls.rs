@@ -84,7 +84,7 @@ pub(super) struct Request {
     /// or for clients.
     is_sure: bool,
     /// True if it can only be for Phalanx, so that it always causes a warning.
-    is_ours: bool,
+    pub(super) is_ours: bool,
 }
 
 impl Request {

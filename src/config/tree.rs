@@ -14,6 +14,8 @@ pub(super) struct Leaf<'n> {
     pub(super) text: &'n str,
     /// True for `[]`.
     pub(super) is_empty_list: bool,
+    /// True for a key without a value, but not for `""`.
+    pub(super) is_null: bool,
     pub(super) at: Position,
     /// The position of its name, or of the element of a list.
     pub(super) named: Position,
@@ -47,13 +49,14 @@ fn add<'n>(node: &'n Node, named: Position, path: String, leaves: &mut Vec<Leaf<
             return;
         }
         Content::Scalar(text) => text,
-        Content::Mapping(_) | Content::Sequence(_) => "",
+        Content::Mapping(_) | Content::Null | Content::Sequence(_) => "",
     };
     let at = node.at;
     leaves.push(Leaf {
         path,
         text,
         is_empty_list: matches!(node.content, Content::Sequence(_)),
+        is_null: matches!(node.content, Content::Null),
         at,
         named,
     });

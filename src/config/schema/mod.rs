@@ -222,21 +222,36 @@ impl Key {
         matches!(self.row.kind, Kind::Rule(_))
     }
 
-    /// Returns whether a node accepts more peers or clients if the key has no value. A missing
-    /// secret often arrives as an empty variable, so an empty text never removes such a setting.
+    /// Returns whether the key is a token, an identity rule or the revocation file.
     pub(super) fn is_access_control(&self) -> bool {
-        let ends = [
-            ".token",
-            ".tokenFile",
-            ".revokedCertificatesPath",
-            ".ssl.trustCertificate",
-        ];
+        let ends = [".token", ".tokenFile", ".revokedCertificatesPath"];
         self.is_identity_rule() || ends.iter().any(|end| self.path.ends_with(end))
+    }
+
+    /// Returns whether the default of the key can be less secure than a value. A missing secret
+    /// often arrives as an empty text, so an empty text never resets such a setting.
+    pub(super) fn rejects_blank(&self) -> bool {
+        let ends = [
+            ".clientAuth",
+            ".dialBack",
+            ".filePermissions",
+            ".hostnameVerification",
+            ".onCertificateExpiry",
+            ".requirePostQuantum",
+            ".ssl.certificate",
+            ".ssl.certificatePrivateKey",
+            ".ssl.enabled",
+            ".ssl.keyStore",
+            ".ssl.trustCertificate",
+            ".systemRoots",
+            ".udpEnabled",
+        ];
+        self.is_access_control() || ends.iter().any(|end| self.path.ends_with(end))
     }
 
     /// Returns whether the key is about authentication or encryption.
     pub(super) fn is_security(&self) -> bool {
-        let parts = [".security.", ".ssl.", ".udpEnabled"];
+        let parts = [".security.", ".ssl."];
         parts.iter().any(|part| self.path.contains(part))
     }
 

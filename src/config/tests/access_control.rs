@@ -1,4 +1,4 @@
-//! An empty text never removes a token, an identity rule or the revocation file silently.
+//! No security setting is lost silently, for example through an empty text.
 
 use std::fs;
 
@@ -11,13 +11,29 @@ use phalanx_trust::RuleKind;
 const RULES: &str = "zeebe.broker.network.security.peerIdentity.commonName";
 const BLANKS: [&str; 3] = ["", "  ", "\n"];
 
-/// Returns each name of each key for access control, with the kind of node that reads it.
+/// Returns each name of each key that must reject empty texts, with the kind of node that reads it.
 fn names() -> Vec<(Role, &'static Key, &'static str)> {
-    let parts = [".token", ".peerIdentity.", ".revoked", ".trustCertificate"];
+    let parts = [
+        ".token",
+        ".peerIdentity.",
+        ".revoked",
+        ".trustCertificate",
+        ".udpEnabled",
+        ".clientAuth",
+        ".ssl.certificate",
+        ".ssl.keyStore",
+        ".ssl.enabled",
+        ".hostnameVerification",
+        ".requirePostQuantum",
+        ".systemRoots",
+        ".dialBack",
+        ".filePermissions",
+        ".onCertificateExpiry",
+    ];
     let mut names = Vec::new();
     for section in [Role::Broker, Role::Gateway] {
         for key in schema::keys_of(section) {
-            if parts.iter().any(|part| key.path.contains(part)) {
+            if parts.iter().any(|part| key.path.contains(part)) && !key.path.ends_with("Password") {
                 let paths = key.aliases.iter().chain([&key.path]);
                 names.extend(paths.map(|path| (section, key, path.as_str())));
             }
@@ -29,6 +45,12 @@ fn names() -> Vec<(Role, &'static Key, &'static str)> {
 
 fn valid_value(key: &Key) -> &'static str {
     match key.row.kind {
+        Kind::Bool if key.row.default == "true" => "false",
+        Kind::Bool => "true",
+        Kind::Choice(words) => words
+            .iter()
+            .rfind(|word| **word != key.row.default)
+            .unwrap(),
         Kind::Path => "/etc/phalanx/file",
         Kind::Rule(RuleKind::Ip) => "10.0.0.1",
         Kind::Rule(RuleKind::Uri) => "spiffe://example.org/node",
@@ -91,7 +113,16 @@ fn empty_variable_cannot_override_a_value() {
 fn empty_variable_without_override_warns() {
     for (section, key, name) in names() {
         let variable = schema::variable(name);
-        for yaml in ["", &format!("{}:", key.path), &format!("{}: []", key.path)] {
+        let default = if key.row.is_list {
+            "[]"
+        } else {
+            key.row.default
+        };
+        for yaml in [
+            "",
+            &format!("{}:", key.path),
+            &format!("{}: {default}", key.path),
+        ] {
             let (_, warnings) = show(section, yaml, &[(&variable, "")]).unwrap();
             assert_eq!(warnings.lines().count(), 1, "{variable}: {warnings}");
             assert!(warnings.contains("is empty"), "{variable}: {warnings}");
@@ -121,12 +152,12 @@ fn empty_rule_in_file_is_an_error() {
 fn only_empty_list_removes_rules() {
     let yaml = format!("{RULES}: [a]");
     assert!(rules(&yaml, &[(RULES, "[]")]).is_empty());
-    for (later, count) in [("[]", 0), ("", 1), ("''", 1)] {
+    for (later, count) in [("[]", Some(0)), ("", Some(1)), ("''", None)] {
         let roots = [&yaml, &format!("{RULES}: {later}")].map(|it| raw::parse(it).unwrap());
         let file = Path::new("c.yaml");
         let loaded = load_mappings(Role::Broker, file, &roots.each_ref(), std::iter::empty());
-        let settings = loaded.unwrap().settings;
-        assert_eq!(settings.ending(RULES).values.len(), count, "{later}");
+        let rules = loaded.map(|loaded| loaded.settings.ending(RULES).values.len());
+        assert_eq!(rules.ok(), count, "{later}");
     }
 }
 
@@ -162,15 +193,108 @@ fn contact_point_token_cannot_vanish() {
 
 #[test]
 fn empty_placeholder_for_security_default_warns() {
-    for end in ["udpEnabled", "security.hostnameVerification"] {
+    for end in ["security.trustAgeMax", "security.trustOverlap"] {
         let yaml = format!("zeebe.broker.network.{end}: ${{X:}}");
         let (_, warnings) = show(Role::Broker, &yaml, &[]).unwrap();
         assert!(warnings.contains("has its default"), "{end}: {warnings}");
     }
 }
 
+#[test]
+fn empty_text_in_file_is_an_error() {
+    for (section, key, name) in names() {
+        let mut texts = vec!["\"\"", "''", "'  '", "\"\\n\"", "|\n", "!!str", "{}"];
+        if !key.row.is_list {
+            texts.push("[]");
+        }
+        for text in texts {
+            let error = show(section, &format!("{name}: {text}"), &[]).unwrap_err();
+            for words in [&key.path, "c.yaml:", "is empty", "delete the key"] {
+                assert!(error.contains(words), "{name}: {text}: {error}");
+            }
+        }
+        let (_, warnings) = show(section, &format!("{name}:"), &[]).unwrap();
+        assert_eq!(warnings, "", "{name}");
+    }
+}
+
+#[test]
+fn variable_overrides_empty_text_in_file() {
+    assert_eq!(rules(&format!("{RULES}: ''"), &[(RULES, "a")]), ["a"]);
+}
+
+#[test]
+fn unused_client_ca_is_reported() {
+    let yaml = "management.server.ssl: {certificate: a, certificatePrivateKey: b, \
+        trustCertificate: c}";
+    let off = ("MANAGEMENT_SERVER_SSL_ENABLED", "false");
+    let error = show(Role::Broker, yaml, &[off]).unwrap_err();
+    assert!(error.contains("could read the metrics"), "{error}");
+    for variables in [
+        &[off, ("MANAGEMENT_SERVER_TOKEN", "8d6bff1b2c0e4a7f93")][..],
+        &[off, ("MANAGEMENT_SERVER_TOKENFILE", "/token")],
+        &[("MANAGEMENT_SERVER_SSL_CLIENTAUTH", "none")],
+    ] {
+        let (_, warnings) = show(Role::Broker, yaml, variables).unwrap();
+        assert!(warnings.contains("has no effect"), "{variables:?}");
+    }
+    assert_eq!(show(Role::Broker, yaml, &[]).unwrap().1, "");
+}
+
+#[test]
+fn misplaced_access_control_warns() {
+    for (name, meant) in [
+        ("camunda.cluster.token", "zeebe.broker.cluster.token?"),
+        ("camunda.cluster.token-file", "cluster.tokenFile?"),
+        ("zeebe.broker.token", "zeebe.broker.cluster.token?"),
+        ("management.token", "management.server.token?"),
+        ("management.tokenFile", "management.server.tokenFile?"),
+        ("zeebe.gateway.security.token", "cluster.token?"),
+        ("zeebe.peerIdentity.dns", "peerIdentity.dns?"),
+        ("camunda.cluster.peer-identity.common-name", "commonName?"),
+        ("management.revokedCertificatesPath", "CertificatesPath?"),
+    ] {
+        let switch = "zeebe.broker.network.security.enabled: false";
+        let yaml = format!("{switch}\n{name}: s3cret");
+        let (_, warnings) = show(Role::Broker, &yaml, &[]).unwrap();
+        assert!(warnings.contains(meant), "{name}: {warnings}");
+        assert!(!warnings.contains("s3cret"), "{warnings}");
+        let variable = schema::variable(name);
+        let (_, warnings) = show(Role::Broker, switch, &[(&variable, "s3cret")]).unwrap();
+        assert!(warnings.contains("is not read"), "{variable}: {warnings}");
+    }
+}
+
+#[test]
+fn tokens_of_other_services_do_not_warn() {
+    for name in [
+        "zeebe.broker.data.backup.azure.sasToken",
+        "zeebe.broker.exporters.a.args.token",
+        "management.dynatrace.metrics.export.api-token",
+        "camunda.client.auth.token",
+    ] {
+        let (_, warnings) = show(Role::Broker, &format!("{name}: a"), &[]).unwrap();
+        assert_eq!(warnings, "", "{name}");
+    }
+}
+
+#[test]
+fn overridden_contact_point_token_warns() {
+    let contacts = "zeebe.broker.cluster.initialContactPoints";
+    let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
+    let (_, warnings) = show(Role::Broker, &yaml, &[(contacts, "a:1")]).unwrap();
+    assert!(warnings.contains("has no join token"), "{warnings}");
+    assert!(!warnings.contains("8d6bff"), "{warnings}");
+    for variables in [
+        &[(contacts, "another-token@a:1")][..],
+        &[(contacts, "a:1"), ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "/a")],
+    ] {
+        assert_eq!(show(Role::Broker, &yaml, variables).unwrap().1, "");
+    }
+}
+
 #[tokio::test]
-async fn reload_rejects_an_empty_placeholder() {
+async fn reload_rejects_an_empty_value() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("c.yaml");
     fs::write(&file, format!("{RULES}: [a]")).unwrap();
@@ -180,12 +304,23 @@ async fn reload_rejects_an_empty_placeholder() {
     let (node, _events) = Node::start_watched(builder.config().unwrap())
         .await
         .unwrap();
-    fs::write(&file, format!("{RULES}: ['${{NO_SUCH_VARIABLE:}}']")).unwrap();
-    let result = configuration.reload(&node, true).await;
-    assert!(
-        matches!(result, Err(ReconfigureError::Config(_))),
-        "{result:?}"
-    );
-    assert_eq!(configuration.settings().ending(RULES).texts(), ["a"]);
+    for empty in ["['${NO_SUCH_VARIABLE:}']", "''", "", "~"] {
+        fs::write(&file, format!("{RULES}: {empty}")).unwrap();
+        let result = configuration.reload(&node, true).await;
+        assert!(
+            matches!(result, Err(ReconfigureError::Config(_))),
+            "{empty}: {result:?}"
+        );
+        assert_eq!(configuration.settings().ending(RULES).texts(), ["a"]);
+    }
+    // Removal on purpose stays possible, and other bare keys do not matter.
+    for yaml in [
+        format!("{RULES}: []"),
+        "management.server.token:".to_owned(),
+    ] {
+        fs::write(&file, yaml).unwrap();
+        let new = load_alone(Role::Broker, &file).unwrap().settings;
+        assert!(configuration.settings().validate_reload(&new).is_empty());
+    }
     node.abort().await;
 }

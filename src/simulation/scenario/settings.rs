@@ -56,7 +56,7 @@ fn node(value: &Json, at: Position) -> Node {
             )
         }
         Json::Array(items) => Content::Sequence(items.iter().map(|item| node(item, at)).collect()),
-        Json::Null => Content::Scalar(String::new()),
+        Json::Null => Content::Null,
         Json::String(text) => Content::Scalar(text.clone()),
         other => Content::Scalar(other.to_string()),
     };
