@@ -85,7 +85,7 @@ pub fn frame(bytes: &[u8]) {
     let Ok(frame) = Frame::decode(header, payload) else {
         return;
     };
-    let encoded = frame.encode();
+    let encoded = frame.encode().expect("the frame fits");
     assert!(
         encoded.len() <= bytes.len(),
         "nothing is shorter than our own encoding"
@@ -268,7 +268,10 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             lineage: Lineage([5; 16]),
         },
     ];
-    frames.iter().map(Frame::encode).collect()
+    frames
+        .iter()
+        .map(|frame| frame.encode().expect("the frame fits"))
+        .collect()
 }
 
 fn record() -> MemberRecord {

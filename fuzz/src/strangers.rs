@@ -303,7 +303,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                             steps.push_back((host, Step::Opened(number(link))));
                         }
                         Output::Send(link, frame) => {
-                            let encoded = frame.encode();
+                            let encoded = frame.encode().expect("the frame fits");
                             let payload = encoded[FRAME_HEADER_LEN..].to_vec();
                             let end = number(far[&(host, link)]);
                             steps.push_back((there, Step::Frame(end, encoded[3], payload)));

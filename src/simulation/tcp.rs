@@ -409,7 +409,9 @@ impl Tcp {
 }
 
 fn frame_segment(frame: &Frame) -> Segment {
-    Segment::Frame(Kind::of_frame(frame), frame.encode())
+    // A real driver would close the connection. Here, that would hide a fault of the protocol.
+    let bytes = frame.encode().expect("a node splits or cuts long frames");
+    Segment::Frame(Kind::of_frame(frame), bytes)
 }
 
 /// Returns whether segments of a connection can reach a node now.

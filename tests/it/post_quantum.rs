@@ -49,7 +49,7 @@ async fn a_classical_key_exchange_is_refused_where_policy_demands_it() {
                         code: Code::PostQuantumRequired,
                         after_ms: 0,
                     };
-                    assert_eq!(word, refused.encode());
+                    assert_eq!(word, refused.encode().unwrap());
                 }
                 (false, Ok(secured)) => {
                     let session = secured.session.unwrap();

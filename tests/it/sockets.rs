@@ -135,7 +135,7 @@ async fn a_tls_node_answers_a_frame_with_the_fixed_refusal_and_nothing_else() {
         hello: vec![0; 40_000],
         proof: Vec::new(),
     };
-    let bytes = hello.encode();
+    let bytes = hello.encode().unwrap();
     for byte in &bytes[..4] {
         peer.write_all(&[*byte]).await.unwrap();
     }
@@ -270,7 +270,11 @@ async fn a_tls_dialer_knows_a_plaintext_node_by_its_frames() {
         code: Code::Busy,
         after_ms: 0,
     };
-    accepted.stream.write_all(&frame.encode()).await.unwrap();
+    accepted
+        .stream
+        .write_all(&frame.encode().unwrap())
+        .await
+        .unwrap();
     let error = within(dialled).await.unwrap().err().unwrap();
     assert_eq!(error.code, Code::SecurityMismatch);
 }
@@ -371,7 +375,10 @@ async fn frames_split_over_many_segments_come_out_whole() {
         Frame::Probe { probe: 1, view: 2 },
         Frame::Body(vec![9; 300]),
     ];
-    let bytes: Vec<u8> = frames.iter().flat_map(Frame::encode).collect();
+    let bytes: Vec<u8> = frames
+        .iter()
+        .flat_map(|frame| frame.encode().unwrap())
+        .collect();
     for byte in bytes {
         peer.write_all(&[byte]).await.unwrap();
     }
@@ -383,7 +390,7 @@ async fn frames_split_over_many_segments_come_out_whole() {
 #[tokio::test]
 async fn an_oversize_header_ends_the_link_with_a_refusal() {
     let (mut link, mut peer) = Link::with_raw_peer().await;
-    let mut header = Frame::WantIntroduction.encode();
+    let mut header = Frame::WantIntroduction.encode().unwrap();
     let len = u32::try_from(FRAME_LEN_MAX + 1).unwrap();
     header[4..8].copy_from_slice(&len.to_be_bytes());
     peer.write_all(&header).await.unwrap();
@@ -394,7 +401,7 @@ async fn an_oversize_header_ends_the_link_with_a_refusal() {
         code: Code::ProtocolViolation,
         after_ms: 0,
     };
-    assert_eq!(answer, refused.encode());
+    assert_eq!(answer, refused.encode().unwrap());
 }
 
 #[tokio::test]
@@ -410,16 +417,16 @@ async fn an_unproven_peer_is_not_read_beyond_the_limit() {
         signature: Vec::new(),
     });
     let (mut link, mut peer) = Link::with_raw_peer().await;
-    peer.write_all(&hello.encode()).await.unwrap();
+    peer.write_all(&hello.encode().unwrap()).await.unwrap();
     assert_eq!(link.frame().await, hello);
-    peer.write_all(&more.encode()).await.unwrap();
+    peer.write_all(&more.encode().unwrap()).await.unwrap();
     assert_eq!(link.closed().await.code, Code::ProtocolViolation);
 
     let (mut link, mut peer) = Link::with_raw_peer().await;
-    peer.write_all(&hello.encode()).await.unwrap();
+    peer.write_all(&hello.encode().unwrap()).await.unwrap();
     assert_eq!(link.frame().await, hello);
     link.handle.lift_limit();
-    peer.write_all(&more.encode()).await.unwrap();
+    peer.write_all(&more.encode().unwrap()).await.unwrap();
     assert_eq!(link.frame().await, more);
 }
 
@@ -431,7 +438,7 @@ async fn a_stream_that_is_given_up_loses_nothing_that_came_behind_the_last_frame
         // violation of the protocol.
         let mut dialer = dialer.give_up().await;
         let words = b"no frame at all, but something else";
-        let said = [&Frame::Ready.encode()[..], words].concat();
+        let said = [&Frame::Ready.encode().unwrap()[..], words].concat();
         dialer.stream.write_all(&said).await.unwrap();
         dialer.stream.flush().await.unwrap();
         assert_eq!(listener.frame().await, Frame::Ready);
@@ -491,6 +498,18 @@ async fn a_peer_that_does_not_read_overflows_its_queue_and_is_cut() {
 }
 
 #[tokio::test]
+async fn link_rejects_oversized_frame_without_sending() {
+    let (link, mut peer) = Link::with_raw_peer().await;
+    let too_long = Frame::Body(vec![0; FRAME_LEN_MAX + 1]);
+    let result = link.handle.send(&too_long);
+    assert!(matches!(result, Err(link::SendError::Encode(_))));
+    drop(link.handle);
+    let mut received = Vec::new();
+    within(peer.read_to_end(&mut received)).await.unwrap();
+    assert!(received.is_empty());
+}
+
+#[tokio::test]
 async fn a_dropped_handle_sends_what_was_queued_then_closes() {
     let (link, mut peer) = Link::with_raw_peer().await;
     let page = Frame::Body(vec![5; 200_000]);
@@ -503,7 +522,10 @@ async fn a_dropped_handle_sends_what_was_queued_then_closes() {
     drop(link.handle);
     let mut received = Vec::new();
     within(peer.read_to_end(&mut received)).await.unwrap();
-    assert_eq!(received, [page.encode(), refused.encode()].concat());
+    assert_eq!(
+        received,
+        [page.encode().unwrap(), refused.encode().unwrap()].concat()
+    );
 }
 
 fn bind(addr: &str) -> Result<(Listener, Option<Udp>), BindError> {

@@ -26,7 +26,7 @@ use super::members::{Member, MemberIndex, MemberTable};
 use super::suspicion::Suspicions;
 use super::untrusted::Untrusted;
 use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};
-use crate::wire::frame::{DigestEntry, PageEntry, WireVerdict};
+use crate::wire::frame::{DigestEntry, PageEntry, WANTED_MEMBERS_MAX, WireVerdict};
 use crate::wire::message::Updates;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
 use phalanx_time::Timestamp;
@@ -97,7 +97,9 @@ impl View {
             .collect()
     }
 
-    /// Compares this view with the digest of another one.
+    /// Compares this view with the digest of another one. Only the first entry for each member
+    /// counts, so the answer is never larger than this view. It wants at most
+    /// [`WANTED_MEMBERS_MAX`] members, and the next sync gets the rest.
     #[must_use]
     pub fn compare(&self, theirs: &[DigestEntry]) -> Difference {
         let mut difference = Difference::default();
@@ -105,7 +107,8 @@ impl View {
         let by_hash = self.members.by_hash();
         let mut theirs_has = HashSet::default();
         let mut theirs_has_us = false;
-        for entry in theirs {
+        let mut seen = HashSet::default();
+        for entry in theirs.iter().filter(|entry| seen.insert(entry.id)) {
             let held = if entry.id == local.id_hash() {
                 theirs_has_us = true;
                 local
@@ -123,6 +126,7 @@ impl View {
             };
             compare_entry(held, entry, &mut difference);
         }
+        difference.want.truncate(WANTED_MEMBERS_MAX);
         if !theirs_has_us {
             difference.give.push(page_entry(local));
         }
@@ -134,11 +138,14 @@ impl View {
         difference
     }
 
-    /// Returns the entries of the live members with these id hashes, in the same order.
+    /// Returns the entries of the live members with these id hashes, in the same order. Each member
+    /// has one entry, even if its hash is repeated.
     #[must_use]
     pub fn pages_for(&self, ids: &[u64]) -> Vec<PageEntry> {
         let by_hash = self.members.by_hash();
+        let mut seen = HashSet::default();
         ids.iter()
+            .filter(|id| seen.insert(**id))
             .filter_map(|id| {
                 if *id == self.local.member().id_hash() {
                     return Some(page_entry(self.local.member()));

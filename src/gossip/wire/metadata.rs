@@ -45,7 +45,8 @@ impl SealedMetadata {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the bytes are not metadata, or exceed a limit of [`Metadata`].
+    /// [`DecodeError`] if the bytes are not metadata, repeat a key, or exceed a limit of
+    /// [`Metadata`].
     pub fn open(&self) -> Result<Metadata, DecodeError> {
         const WHAT: &str = "metadata";
         let malformed = DecodeError::Malformed { what: WHAT };
@@ -55,6 +56,10 @@ impl SealedMetadata {
         }
         let mut metadata = Metadata::default();
         for (key, value) in entries {
+            // Nodes store and pass on the bytes. A replaced value would not count for the limit.
+            if metadata.get(key).is_some() {
+                return Err(malformed);
+            }
             metadata.insert(key, value).map_err(|_| malformed)?;
         }
         Ok(metadata)

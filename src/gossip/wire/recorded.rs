@@ -84,7 +84,7 @@ fn recorded() -> Vec<(String, Vec<u8>)> {
     add("hello".to_owned(), hello().encode());
     add("introduction fields".to_owned(), fields().encode());
     for frame in one_of_each() {
-        add(format!("frame {}", frame.name()), frame.encode());
+        add(format!("frame {}", frame.name()), frame.encode().unwrap());
     }
     all
 }

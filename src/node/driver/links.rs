@@ -12,7 +12,7 @@ use super::Driver;
 use super::spans::Spans;
 use crate::quic::may_carry;
 use crate::transport::door::Secured;
-use crate::transport::link::{self, LinkEvent, LinkHandle};
+use crate::transport::link::{self, LinkEvent, LinkHandle, SendError};
 use crate::transport::room::Place;
 use crate::transport::{Transport, quic};
 use phalanx_gossip::wire::frame::Frame;
@@ -202,11 +202,17 @@ impl Driver {
         let Some(link) = self.links.get(&id) else {
             return;
         };
-        if let Err(overflow) = link.handle.send(frame) {
-            tracing::warn!(link = %id, %overflow, "closing a connection, because the other end does not read");
-            let overflows = &self.shared.counters.overflows;
-            overflows.fetch_add(1, Ordering::Relaxed);
-            self.overflowed.push(id);
+        match link.handle.send(frame) {
+            Ok(()) => return,
+            Err(SendError::Encode(error)) => {
+                tracing::warn!(link = %id, %error, "closing a connection, because a frame is too long");
+            }
+            Err(overflow @ SendError::Overflow) => {
+                tracing::warn!(link = %id, %overflow, "closing a connection, because the other end does not read");
+                let overflows = &self.shared.counters.overflows;
+                overflows.fetch_add(1, Ordering::Relaxed);
+            }
         }
+        self.overflowed.push(id);
     }
 }

@@ -69,7 +69,9 @@ impl Driver {
             quic.lift_limit();
         }
         let given_up = held.handle.give_up();
-        let first = first.map_or_else(Vec::new, |first| first.encode());
+        let first = first.map_or_else(Vec::new, |first| {
+            first.encode().expect("it is `Ready`, which has no payload")
+        });
         let messaging = Arc::clone(&self.shared.messaging);
         let report = self.report.clone();
         let carry = async move {

@@ -231,7 +231,10 @@ impl<'a> Injector<'a> {
         for victim in 0..SIZE {
             for dress in Dress::ALL {
                 for frames in self.intruder.frames(&mut self.forger) {
-                    let words: Vec<u8> = frames.iter().flat_map(Frame::encode).collect();
+                    let words: Vec<u8> = frames
+                        .iter()
+                        .flat_map(|frame| frame.encode().unwrap())
+                        .collect();
                     self.connect_one(victim, dress, &words).await;
                 }
             }

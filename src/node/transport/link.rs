@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use super::door::Stream;
 use super::{LINGER, LinkError, drain, tls};
 use phalanx_gossip::wire::codec::DecodeError;
-use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
+use phalanx_gossip::wire::frame::{EncodeError, FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::refusal::Code;
 
 /// The most bytes that may wait to be sent on one link.
@@ -53,10 +53,16 @@ pub enum LinkEvent {
     Frame(Frame),
 }
 
-/// Too many bytes wait, because the peer does not read. The frame was not queued. Close the link.
+/// The reason why a frame was not queued. Close the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("more than {QUEUE_LEN_MAX} bytes wait to be sent")]
-pub struct Overflow;
+pub enum SendError {
+    /// The frame is too long.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    /// Too many bytes wait, because the peer does not read.
+    #[error("more than {QUEUE_LEN_MAX} bytes wait to be sent")]
+    Overflow,
+}
 
 /// The driver's handle of a link. The link closes when this is dropped.
 #[derive(Debug)]
@@ -96,15 +102,15 @@ impl LinkHandle {
     ///
     /// # Errors
     ///
-    /// [`Overflow`] if more than [`QUEUE_LEN_MAX`] bytes would wait.
-    pub fn send(&self, frame: &Frame) -> Result<(), Overflow> {
+    /// [`SendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would wait.
+    pub fn send(&self, frame: &Frame) -> Result<(), SendError> {
         if !frame.is_handshake() {
             self.lift_limit();
         }
-        let bytes = frame.encode();
+        let bytes = frame.encode()?;
         let queued = self.shared.queued.fetch_add(bytes.len(), Ordering::Relaxed);
         if queued + bytes.len() > QUEUE_LEN_MAX {
-            return Err(Overflow);
+            return Err(SendError::Overflow);
         }
         let _ = self.queue.send(bytes);
         Ok(())
@@ -296,8 +302,7 @@ impl Writer {
     fn refuse(&mut self, code: Code) {
         self.frames.close();
         while self.frames.try_recv().is_ok() {}
-        self.burst
-            .extend(Frame::Refused { code, after_ms: 0 }.encode());
+        self.burst.extend(Frame::encode_refusal(code));
     }
 
     /// Writes the rest, and shuts the sending half.

@@ -70,11 +70,8 @@ pub async fn refuse_plaintext(mut stream: Socket) -> io::Result<Code> {
     if magic != FRAME_MAGIC {
         return Ok(Code::ProtocolViolation);
     }
-    let refused = Frame::Refused {
-        code: Code::SecurityMismatch,
-        after_ms: 0,
-    };
-    say_and_close(stream, &refused.encode()).await;
+    let refused = Frame::encode_refusal(Code::SecurityMismatch);
+    say_and_close(stream, &refused).await;
     Ok(Code::SecurityMismatch)
 }
 

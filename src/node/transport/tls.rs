@@ -198,7 +198,7 @@ async fn refuse(
     code: Code,
     error: impl Error + Send + Sync + 'static,
 ) -> LinkError {
-    let refused = Frame::Refused { code, after_ms: 0 }.encode();
+    let refused = Frame::encode_refusal(code);
     let error = io::Error::new(io::ErrorKind::InvalidData, error);
     if let Err(lost) = stream.write_all(&refused).await {
         tracing::debug!(%code, error = %lost, "the peer was gone before it got the refusal");

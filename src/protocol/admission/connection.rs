@@ -135,7 +135,7 @@ impl Connection {
         own_nonces: &BTreeSet<[u8; 32]>,
         frame: Frame,
     ) -> Result<Progress, Code> {
-        self.received_len += frame.encode().len();
+        self.received_len += frame.encoded_len();
         if self.received_len > UNPROVEN_LEN_MAX {
             return Err(Code::ProtocolViolation);
         }

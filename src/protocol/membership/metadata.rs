@@ -377,9 +377,11 @@ impl MetadataStore {
         }
     }
 
-    /// Sends the requested metadata that this node has.
+    /// Sends the requested metadata that this node has, each content once.
     pub(super) fn answer(&self, context: &mut Context<'_>, link: LinkId, tags: &[MetadataTag]) {
-        let contents = tags.iter().filter_map(|tag| {
+        let mut seen = BTreeSet::new();
+        let tags = tags.iter().filter(|tag| seen.insert(**tag));
+        let contents = tags.filter_map(|tag| {
             let content = self.by_tag.get(tag)?.content.as_ref()?;
             Some(content.sealed.clone())
         });

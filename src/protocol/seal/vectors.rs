@@ -65,7 +65,7 @@ fn docs_have_test_vectors() {
         scheme: 0x0807,
         signature: vec![7; 64],
     };
-    let payload = Frame::Introduction(introduction.clone()).encode();
+    let payload = Frame::Introduction(introduction.clone()).encode().unwrap();
 
     let record = MemberRecord {
         id: fields.id.clone(),

@@ -458,7 +458,7 @@ fn hear_its_own_cluster_name(world: &mut World, node: NodeId, input: Input) -> O
                 ..Hello::decode(&hello).ok()?
             };
             let hello = hello.encode();
-            Frame::Hello { hello, proof }.encode()
+            Frame::Hello { hello, proof }.encode().unwrap()
         }
         _ => bytes,
     };

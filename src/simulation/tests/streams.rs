@@ -25,7 +25,7 @@ fn send(network: &mut Network, to: EndId) {
     send_segment(
         network,
         to,
-        Segment::Frame(Kind::Control, Frame::Bye.encode()),
+        Segment::Frame(Kind::Control, Frame::Bye.encode().unwrap()),
     );
 }
 

@@ -95,7 +95,7 @@ fn assert_no_plaintext(capture: &Capture, first: usize) {
         code: Code::SecurityMismatch,
         after_ms: 0,
     };
-    let refusal = refusal.encode();
+    let refusal = refusal.encode().unwrap();
     let mut tls_streams = 0;
     let streams = capture.streams.iter();
     for stream in streams.filter(|stream| have_tls.contains(&stream.source.ip())) {

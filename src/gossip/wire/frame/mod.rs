@@ -48,6 +48,8 @@ pub const FINDINGS_MAX: usize = 128;
 /// The most introductions in one request.
 pub const WANTED_INTRODUCTIONS_MAX: usize = 128;
 
+/// The most members that a node asks for in one [`Frame::Want`]. An id hash takes up to 9 bytes.
+pub const WANTED_MEMBERS_MAX: usize = PAGE_LEN_MAX / 9;
 /// The most members in one request for metadata.
 pub const WANTED_METADATA_MAX: usize = 32;
 
@@ -274,6 +276,17 @@ pub enum Frame {
     WantMetadata(Vec<MetadataTag>),
 }
 
+/// A frame is too long to be sent. Close its connection, because the peer may wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the frame {frame} has {len} bytes, and the limit is {FRAME_LEN_MAX}")]
+#[non_exhaustive]
+pub struct EncodeError {
+    /// The name of the frame.
+    pub frame: &'static str,
+    /// The length of its payload in bytes.
+    pub len: usize,
+}
+
 /// The header of a frame, which is in its first [`FRAME_HEADER_LEN`] bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
@@ -306,12 +319,33 @@ impl FrameHeader {
 impl Frame {
     /// Returns the whole frame, including its header.
     ///
-    /// # Panics
+    /// # Errors
     ///
-    /// If the payload is longer than [`FRAME_LEN_MAX`]. To avoid this, split pages at
-    /// [`PAGE_LEN_MAX`].
+    /// [`EncodeError`] if the payload is longer than [`FRAME_LEN_MAX`]. Then close the connection.
+    /// To avoid this, split pages at [`PAGE_LEN_MAX`].
+    pub fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+        let bytes = self.encode_unchecked();
+        let len = bytes.len() - FRAME_HEADER_LEN;
+        if len > FRAME_LEN_MAX {
+            let frame = self.name();
+            return Err(EncodeError { frame, len });
+        }
+        Ok(bytes)
+    }
+
+    /// Returns a whole [`Frame::Refused`] without a delay. Its length is fixed, so it always fits.
     #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
+    pub fn encode_refusal(code: Code) -> Vec<u8> {
+        Self::Refused { code, after_ms: 0 }.encode_unchecked()
+    }
+
+    /// Returns the length of the whole frame in bytes, even if it is too long to be sent.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        self.encode_unchecked().len()
+    }
+
+    fn encode_unchecked(&self) -> Vec<u8> {
         let mut out = vec![0; FRAME_HEADER_LEN];
         let kind = match self {
             Self::Body(body) => {
@@ -329,12 +363,11 @@ impl Frame {
                 KINDS[usize::from(place)].0
             }
         };
-        let len = out.len() - FRAME_HEADER_LEN;
-        assert!(len <= FRAME_LEN_MAX, "a frame of {len} bytes");
+        let len = u32::try_from(out.len() - FRAME_HEADER_LEN).unwrap_or(u32::MAX);
         out[..2].copy_from_slice(&FRAME_MAGIC);
         out[2] = FRAME_VERSION;
         out[3] = kind;
-        out[4..8].copy_from_slice(&u32::try_from(len).expect("checked above").to_be_bytes());
+        out[4..8].copy_from_slice(&len.to_be_bytes());
         out
     }
 

@@ -138,7 +138,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
 #[test]
 fn every_frame_comes_back_as_it_was_sent() {
     for frame in one_of_each() {
-        let bytes = frame.encode();
+        let bytes = frame.encode().unwrap();
         assert_ne!(bytes[0], 0x16);
         assert_eq!(read(&bytes), Ok(frame));
     }
@@ -151,7 +151,11 @@ fn every_frame_is_in_the_manual() {
         return println!("skipped: the manual is not a part of this package");
     };
     for frame in one_of_each() {
-        let row = format!("| 0x{:02x} | {} |", frame.encode()[3], frame.name());
+        let row = format!(
+            "| 0x{:02x} | {} |",
+            frame.encode().unwrap()[3],
+            frame.name()
+        );
         assert!(manual.contains(&row), "{row}");
     }
 }
@@ -162,7 +166,7 @@ fn every_frame_refuses_bytes_behind_it() {
         .into_iter()
         .filter(|frame| !matches!(frame, Frame::Body(_)))
     {
-        let mut bytes = frame.encode();
+        let mut bytes = frame.encode().unwrap();
         bytes.push(0);
         let len = u32::try_from(bytes.len() - FRAME_HEADER_LEN).unwrap();
         bytes[4..8].copy_from_slice(&len.to_be_bytes());
@@ -176,7 +180,8 @@ fn a_refusal_looks_the_same_in_every_version() {
         code: Code::SecurityMismatch,
         after_ms: 0,
     }
-    .encode();
+    .encode()
+    .unwrap();
     assert_eq!(bytes, [b'P', b'H', 1, 2, 0, 0, 0, 6, 0, 1, 0, 0, 0, 0]);
 }
 
@@ -192,6 +197,17 @@ fn a_header_is_refused_for_magic_version_and_length() {
 }
 
 #[test]
+fn encoding_fails_above_the_length_limit() {
+    let longest = Frame::Body(vec![0; FRAME_LEN_MAX]);
+    assert_eq!(read(&longest.encode().unwrap()), Ok(longest));
+
+    let len = FRAME_LEN_MAX + 1;
+    let too_long = Frame::Body(vec![0; len]);
+    assert_eq!(too_long.encode(), Err(EncodeError { frame: "Body", len }));
+    assert_eq!(too_long.encoded_len(), FRAME_HEADER_LEN + len);
+}
+
+#[test]
 fn a_full_page_and_a_full_digest_fit_the_decoding_limit() {
     let entries = vec![
         PageEntry {
@@ -204,7 +220,7 @@ fn a_full_page_and_a_full_digest_fit_the_decoding_limit() {
         entries,
         last: true,
     };
-    assert_eq!(read(&page.encode()), Ok(page));
+    assert_eq!(read(&page.encode().unwrap()), Ok(page));
     let entry = DigestEntry {
         id: u64::MAX,
         generation: 1 << 52,
@@ -214,7 +230,7 @@ fn a_full_page_and_a_full_digest_fit_the_decoding_limit() {
         entries: vec![entry; PAGE_LEN_MAX / 19],
         last: true,
     };
-    assert_eq!(read(&digest.encode()), Ok(digest));
+    assert_eq!(read(&digest.encode().unwrap()), Ok(digest));
 }
 
 proptest! {

@@ -152,7 +152,7 @@ async fn a_stranger_is_refused_with_the_code_that_tcp_has() {
         code: Code::UnknownIssuer,
         after_ms: 0,
     };
-    assert_eq!(words, told.encode());
+    assert_eq!(words, told.encode().unwrap());
     let over_tcp = accepted.await.unwrap().err().unwrap().unwrap();
     assert_eq!(over_tcp.code, Code::UnknownIssuer);
     assert_eq!((code, refused.code), (over_tcp.code, over_tcp.code));

@@ -174,7 +174,7 @@ fn a_peer_may_say_32_kib_before_it_is_proven() {
         introduction.signature = vec![0; 64];
         world.join(1, 0);
         let frames = world.frames.iter().filter(|(from, _)| *from == 1);
-        let len: usize = frames.map(|(_, frame)| frame.encode().len()).sum();
+        let len: usize = frames.map(|(_, frame)| frame.encode().unwrap().len()).sum();
         (len, world.refusals(0, true))
     };
     let (least, _) = said(1_000);

@@ -70,7 +70,7 @@ fn the_token_never_crosses_the_wire_with_or_without_tls() {
         world.join(1, 0);
         assert!(world.joined(1));
         for (_, frame) in &world.frames {
-            let bytes = frame.encode();
+            let bytes = frame.encode().unwrap();
             let mut windows = bytes.windows(TOKEN.len());
             assert!(windows.all(|part| part != TOKEN.as_bytes()), "{frame:?}");
         }

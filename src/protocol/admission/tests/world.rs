@@ -774,7 +774,7 @@ fn sign_record(record: &MemberRecord, by: Option<&GossipCredentials>, cluster: &
 
 /// Encodes and decodes a frame, as if it had been sent.
 fn over_the_wire(frame: &Frame) -> Frame {
-    let bytes = frame.encode();
+    let bytes = frame.encode().unwrap();
     let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>().unwrap();
     Frame::decode(FrameHeader::decode(header).unwrap(), payload).unwrap()
 }

@@ -40,10 +40,12 @@ use phalanx_gossip::wire::refusal::Code;
 use phalanx_time::Timestamp;
 
 pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
+#[cfg(test)]
+pub(super) use push_pull::DIGEST_ENTRIES_MAX;
 pub use push_pull::ExchangeStats;
 pub(super) use push_pull::{DigestStep, answer_push_pull, paged, pages, send_pages};
 pub use refusals::{FailedHandshake, Refusal};
-pub(super) use work::{Content, Job, Join, JoinStage, Request, Tag, Work};
+pub(super) use work::{Answers, Content, Job, Join, JoinStage, Request, Tag, Work};
 
 use dials::Dials;
 use refusals::Refusals;

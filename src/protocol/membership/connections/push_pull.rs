@@ -15,16 +15,21 @@
 //! Each end merges every page when it arrives, also without a sync. If its own view supersedes an
 //! entry, it answers with its own entry. Versions only increase, so this exchange of answers ends.
 
-use super::work::{JoinStage, Work};
+use super::work::{Answers, JoinStage, Work};
 use super::{Connections, Context};
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::SyncOutcome;
+use phalanx_gossip::swim::{MEMBERS_MAX, SyncOutcome, UNTRUSTED_MAX};
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, PAGE_LEN_MAX, PageEntry};
 use phalanx_time::Timestamp;
 
-/// The most digest entries in one sync. A cluster cannot have this many members.
-const DIGEST_ENTRIES_MAX: usize = 1_000_000;
+/// The most digest entries in one sync. A digest has its sender, the live members, and the members
+/// that its sender does not trust.
+pub(in crate::membership) const DIGEST_ENTRIES_MAX: usize = 1 + MEMBERS_MAX + UNTRUSTED_MAX;
+
+/// The most entries of incomplete digests, in all syncs together. A digest that fits into one frame
+/// is never stored, so this limit concerns only clusters with more than 10,000 members.
+const DIGEST_BUDGET: usize = 8 * DIGEST_ENTRIES_MAX;
 
 /// Counters of the syncs that this node has started, since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +62,7 @@ pub(in crate::membership) enum DigestStep {
     Complete(Vec<DigestEntry>),
     /// More digest frames will follow.
     More,
-    /// This node has not asked for a digest.
+    /// This node has not asked for a digest, or the digest exceeds a limit.
     Unasked,
 }
 
@@ -138,10 +143,24 @@ impl Connections {
         last: bool,
         deadline: Timestamp,
     ) -> DigestStep {
+        if !last && self.stored_digest_entries() + entries.len() > DIGEST_BUDGET {
+            return DigestStep::Unasked;
+        }
         match self.push_pull(link) {
             Some(push_pull) => push_pull.receive_digest(entries, last, deadline),
             None => DigestStep::Unasked,
         }
+    }
+
+    fn stored_digest_entries(&self) -> usize {
+        let stored = |work: &Work| match work {
+            Work::PushPull(PushPull {
+                stage: Stage::Digest(entries),
+                ..
+            }) => entries.len(),
+            _ => 0,
+        };
+        self.work.values().flatten().map(stored).sum()
     }
 
     /// Records that a page of a join or a sync has arrived and is merged. Returns whether it ends a
@@ -210,7 +229,9 @@ impl Connections {
         if let Some(join) = self.join(link) {
             join.answers.extend(answers);
         } else if self.peer(link).is_some() && !answers.is_empty() {
-            send_pages(context, link, answers);
+            let mut unique = Answers::default();
+            unique.extend(answers);
+            send_pages(context, link, unique.into_entries());
         }
     }
 }
@@ -277,6 +298,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn incomplete_digests_share_one_budget() {
+        let now = Timestamp::ZERO;
+        let entry = DigestEntry {
+            id: 0,
+            generation: 0,
+            incarnation: 0,
+        };
+        let mut connections = Connections::default();
+        let mut receive = |n, last| {
+            let link = LinkId::accepted(n);
+            let id = MemberId::new(&n.to_string()).unwrap();
+            connections.open_member(now, link, &id, Default::default());
+            connections.start_push_pull(link, now);
+            connections.receive_digest(link, vec![entry; DIGEST_ENTRIES_MAX], last, now)
+        };
+        assert!((0..8).all(|n| receive(n, false) == DigestStep::More));
+        assert!(matches!(receive(8, false), DigestStep::Unasked));
+        assert!(matches!(receive(9, true), DigestStep::Complete(_)));
+    }
+
+    #[test]
     fn pages_and_digests_are_cut_and_the_last_says_so() {
         let entry = PageEntry {
             record: vec![7; 1_000],
@@ -291,7 +333,7 @@ mod tests {
         assert_eq!(lasts, [false, false, true]);
         assert!(
             cut.iter()
-                .all(|page| page.encode().len() <= PAGE_LEN_MAX + 64)
+                .all(|page| page.encode().unwrap().len() <= PAGE_LEN_MAX + 64)
         );
         assert_eq!(
             pages(Vec::new()),
@@ -310,7 +352,7 @@ mod tests {
             cut.len() == 2
                 && cut
                     .iter()
-                    .all(|frame| frame.encode().len() <= PAGE_LEN_MAX + 64)
+                    .all(|frame| frame.encode().unwrap().len() <= PAGE_LEN_MAX + 64)
         );
         assert_eq!(
             digests(Vec::new()),

@@ -1,6 +1,6 @@
 //! [`Work`] is unfinished work on a connection. [`Job`] is a job that waits for a connection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::push_pull::PushPull;
 use crate::admission::Peer;
@@ -83,10 +83,38 @@ pub(in crate::membership) struct Join {
     pub(in crate::membership) ring: WireKeyring,
     /// Newer records than those in the pages of the contact point. They are sent after this node's
     /// own view.
-    pub(in crate::membership) answers: Vec<PageEntry>,
+    pub(in crate::membership) answers: Answers,
     pub(in crate::membership) stage: JoinStage,
     /// True if this node knows others only from this contact point.
     pub(in crate::membership) is_only_source: bool,
+}
+
+/// Entries that supersede those in the pages of a peer. There is only the latest one for each
+/// member, because a peer can repeat an outdated record any number of times.
+#[derive(Debug, Default)]
+pub(in crate::membership) struct Answers {
+    entries: Vec<PageEntry>,
+    /// The index in `entries` for each member id.
+    indexes: BTreeMap<String, usize>,
+}
+
+impl Answers {
+    pub(super) fn extend(&mut self, entries: Vec<PageEntry>) {
+        for entry in entries {
+            let Ok(id) = entry.record().map(|record| record.id.to_owned()) else {
+                continue;
+            };
+            let index = *self.indexes.entry(id).or_insert(self.entries.len());
+            match self.entries.get_mut(index) {
+                Some(previous) => *previous = entry,
+                None => self.entries.push(entry),
+            }
+        }
+    }
+
+    pub(in crate::membership) fn into_entries(self) -> Vec<PageEntry> {
+        self.entries
+    }
 }
 
 /// The progress of a join.

@@ -34,6 +34,7 @@ mod renewal;
 mod roster;
 mod trust;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::connections::{Connections, paged};
@@ -477,7 +478,7 @@ impl Introductions {
         }
     }
 
-    /// Sends the requested introductions that this node knows.
+    /// Sends the requested introductions that this node knows, each once.
     pub(super) fn answer(
         &self,
         context: &mut Context<'_>,
@@ -491,7 +492,9 @@ impl Introductions {
             Some((own, introduction)) if own == *tag => Some(introduction.clone()),
             _ => Some(self.roster.find(tag)?.introduction().clone()),
         };
-        let found = tags.iter().filter_map(find).collect();
+        let mut seen = BTreeSet::new();
+        let tags = tags.iter().filter(|tag| seen.insert(**tag));
+        let found = tags.filter_map(find).collect();
         let frame = |entries, last| Frame::Introductions { entries, last };
         for frame in paged(found, Introduction::encoded_len, frame) {
             context.send(link, frame);

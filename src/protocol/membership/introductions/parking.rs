@@ -30,6 +30,9 @@ pub const PARKED_MAX: usize = 1_024;
 pub const PARKED_PAGES_MAX: usize = phalanx_gossip::swim::MEMBERS_MAX;
 /// The longest time that a record waits.
 pub const PARKED_FOR: Duration = Duration::from_secs(30);
+/// The most connections that a waiting record remembers. Without a limit, a peer could repeat the
+/// record on new connections for ever.
+const PARKED_LINKS_MAX: usize = 32;
 /// The most requests for one introduction.
 pub const ASKED_MAX: u32 = 4;
 
@@ -54,8 +57,8 @@ pub(super) struct Parked {
     pub(super) from: MemberId,
     /// The connection on which it arrived, or `None` if it arrived in a datagram.
     pub(super) via: Option<LinkId>,
-    /// All connections on which records of this member have arrived since the first one began to
-    /// wait.
+    /// The latest connections on which records of this member have arrived since the first one
+    /// began to wait. Only joins need them, so these are connections that this node has dialled.
     links: Vec<LinkId>,
     tag: IntroductionTag,
     at: Timestamp,
@@ -105,7 +108,10 @@ impl Parking {
         };
         self.fetcher.want(tag.0, &from, via);
         self.waiting_for.entry(tag).or_default().insert(id.clone());
-        links.extend(via.filter(|link| !links.contains(link)));
+        links.extend(via.filter(|link| link.is_dialed() && !links.contains(link)));
+        if links.len() > PARKED_LINKS_MAX {
+            links.remove(0);
+        }
         self.oldest_first.insert((now, id.clone()));
         let parked = Parked {
             entry,
@@ -170,7 +176,7 @@ impl Parking {
         stats.waiting = self.parked.len();
     }
 
-    /// Returns whether a record from this connection still waits.
+    /// Returns whether a record from this dialled connection still waits.
     pub(in crate::membership) fn has_from(&self, link: LinkId) -> bool {
         let mut parked = self.parked.values();
         parked.any(|parked| parked.links.contains(&link))
@@ -309,6 +315,22 @@ mod tests {
         assert!(links.iter().all(|link| parking.has_from(*link)));
         assert_eq!(parking.release(&tag).len(), 1);
         assert!(!links.iter().any(|link| parking.has_from(*link)));
+    }
+
+    #[test]
+    fn parked_record_remembers_limited_connections() {
+        let mut parking = Parking::default();
+        let from = MemberId::new("3").unwrap();
+        let entry = PageEntry {
+            record: encode_record(&record("2", 2, 5), &[]),
+            verdict: None,
+        };
+        let tag = IntroductionTag([1; 16]);
+        for link in (0..1_000).map(LinkId) {
+            parking.park(NOW, tag, from.clone(), Some(link), entry.clone());
+        }
+        assert_eq!(parking.parked["2"].links.len(), PARKED_LINKS_MAX);
+        assert!(parking.has_from(LinkId(998)));
     }
 
     /// Several contact points send the record of a member while its introduction is on its way.

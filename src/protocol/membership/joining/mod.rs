@@ -41,7 +41,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Basis;
-use super::connections::{Connections, Join, JoinStage, MESSAGE_LINKS_MAX, send_pages};
+use super::connections::{Answers, Connections, Join, JoinStage, MESSAGE_LINKS_MAX, send_pages};
 use super::context::Context;
 use super::introductions::Introductions;
 use super::local::Local;
@@ -410,7 +410,7 @@ impl Joining {
             contact,
             lineage,
             ring: ours,
-            answers: Vec::new(),
+            answers: Answers::default(),
             stage: JoinStage::Receiving,
             is_only_source,
         };
@@ -461,7 +461,7 @@ impl Joining {
             }
             false => context.swim.view().whole(),
         };
-        entries.extend(join.answers);
+        entries.extend(join.answers.into_entries());
         entries.extend(tombstone(context, &join.contact.id));
         send_pages(context, link, entries);
         self.handle_company();
