@@ -1,6 +1,7 @@
 //! Tests of datagrams, joins and keys with a single node. The simulation has the tests with several
 //! nodes.
 
+mod attack;
 mod identity;
 mod messages;
 

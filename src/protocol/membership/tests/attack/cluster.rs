@@ -1,0 +1,391 @@
+//! [`Cluster`] runs three nodes in memory and virtual time, and checks what the honest ones send.
+//! The attacker is a correct node too, so that it passes handshakes and joins. A test replaces its
+//! frames on their way, or adds others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rustls::pki_types::CertificateDer;
+
+use super::ALLOCATOR;
+use crate::membership::tests::NOW;
+use crate::membership::*;
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX};
+use phalanx_gossip::wire::hello::Side;
+use phalanx_trust::{Claim, Signature, Trust, TrustPem};
+
+/// The honest node that runs from the beginning to the end.
+pub(super) const VICTIM: usize = 0;
+pub(super) const ATTACKER: usize = 1;
+/// An honest node that gets what the victim passes on, and that joins through the attacker.
+pub(super) const JOINER: usize = 2;
+
+/// The most bytes in a frame of an honest node: a page, and the fields around its entries.
+const SENT_LEN_MAX: usize = PAGE_LEN_MAX + 64;
+/// An upper limit for the length of one member in a page.
+const ENTRY_LEN_MAX: usize = 256;
+
+/// Returns the frames to send instead of a frame of the attacker, or `None` to let it pass.
+pub(super) type Replace = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
+
+pub(super) struct Cluster {
+    pub(super) now: Timestamp,
+    pub(super) nodes: Vec<Membership>,
+    pub(super) trust: Option<Trust>,
+    /// It is removed when it has replaced a frame.
+    pub(super) replace: Option<Replace>,
+    /// The kinds of the attacker's forged frames that an honest node has taken without an error.
+    pub(super) accepted: BTreeSet<&'static str>,
+    /// The most memory that the process has used after an input, in bytes.
+    pub(super) peak_memory: usize,
+    /// True if the outputs of the victim are checked and then dropped.
+    pub(super) is_victim_muted: bool,
+    queue: VecDeque<(usize, LinkId, Input)>,
+    links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
+    /// The last number for a link or a process.
+    serial: u16,
+}
+
+enum Input {
+    Datagram(SocketAddr, Vec<u8>),
+    Forged(Frame),
+    Frame(Frame),
+    Link(LinkChange),
+}
+
+impl Cluster {
+    pub(super) fn new(tls: bool) -> Self {
+        let mut cluster = Self {
+            now: NOW,
+            nodes: Vec::new(),
+            trust: tls.then(trust),
+            replace: None,
+            accepted: BTreeSet::new(),
+            peak_memory: 0,
+            is_victim_muted: false,
+            queue: VecDeque::new(),
+            links: BTreeMap::new(),
+            serial: 0,
+        };
+        cluster.start(VICTIM);
+        let large = Some(vec![7; 60_000]);
+        let victim = &mut cluster.nodes[VICTIM];
+        victim.set_metadata(NOW, "large", large).unwrap();
+        cluster.restart(ATTACKER, VICTIM);
+        cluster.restart(JOINER, VICTIM);
+        cluster
+    }
+
+    /// Replaces a node by one with a new id and address, which has not joined yet.
+    pub(super) fn start(&mut self, n: usize) {
+        let ends = self.links.keys().filter(|(node, _)| *node == n);
+        for (_, link) in ends.copied().collect::<Vec<_>>() {
+            self.close(n, link);
+        }
+        self.queue.retain(|(node, ..)| *node != n);
+
+        self.serial += 1;
+        let [high, low] = self.serial.to_be_bytes();
+        let mut options = tests::node(None).options;
+        options.local.id = MemberId::new(&format!("node-{}", self.serial)).unwrap();
+        options.local.advertised = SocketAddr::from(([10, 1, high, low], 26_502));
+        options.certificate = self.trust.as_ref().map(LocalCertificate::from);
+        options.params.tagged = self.trust.is_some();
+        // Members must be forgotten during a run, because their rows are then used again.
+        options.params.tombstone_ttl = Duration::from_secs(60);
+        options.voters = vec![options.local.id.clone()];
+        let mut seed = [low; 32];
+        seed[0] = high;
+        let node = Membership::new(self.now, options, Seed::new(seed));
+        if n == self.nodes.len() {
+            self.nodes.push(node);
+        } else {
+            self.nodes[n] = node;
+        }
+        self.run();
+    }
+
+    pub(super) fn restart(&mut self, n: usize, contact: usize) {
+        self.start(n);
+        let contact = self.addr(contact);
+        self.nodes[n].join(self.now, &[contact.into()]);
+        self.pass(Duration::from_millis(200));
+    }
+
+    pub(super) fn id(&self, n: usize) -> MemberId {
+        self.nodes[n].options.local.id.clone()
+    }
+
+    pub(super) fn addr(&self, n: usize) -> SocketAddr {
+        self.nodes[n].options.local.advertised
+    }
+
+    /// Returns the victim's end of a proven connection with the attacker. If the victim no longer
+    /// accepts the attacker, another one joins.
+    pub(super) fn member_link(&mut self) -> LinkId {
+        for _ in 0..5 {
+            let attacker = self.id(ATTACKER);
+            let links = self.nodes[VICTIM].connections().members();
+            let links = links.filter(|(_, peer)| **peer == attacker);
+            if let Some((link, _)) = links.min() {
+                return link;
+            }
+            self.ask_attacker(Job::Probe(0));
+            if !self.nodes[VICTIM].connections().is_connected(&attacker) {
+                self.restart(ATTACKER, VICTIM);
+            }
+        }
+        panic!("the victim admits no more members");
+    }
+
+    /// Makes the victim begin a job with the attacker.
+    pub(super) fn ask_attacker(&mut self, job: Job) {
+        let attacker = self.id(ATTACKER);
+        let victim = &mut self.nodes[VICTIM];
+        victim.now = self.now;
+        victim.reach(&attacker, job);
+        victim.settle();
+        self.run();
+    }
+
+    /// Sends frames from the attacker to the victim.
+    pub(super) fn send(&mut self, frames: Vec<Frame>) {
+        let link = self.member_link();
+        self.send_forged(VICTIM, link, frames);
+        self.run();
+    }
+
+    /// Sends a datagram from the attacker to the victim.
+    pub(super) fn transmit(&mut self, payload: Vec<u8>) {
+        let input = Input::Datagram(self.addr(ATTACKER), payload);
+        self.queue.push_back((VICTIM, LinkId(0), input));
+        self.run();
+    }
+
+    pub(super) fn pass(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        for _ in 0..100_000 {
+            self.run();
+            let wakeups = self.nodes.iter().enumerate();
+            let wakeups = wakeups.filter_map(|(n, node)| Some((node.wakeup?.at, n)));
+            let Some((at, n)) = wakeups.min().filter(|(at, _)| *at <= end) else {
+                self.now = end;
+                return;
+            };
+            self.now = self.now.max(at);
+            self.nodes[n].handle_timeout(self.now);
+        }
+        panic!("a timer is due again and again");
+    }
+
+    /// Delivers everything that is on its way.
+    pub(super) fn run(&mut self) {
+        for n in 0..self.nodes.len() {
+            self.drain(n, None);
+        }
+        for _ in 0..200_000 {
+            let Some((n, link, input)) = self.queue.pop_front() else {
+                return;
+            };
+            let node = &mut self.nodes[n];
+            match input {
+                Input::Datagram(from, bytes) => drop(node.handle_datagram(self.now, from, &bytes)),
+                Input::Forged(frame) => {
+                    let name = frame.name();
+                    // A node ignores a connection that it has closed. It has no facts about one
+                    // before the first hello.
+                    let is_open = self.links.contains_key(&(n, link))
+                        || node.link_facts(link) != LinkFacts::default();
+                    if node.handle_frame(self.now, link, frame).is_ok() && is_open {
+                        self.accepted.insert(name);
+                    }
+                }
+                Input::Frame(frame) => drop(node.handle_frame(self.now, link, frame)),
+                Input::Link(change) => node.handle_link(self.now, link, change),
+            }
+            self.peak_memory = self.peak_memory.max(ALLOCATOR.allocated());
+            self.drain(n, Some(link));
+        }
+        panic!("the nodes answer each other without end");
+    }
+
+    /// Does what a node asks for. `source` is the connection of its last input.
+    fn drain(&mut self, n: usize, source: Option<LinkId>) {
+        let mut reply_len = 0;
+        loop {
+            let output = self.nodes[n].poll_output();
+            match &output {
+                Output::Wait(_) => break,
+                Output::Send(link, frame) if n != ATTACKER => {
+                    let len = frame.encode().unwrap().len();
+                    assert!(len <= SENT_LEN_MAX, "{} has {len} bytes", frame.name());
+                    // A node passes on each update that is news, however many there are.
+                    if Some(*link) == source && !matches!(frame, Frame::Body(_)) {
+                        reply_len += len;
+                    }
+                }
+                Output::Transmit { payload, .. } => {
+                    assert!(payload.len() <= self.nodes[n].options.params.datagram_len_max);
+                }
+                // The texts of an event contain values from the peer, such as dates.
+                Output::Event(event) => {
+                    std::hint::black_box(event.details());
+                }
+                _ => {}
+            }
+            if !(self.is_victim_muted && n == VICTIM) {
+                self.perform(n, output);
+            }
+        }
+        if reply_len > SENT_LEN_MAX {
+            let limit = SENT_LEN_MAX + self.nodes[n].members().count() * ENTRY_LEN_MAX;
+            assert!(reply_len <= limit, "a reply has {reply_len} bytes");
+        }
+    }
+
+    fn perform(&mut self, n: usize, output: Output) {
+        let now = self.now;
+        match output {
+            Output::CheckPort { check, addr } => {
+                let state = self
+                    .find(addr)
+                    .map_or(PortState::Refused, |_| PortState::Open);
+                self.nodes[n].handle_port(now, check, state);
+            }
+            Output::Close(link) => self.close(n, link),
+            Output::JudgeChain { id, .. } => self.nodes[n].handle_chain_judged(now, id, None),
+            Output::Open { link, addr, .. } => self.open(n, link, addr),
+            Output::Resolve(contact) => {
+                let addrs: Vec<_> = contact.to_string().parse().into_iter().collect();
+                self.nodes[n].handle_resolved(now, &contact, &addrs);
+            }
+            Output::Send(link, frame) => self.forward(n, link, frame),
+            Output::SignIntroduction(fields) => {
+                let introduction = self.sign(fields);
+                self.nodes[n].handle_signed(now, introduction);
+            }
+            Output::Transmit { to, payload } => {
+                if let Some(to) = self.find(to) {
+                    let input = Input::Datagram(self.addr(n), payload);
+                    self.queue.push_back((to, LinkId(0), input));
+                }
+            }
+            Output::VerifyIntroduction { id, introduction } => {
+                let outcome = self.verify(introduction);
+                self.nodes[n].handle_verified(now, id, outcome);
+            }
+            _ => {}
+        }
+    }
+
+    fn forward(&mut self, n: usize, link: LinkId, frame: Frame) {
+        let Some(&(to, link)) = self.links.get(&(n, link)) else {
+            return;
+        };
+        let replace = self.replace.as_mut().filter(|_| n == ATTACKER);
+        if let Some(frames) = replace.and_then(|replace| replace(&frame)) {
+            self.replace = None;
+            self.send_forged(to, link, frames);
+        } else {
+            let frame = transfer(&frame).expect("a correct node sends valid frames");
+            self.queue.push_back((to, link, Input::Frame(frame)));
+        }
+    }
+
+    /// Queues those of the frames that a driver would pass to its node.
+    fn send_forged(&mut self, to: usize, link: LinkId, frames: Vec<Frame>) {
+        for frame in frames.into_iter().filter_map(|frame| transfer(&frame)) {
+            self.queue.push_back((to, link, Input::Forged(frame)));
+        }
+    }
+
+    fn find(&self, addr: SocketAddr) -> Option<usize> {
+        (0..self.nodes.len()).find(|n| self.addr(*n) == addr)
+    }
+
+    fn open(&mut self, n: usize, link: LinkId, addr: SocketAddr) {
+        let Some(to) = self.find(addr) else {
+            let failed = Input::Link(LinkChange::Failed(Code::Unreachable));
+            return self.queue.push_back((n, link, failed));
+        };
+        self.serial += 1;
+        let accepted = LinkId::accepted(self.serial.into());
+        self.links.insert((n, link), (to, accepted));
+        self.links.insert((to, accepted), (n, link));
+        let source = SocketAddr::new(self.addr(n).ip(), 40_000);
+        for (node, link, side, peer) in [
+            (to, accepted, Side::Listener, source),
+            (n, link, Side::Dialer, addr),
+        ] {
+            let leaf = self.nodes[n].options.certificate.map(|own| own.leaf);
+            let channel = leaf.map_or(LinkSecurity::Plain, |leaf| LinkSecurity::Tls {
+                exporter: [self.serial.to_be_bytes()[1]; 32],
+                peer_leaf: (side == Side::Dialer).then_some(leaf),
+                our_leaf: (side == Side::Listener).then_some(leaf),
+            });
+            let opened = LinkChange::Opened(OpenedLink {
+                side,
+                peer,
+                channel,
+                correlation: None,
+            });
+            self.queue.push_back((node, link, Input::Link(opened)));
+        }
+    }
+
+    fn close(&mut self, n: usize, link: LinkId) {
+        if let Some((to, link)) = self.links.remove(&(n, link)) {
+            self.links.remove(&(to, link));
+            let ended = Input::Link(LinkChange::Ended);
+            self.queue.push_back((to, link, ended));
+        }
+    }
+
+    pub(super) fn sign(&self, fields: Vec<u8>) -> Introduction {
+        let trust = self.trust.as_ref().unwrap();
+        let Signature { scheme, bytes } = trust.sign_introduction(&fields).unwrap();
+        Introduction {
+            fields,
+            chain: trust.chain().iter().map(|der| der.to_vec()).collect(),
+            scheme,
+            signature: bytes,
+        }
+    }
+
+    fn verify(&self, introduction: Introduction) -> Result<VerifiedIntroduction, Code> {
+        let chain = introduction.chain.into_iter();
+        let chain: Vec<_> = chain.map(CertificateDer::from).collect();
+        let signature = Signature {
+            scheme: introduction.scheme,
+            bytes: introduction.signature,
+        };
+        let trust = self.trust.as_ref().unwrap();
+        let claim = Claim::default();
+        trust
+            .verify_introduction(&introduction.fields, &chain, &signature, &claim, self.now)
+            .map_err(|_| Code::UnknownIssuer)
+    }
+}
+
+/// Encodes and decodes a frame. Returns `None` if it exceeds a limit of the wire format.
+fn transfer(frame: &Frame) -> Option<Frame> {
+    let bytes = frame.encode().ok()?;
+    let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>()?;
+    Frame::decode(FrameHeader::decode(header).ok()?, payload).ok()
+}
+
+/// Returns the certificate of all nodes. Its Ed25519 key is fixed, so that runs are repeatable.
+fn trust() -> Trust {
+    const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    let key = rcgen::KeyPair::try_from([PKCS8_PREFIX, &[7; 32]].concat()).unwrap();
+    let params = rcgen::CertificateParams::new(["node".to_owned()]).unwrap();
+    let certificate = params.self_signed(&key).unwrap().pem();
+    let key = key.serialize_pem();
+    let pem = TrustPem {
+        certificate_chain: certificate.as_bytes(),
+        private_key: key.as_bytes(),
+        ..TrustPem::default()
+    };
+    Trust::from_pem(&pem, NOW).unwrap().0
+}

@@ -1,0 +1,271 @@
+//! An admitted member attacks a node with valid frames and datagrams, whose lengths, counts and
+//! numbers are at and around their limits. The node must not panic, its replies must be small, and
+//! its memory must stay bounded.
+//!
+//! `PHALANX_ATTACK_SEEDS=100` runs 100 seeds, and `PHALANX_ATTACK_SEEDS=7..8` runs only seed 7.
+
+mod cluster;
+mod frames;
+mod values;
+
+use std::alloc::System;
+use std::ops::Range;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, thread};
+
+use cap::Cap;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
+
+use crate::membership::connections::{DIGEST_ENTRIES_MAX, Job, pages};
+use cluster::{ATTACKER, Cluster, JOINER, VICTIM};
+use frames::{
+    HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge,
+};
+use phalanx_gossip::member::METADATA_LEN_MAX;
+use phalanx_gossip::swim::MEMBERS_MAX;
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, PageEntry, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::hash::id_hash;
+use phalanx_gossip::wire::message::MessageKind;
+use values::{ROUNDS, Values, seal_metadata};
+
+#[global_allocator]
+static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
+
+const MIB: usize = 1 << 20;
+
+/// Runs the current test again in a process of its own, because the allocator also counts the
+/// memory of other tests.
+fn in_own_process(test: impl FnOnce()) {
+    const IS_CHILD: &str = "PHALANX_ATTACK_CHILD";
+    if env::var_os(IS_CHILD).is_some() {
+        // This also catches memory that a node takes and frees within one input.
+        ALLOCATOR.set_limit(256 * MIB).unwrap();
+        return test();
+    }
+    let output = Command::new(env::current_exe().unwrap())
+        .args([thread::current().name().unwrap(), "--exact", "--nocapture"])
+        .env(IS_CHILD, "1")
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && stdout.contains(" 1 passed"));
+}
+
+fn seeds() -> Range<u64> {
+    let Ok(seeds) = env::var("PHALANX_ATTACK_SEEDS") else {
+        return 0..1;
+    };
+    let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Checks the peak memory of the process, and the memory that the victim keeps in the end.
+fn check_memory(mut cluster: Cluster, peak_max: usize, kept_max: usize) {
+    let before = ALLOCATOR.allocated();
+    drop(cluster.nodes.remove(VICTIM));
+    let kept = before - ALLOCATOR.allocated();
+    let peak = cluster.peak_memory;
+    println!("peak: {} KiB, kept: {} KiB", peak / 1_024, kept / 1_024);
+    assert!(peak <= peak_max && kept <= kept_max);
+}
+
+fn attack(tls: bool, seed: u64) {
+    println!("seed {seed}");
+    let mut rng = Pcg64::seed_from_u64(seed);
+    let mut cluster = Cluster::new(tls);
+    let mut examples = examples();
+    let mut steps = Vec::new();
+    for round in 0..ROUNDS {
+        steps.extend((0..examples.len() + MessageKind::ALL.len()).map(|kind| (kind, round)));
+    }
+    steps.shuffle(&mut rng);
+    for (kind, round) in steps {
+        cluster.member_link();
+        let values = Values::new(&cluster, rng.random(), round);
+        if let Some(example) = examples.get(kind) {
+            attack_with_frame(&mut cluster, example, values);
+        } else {
+            let kind = MessageKind::ALL[kind - examples.len()];
+            attack_with_datagrams(&mut cluster, kind, values);
+        }
+        // Frames also arrive in states in which nobody expects them.
+        if rng.random_ratio(1, 4) {
+            let example = examples[rng.random_range(0..examples.len())].clone();
+            let mut values = Values::new(&cluster, rng.random(), round);
+            cluster.send(forge(example, &mut values));
+        }
+        cluster.pass(Duration::from_millis(rng.random_range(0..2_000)));
+        assert!(cluster.nodes[VICTIM].parts.local.is_running());
+    }
+
+    // The attack proves nothing about a kind that was always refused.
+    let tls_only = [
+        "Introduction",
+        "Introductions",
+        "WantIntroduction",
+        "WantIntroductions",
+    ];
+    examples.retain(|example| tls || !tls_only.contains(&example.name()));
+    for example in &examples {
+        for round in 0..10 * ROUNDS {
+            if cluster.accepted.contains(example.name()) {
+                break;
+            }
+            cluster.restart(ATTACKER, VICTIM);
+            let values = Values::new(&cluster, rng.random(), round);
+            attack_with_frame(&mut cluster, example, values);
+        }
+        let name = example.name();
+        assert!(cluster.accepted.contains(name), "{name} is never accepted");
+    }
+    let datagrams = cluster.nodes[VICTIM].stats().datagrams.received_by_kind;
+    assert!(datagrams.iter().all(|kind| kind.datagrams > 0));
+
+    cluster.restart(JOINER, VICTIM);
+    let joiner = cluster.nodes[VICTIM].member(&cluster.id(JOINER));
+    assert!(joiner.is_some(), "an honest node can still join");
+    check_memory(cluster, 32 * MIB, 8 * MIB);
+}
+
+#[test]
+fn node_survives_limit_values_without_tls() {
+    in_own_process(|| seeds().for_each(|seed| attack(false, seed)));
+}
+
+#[test]
+fn node_survives_limit_values_with_tls() {
+    in_own_process(|| seeds().for_each(|seed| attack(true, seed)));
+}
+
+/// Fills the member table, or with TLS the table of records that wait for an introduction.
+#[test]
+fn member_flood_keeps_memory_bounded() {
+    in_own_process(|| {
+        for tls in [false, true] {
+            let mut cluster = Cluster::new(tls);
+            cluster.member_link();
+            cluster.is_victim_muted = true;
+            let mut values = Values::new(&cluster, 0, 0);
+            let entry = |_| PageEntry {
+                record: values.invented_record(),
+                verdict: None,
+            };
+            cluster.send(pages((0..MEMBERS_MAX + 16).map(entry).collect()));
+            let victim = &cluster.nodes[VICTIM];
+            let live = victim.swim().view().live_len();
+            assert!(live.max(victim.stats().records.waiting) >= MEMBERS_MAX);
+            assert!(live <= MEMBERS_MAX + 1);
+
+            let ids = victim.members().map(|it| id_hash(it.id().as_str()));
+            let want = Frame::Want(ids.take(HASHES_MAX).collect());
+            cluster.ask_attacker(Job::PushPull);
+            cluster.send(digest_frames(unknown_entries(DIGEST_ENTRIES_MAX)));
+            let sync = examples().into_iter().find(|it| it.name() == "Sync");
+            cluster.send(vec![want, sync.unwrap()]);
+            check_memory(cluster, 96 * MIB, 72 * MIB);
+        }
+    });
+}
+
+fn unknown_entries(count: usize) -> Vec<DigestEntry> {
+    let entry = |n| DigestEntry {
+        id: u64::MAX - n as u64,
+        generation: 1,
+        incarnation: 0,
+    };
+    (0..count).map(entry).collect()
+}
+
+/// Answers a sync of the victim with this digest. Returns whether the connection is still open.
+fn answer_sync(tls: bool, entries: impl FnOnce(&Cluster) -> Vec<DigestEntry>) -> bool {
+    let mut cluster = Cluster::new(tls);
+    let link = cluster.member_link();
+    cluster.is_victim_muted = true;
+    cluster.ask_attacker(Job::PushPull);
+    cluster.send(digest_frames(entries(&cluster)));
+    assert!(cluster.accepted.contains("Digest"));
+    cluster.nodes[VICTIM].connections().peer(link).is_some()
+}
+
+#[test]
+fn digest_of_unknown_ids_gets_bounded_want() {
+    for tls in [false, true] {
+        assert!(answer_sync(tls, |_| unknown_entries(60_000)));
+    }
+}
+
+#[test]
+fn digest_above_member_limit_closes_connection() {
+    assert!(answer_sync(false, |_| unknown_entries(DIGEST_ENTRIES_MAX)));
+    assert!(!answer_sync(false, |_| unknown_entries(2 * MEMBERS_MAX)));
+}
+
+#[test]
+fn repeated_digest_entry_is_answered_once() {
+    assert!(answer_sync(true, |cluster| {
+        let outdated = DigestEntry {
+            id: id_hash(cluster.id(VICTIM).as_str()),
+            generation: 0,
+            incarnation: 0,
+        };
+        vec![outdated; MEMBERS_MAX]
+    }));
+}
+
+#[test]
+fn repeated_wanted_id_is_answered_once() {
+    let mut cluster = Cluster::new(true);
+    let id = id_hash(cluster.id(VICTIM).as_str());
+    cluster.send(vec![Frame::Want(vec![id; HASHES_MAX])]);
+    assert!(cluster.accepted.contains("Want"));
+}
+
+#[test]
+fn repeated_metadata_tag_is_answered_once() {
+    let mut cluster = Cluster::new(true);
+    let tag = cluster.nodes[VICTIM].local().record().metadata.commitment;
+    let tags = vec![tag.unwrap(); WANTED_METADATA_MAX];
+    cluster.send(vec![Frame::WantMetadata(tags)]);
+    assert!(cluster.accepted.contains("WantMetadata"));
+}
+
+#[test]
+fn repeated_page_entry_is_answered_once() {
+    let mut cluster = Cluster::new(false);
+    let values = Values::new(&cluster, 0, 0);
+    let mut outdated = values.members[0].0.clone();
+    outdated.generation = Default::default();
+    outdated.metadata = Default::default();
+    let entry = PageEntry {
+        record: values.sign(&outdated),
+        verdict: None,
+    };
+    let entries = vec![entry; 15_000];
+    cluster.send(vec![Frame::Page {
+        entries,
+        last: true,
+    }]);
+    assert!(cluster.accepted.contains("Page"));
+}
+
+/// Each value replaces the one before, so the decoded metadata alone would be within its limit.
+#[test]
+fn metadata_with_repeated_keys_is_refused() {
+    let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);
+    let sealed = seal_metadata(&vec![entry; 7]);
+    assert!(sealed.open().is_err());
+
+    let mut cluster = Cluster::new(true);
+    cluster.member_link();
+    let tag = sealed.tag();
+    let values = Values::new(&cluster, 0, 0);
+    frames::offer_metadata(&mut cluster, sealed, values);
+    cluster.pass(Duration::from_secs(1));
+    assert!(cluster.replace.is_none(), "the victim asks for it");
+    assert_eq!(cluster.nodes[VICTIM].metadata(&cluster.id(ATTACKER)), None);
+    cluster.send(vec![Frame::WantMetadata(vec![tag])]);
+}
