@@ -19,7 +19,6 @@ use super::datagrams::{Forger, Forgery};
 use crate::{EventStream, Node, NodeEvent, Operator};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::sabotage::Sabotage;
-use phalanx_gossip::wire::frame::Frame;
 use phalanx_protocol::membership::Event;
 use phalanx_protocol::seal::REPLAY_WINDOW_LEN;
 
