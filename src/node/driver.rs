@@ -52,6 +52,7 @@ use super::shared::Shared;
 use super::surroundings::Surroundings;
 use super::work::{self, Dialling, Outcome};
 use crate::transport::link::LinkEvent;
+use crate::transport::messages::Budgets;
 use crate::transport::tcp::Listener;
 use crate::transport::udp::{DATAGRAM_LEN_MAX, Udp};
 use crate::transport::{LINGER, LinkError};
@@ -141,6 +142,7 @@ pub(super) struct Driver {
     links: BTreeMap<LinkId, Link>,
     /// The links that carry messages. Each has the handle that stops its task.
     handed_over: BTreeMap<LinkId, AbortHandle>,
+    budgets: Budgets,
     dials: BTreeMap<LinkId, Dial>,
     /// The last addresses of the contact points.
     names: BTreeMap<ContactPoint, Vec<SocketAddr>>,
@@ -215,6 +217,7 @@ impl Driver {
             has_handles: true,
             links: BTreeMap::new(),
             handed_over: BTreeMap::new(),
+            budgets: Budgets::default(),
             dials: BTreeMap::new(),
             names: BTreeMap::new(),
             company: Company::new(cluster_size),

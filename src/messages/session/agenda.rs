@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::event::Event;
+use super::gauge::Gauge;
 use crate::wire::Frame;
 use phalanx_time::Timestamp;
 
@@ -41,6 +42,10 @@ pub(super) struct Agenda {
     pub(super) timers: BTreeSet<(Timestamp, Timer)>,
     pub(super) events: VecDeque<Event>,
     pub(super) credit: Credit,
+    /// The bytes of messages that have arrived in part.
+    pub(super) partial: Gauge,
+    /// The decompressed bytes of complete calls that no handler has taken.
+    pub(super) complete: Gauge,
     /// The frames of open streams, if the transport carries each stream separately.
     pub(super) carried: Option<VecDeque<(u64, Frame)>>,
 }

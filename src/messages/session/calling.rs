@@ -267,7 +267,7 @@ impl Calling {
         if segment.len() == head.wire_len as usize {
             self.complete(id, head, kept(segment), agenda);
         } else {
-            call.reply = Some((head, Assembly::new(&segment)));
+            call.reply = Some((head, Assembly::new(&segment, &agenda.partial)));
         }
         Ok(())
     }
@@ -290,7 +290,7 @@ impl Calling {
         match assembly.len().cmp(&(head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                let bytes = std::mem::take(assembly).finish();
+                let bytes = assembly.finish();
                 self.complete(id, head, bytes, agenda);
             }
             std::cmp::Ordering::Greater => return Err(Violation::Unexpected("ResponseMore")),

@@ -22,6 +22,8 @@ pub(super) struct Heartbeat {
     /// The number of the peer's last ping, if it has no answer yet. Earlier ones need none.
     pong: Option<u64>,
     rtt: Option<Duration>,
+    is_paused: bool,
+    is_keepalive_due: bool,
 }
 
 impl Heartbeat {
@@ -35,12 +37,33 @@ impl Heartbeat {
             pinged: None,
             pong: None,
             rtt: None,
+            is_paused: false,
+            is_keepalive_due: false,
         }
     }
 
     /// Records that bytes have arrived.
     pub(super) fn hear(&mut self, now: Timestamp) {
+        // Carried streams go on during a pause. They must not delay the keepalive.
+        if !self.is_paused {
+            self.heard = now;
+        }
+    }
+
+    /// Records that the waiting bytes are handled.
+    pub(super) fn resume(&mut self, now: Timestamp) {
+        self.is_paused = false;
         self.heard = now;
+    }
+
+    /// Records that bytes wait unhandled. A ping may be among them, so the peer gets a keepalive in
+    /// each interval.
+    pub(super) fn pause(&mut self, now: Timestamp) {
+        self.is_paused = true;
+        if now >= self.heard + self.interval.min(self.timeout) {
+            self.heard = now;
+            self.is_keepalive_due = true;
+        }
     }
 
     /// Prepares a ping if one is due. Returns whether the peer has sent nothing for too long.
@@ -72,17 +95,26 @@ impl Heartbeat {
             self.pinged = Some(now);
             out.push_frame(0, &Frame::Ping(now.as_micros()));
         }
+        if std::mem::take(&mut self.is_keepalive_due) {
+            // Only one ping may be unanswered. Empty credit needs no answer.
+            let frame = Frame::Credit {
+                requests: 0,
+                replies: 0,
+                streams: 0,
+            };
+            out.push_frame(0, &frame);
+        }
         if let Some(number) = self.pong.take() {
             out.push_frame(0, &Frame::Pong(number));
         }
     }
 
     pub(super) const fn has_output(&self) -> bool {
-        self.is_ping_due || self.pong.is_some()
+        self.is_ping_due || self.is_keepalive_due || self.pong.is_some()
     }
 
     pub(super) fn next_timeout(&self) -> Timestamp {
-        let has_asked = self.pinged.is_some() || self.is_ping_due;
+        let has_asked = !self.is_paused && (self.pinged.is_some() || self.is_ping_due);
         let silence = match has_asked {
             false => self.interval.min(self.timeout),
             true => self.timeout,

@@ -17,7 +17,7 @@ impl Session {
     /// the connection ends. See [`Session::ending`].
     pub fn handle_bytes(&mut self, now: Timestamp, buffer: &mut BytesMut) {
         if !buffer.is_empty() {
-            self.heartbeat.hear(now);
+            self.heartbeat.resume(now);
         }
         while self.ending.is_none() {
             match self.next_frame(buffer) {
@@ -34,6 +34,12 @@ impl Session {
             buffer.clear();
         }
         self.settle(now);
+    }
+
+    /// Records that bytes of the peer wait, but are not handled yet. The connection is then alive,
+    /// although pings get no answer. Call this again at [`Session::next_timeout`].
+    pub fn handle_paused(&mut self, now: Timestamp) {
+        self.heartbeat.pause(now);
     }
 
     fn next_frame(&self, buffer: &mut BytesMut) -> Result<Option<(u64, Frame)>, Violation> {
@@ -73,6 +79,12 @@ impl Session {
             Frame::Open(subject) => self.streams.handle_open(id, &subject, agenda),
             Frame::Opened => self.streams.handle_opened(id, agenda),
             Frame::Rejected(failure) => self.streams.handle_rejected(id, failure, agenda),
+            // Otherwise, the peer could give itself credit that only the transport may give.
+            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_) | Frame::Window(_)
+                if agenda.carried.is_some() =>
+            {
+                Err(Violation::Unexpected("a frame of a carried stream"))
+            }
             Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_) | Frame::Window(_) => {
                 self.streams.handle_frame(id, frame, agenda)
             }
@@ -124,7 +136,7 @@ impl Session {
                 self.peer = Some(peer);
                 self.calling.settle(&peer);
                 self.serving.settle(&peer);
-                self.streams.settle(&peer);
+                self.streams.settle(&peer, self.agenda.carried.is_some());
                 self.agenda.events.push_back(Event::Settled);
             }
             Frame::Ping(number) => self.heartbeat.handle_ping(number),

@@ -7,6 +7,7 @@
 //! | `lines` | calls that wait for room, and the share of each subject |
 //! | `streams`, `stream` | all byte streams, and a single one |
 //! | `chunks`, `outgoing` | bytes that wait, and bytes on their way out |
+//! | `gauge` | sums of buffered bytes |
 //! | `compression` | payloads as they are sent |
 //! | `heartbeat` | the test whether the peer still answers |
 //! | `draining` | the regular end of a connection |
@@ -19,6 +20,7 @@ mod chunks;
 mod compression;
 mod draining;
 mod event;
+mod gauge;
 mod heartbeat;
 mod incoming;
 mod lines;
@@ -35,12 +37,13 @@ use bytes::Bytes;
 
 pub use compression::{COMPRESSED_LEN_MIN, Compression, Message, Unreadable};
 pub use event::{CallId, Called, Event, ServedId, StreamId};
+pub use gauge::{Charge, Gauge};
 pub use options::SessionOptions;
 pub use outgoing::Outgoing;
 pub use stream::{Read, Taken};
 
 use crate::error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
-use crate::wire::{Failure, Frame, SUBJECT_LEN_MAX, Settings, WINDOW_LEN_MAX};
+use crate::wire::{Failure, Frame, SUBJECT_LEN_MAX, Settings};
 use agenda::{Agenda, Timer, Turn};
 use calling::{Call, Calling, Phase};
 use draining::Draining;
@@ -49,12 +52,15 @@ use phalanx_gossip::wire::hello::Side;
 use phalanx_gossip::wire::refusal::Code;
 use phalanx_time::Timestamp;
 use serving::Serving;
+use stream::BUFFER_LEN_MIN;
 use streams::Streams;
 
 /// The least round trip of a distant peer.
 const DISTANT: Duration = Duration::from_millis(1);
 /// After this time without calls, the streams may use the whole connection.
 const UNCALLED: Duration = Duration::from_millis(100);
+/// The approximate memory of an open call of the peer, without its payload.
+const CALL_LEN: usize = 1024;
 
 /// One end of a connection for messages. See the [package](crate).
 #[derive(Debug)]
@@ -73,6 +79,7 @@ pub struct Session {
     called_at: Option<Timestamp>,
     ending: Option<Ending>,
     farewell: Option<Code>,
+    is_throttled: bool,
 }
 
 /// A new call.
@@ -92,7 +99,22 @@ impl Session {
     /// Creates one end of a connection. Both ends have proven who they are.
     #[must_use]
     pub fn new(now: Timestamp, side: Side, options: SessionOptions) -> Self {
-        let ours = options.settings();
+        Self::with_budget(now, side, options, None)
+    }
+
+    /// Like [`Session::new`]. The streams of all sessions with the same `budget` share 16 MiB for
+    /// their windows and send buffers. Beyond that, a stream has 8 KiB in each direction.
+    #[must_use]
+    pub fn with_budget(
+        now: Timestamp,
+        side: Side,
+        options: SessionOptions,
+        budget: Option<Gauge>,
+    ) -> Self {
+        let mut ours = options.settings();
+        if budget.is_some() {
+            ours.stream_window = ours.stream_window.min(BUFFER_LEN_MIN);
+        }
         let first = match side {
             Side::Dialer => 2,
             Side::Listener => 1,
@@ -110,12 +132,13 @@ impl Session {
             agenda,
             calling: Calling::new(first, ours.replies_window),
             serving: Serving::new(ours.requests_window),
-            streams: Streams::new(first, &ours, options.stream_window.min(WINDOW_LEN_MAX)),
+            streams: Streams::new(first, &ours, &options, budget),
             heartbeat: Heartbeat::new(now, &options),
             draining: Draining::new(now, options.idle_timeout),
             called_at: None,
             ending: None,
             farewell: None,
+            is_throttled: false,
         }
     }
 
@@ -220,6 +243,12 @@ impl Session {
         let is_accepted = self.serving.accept(id.0, &mut self.agenda);
         self.settle(now);
         is_accepted
+    }
+
+    /// Announces a reply that is still being compressed. It counts as waiting until
+    /// [`Session::answer`].
+    pub fn reserve_reply(&mut self, id: ServedId, len: usize) {
+        self.serving.reserve_reply(id.0, len);
     }
 
     /// Answers a call of the peer. For a one-way call, `Ok` means that a handler has taken it.
@@ -342,8 +371,40 @@ impl Session {
 
     /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let event = self.agenda.events.pop_front();
+        let event = self.poll_event_except_calls();
         event.or_else(|| self.serving.poll_called().map(Event::Called))
+    }
+
+    /// Returns the next event that is not [`Event::Called`]. The peer's calls wait.
+    pub fn poll_event_except_calls(&mut self) -> Option<Event> {
+        self.agenda.events.pop_front()
+    }
+
+    /// Returns whether [`Session::poll_event`] has a call of the peer.
+    #[must_use]
+    pub fn has_called(&self) -> bool {
+        self.serving.has_called()
+    }
+
+    /// Returns how many bytes the peer makes this session buffer. A stream counts with its least
+    /// buffers, because the rest counts in the budget of [`Session::with_budget`].
+    #[must_use]
+    pub fn buffered(&self) -> usize {
+        let messages = self.agenda.partial.get() + self.agenda.complete.get();
+        let streams = self.streams.len() * 2 * BUFFER_LEN_MIN as usize;
+        messages + self.serving.backlog() + self.serving.len() * CALL_LEN + streams
+    }
+
+    /// Returns whether a request or reply has arrived in part.
+    #[must_use]
+    pub fn has_partial_message(&self) -> bool {
+        self.agenda.partial.get() > 0
+    }
+
+    /// A throttled session gives no credit while it has a partial message. Therefore even a busy
+    /// peer soon completes all its messages.
+    pub const fn set_throttled(&mut self, is_throttled: bool) {
+        self.is_throttled = is_throttled;
     }
 
     /// Returns the next frame of a stream that the transport carries. The first frame of each
@@ -402,7 +463,13 @@ impl Session {
     /// Returns whether [`Session::poll_event`] or [`Session::poll_transmit`] has output.
     #[must_use]
     pub fn has_output(&self) -> bool {
-        let has_event = !self.agenda.events.is_empty() || self.serving.has_called();
+        self.has_called() || self.has_output_except_calls()
+    }
+
+    /// Like [`Session::has_output`], but ignores [`Event::Called`].
+    #[must_use]
+    pub fn has_output_except_calls(&self) -> bool {
+        let has_event = !self.agenda.events.is_empty();
         let has_words = !self.agenda.control.is_empty()
             || !self.agenda.turns.is_empty()
             || self.streams.has_window()
@@ -549,7 +616,10 @@ impl Session {
         }
     }
 
-    const fn is_credit_due(&self) -> bool {
+    fn is_credit_due(&self) -> bool {
+        if self.is_throttled && self.has_partial_message() {
+            return false;
+        }
         let credit = &self.agenda.credit;
         let is_short = !self.serving.has_room_for(self.ours.message_len_max);
         credit.requests > self.ours.requests_window / 4

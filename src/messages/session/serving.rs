@@ -18,6 +18,7 @@ use super::agenda::{Agenda, Timer, Turn};
 use super::chunks::{Assembly, kept};
 use super::compression::Message;
 use super::event::{Called, Event, ServedId};
+use super::gauge::{Charge, Gauge};
 use super::outgoing::Outgoing;
 use crate::error::Violation;
 use crate::wire::{
@@ -42,6 +43,8 @@ pub(super) struct Serving {
     window: u32,
     /// The number of bytes of replies that wait to be sent.
     backlog: usize,
+    /// The bytes of replies that are being compressed.
+    reserved: Gauge,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,8 @@ struct Served {
     stage: Stage,
     /// The number of bytes that still count against the peer.
     charged: u32,
+    /// The payload, from its last segment until a handler has taken it.
+    buffered: Charge,
     /// The reason why the caller has gone, if it has. The peer is told after the handler has ended.
     gone: Option<Failure>,
 }
@@ -80,6 +85,7 @@ impl Serving {
             requests_left: requests_window,
             window: 0,
             backlog: 0,
+            reserved: Gauge::default(),
         }
     }
 
@@ -117,11 +123,13 @@ impl Serving {
         self.unanswered += 1;
         let deadline = now + std::time::Duration::from_millis(head.remaining_ms.into());
         agenda.timers.insert((deadline, Timer::Served(id)));
+        let mut buffered = agenda.complete.charge(0);
         let stage = if segment.len() == head.wire_len as usize {
+            buffered.set(head.len as usize);
             self.complete.insert(id);
             Stage::Complete(kept(segment))
         } else {
-            Stage::Receiving(Assembly::new(&segment))
+            Stage::Receiving(Assembly::new(&segment, &agenda.partial))
         };
         let head = RequestHead {
             subject: Bytes::copy_from_slice(&head.subject),
@@ -131,6 +139,7 @@ impl Serving {
             deadline,
             stage,
             charged: head.len,
+            buffered,
             gone: None,
             head,
         };
@@ -154,7 +163,8 @@ impl Serving {
         match assembly.len().cmp(&(call.head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                call.stage = Stage::Complete(std::mem::take(assembly).finish());
+                call.stage = Stage::Complete(assembly.finish());
+                call.buffered.set(call.head.len as usize);
                 self.complete.insert(id);
             }
             std::cmp::Ordering::Greater => return Err(UNEXPECTED),
@@ -177,12 +187,12 @@ impl Serving {
 
     /// Returns whether a call waits to be handled.
     pub(super) fn has_called(&self) -> bool {
-        self.backlog <= REPLIES_WAITING_MAX && !self.complete.is_empty()
+        self.backlog() <= REPLIES_WAITING_MAX && !self.complete.is_empty()
     }
 
     /// Returns the next call to handle, unless too many replies wait.
     pub(super) fn poll_called(&mut self) -> Option<Called> {
-        if self.backlog > REPLIES_WAITING_MAX {
+        if self.backlog() > REPLIES_WAITING_MAX {
             return None;
         }
         while let Some(id) = self.complete.pop_first() {
@@ -204,6 +214,7 @@ impl Serving {
             return;
         };
         agenda.credit.requests += std::mem::take(&mut call.charged);
+        call.buffered.set(0);
         if matches!(call.stage, Stage::Accepted) {
             self.calls.remove(&id);
         }
@@ -344,6 +355,18 @@ impl Serving {
     /// Returns whether the caller still waits, or a handler's queue has taken the call.
     pub(super) fn is_wanted(&self, id: u64) -> bool {
         self.calls.get(&id).is_some_and(|call| call.gone.is_none())
+    }
+
+    /// Returns the number of bytes of replies that wait to be sent.
+    pub(super) fn backlog(&self) -> usize {
+        self.backlog + self.reserved.get()
+    }
+
+    /// Counts a reply as waiting, until the call is answered.
+    pub(super) fn reserve_reply(&mut self, id: u64, len: usize) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.buffered = self.reserved.charge(len);
+        }
     }
 
     pub(super) fn len(&self) -> usize {

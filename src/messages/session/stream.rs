@@ -5,8 +5,9 @@ use bytes::Bytes;
 use super::agenda::Agenda;
 use super::chunks::Chunks;
 use super::event::{Event, StreamId};
+use super::gauge::{Charge, Gauge};
 use crate::error::{StreamError, Violation};
-use crate::wire::SEGMENT_LEN_MAX;
+use crate::wire::{Frame, SEGMENT_LEN_MAX};
 use phalanx_gossip::wire::refusal::Code;
 use phalanx_time::Timestamp;
 
@@ -15,6 +16,40 @@ const SEGMENT_LEN_MIN: usize = 4 * 1024;
 /// The number of bytes that may wait, in addition to one piece, before the writer itself has to
 /// wait.
 pub(super) const UNSENT_LEN_MAX: usize = 512 * 1024;
+/// The window and the send buffer that a stream has even if its budget is exhausted.
+pub(super) const BUFFER_LEN_MIN: u32 = 8 * 1024;
+/// The most bytes by which all streams with one budget exceed [`BUFFER_LEN_MIN`].
+pub(super) const BUDGET_LEN: usize = 16 << 20;
+
+/// The part of a budget that one buffer uses. Without a budget, nothing is limited.
+#[derive(Debug, Default)]
+struct Share(Option<Charge>);
+
+impl Share {
+    fn new(budget: Option<&Gauge>) -> Self {
+        Self(budget.map(|budget| budget.charge(0)))
+    }
+
+    /// Returns the length that the buffer may have, if all buffers may use `limit` bytes.
+    fn allowed(&self, wanted: usize, limit: usize) -> usize {
+        let Some(charge) = &self.0 else {
+            return wanted;
+        };
+        let others = charge.total().saturating_sub(charge.get());
+        wanted.min(BUFFER_LEN_MIN as usize + limit.saturating_sub(others))
+    }
+
+    /// Like [`Share::allowed`], for a window.
+    fn window(&self, wanted: u32, limit: usize) -> u32 {
+        u32::try_from(self.allowed(wanted as usize, limit)).unwrap_or(wanted)
+    }
+
+    fn set(&mut self, len: usize) {
+        if let Some(charge) = &mut self.0 {
+            charge.set(len.saturating_sub(BUFFER_LEN_MIN as usize));
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -62,6 +97,10 @@ pub enum Read {
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     waiting: Chunks,
+    waiting_share: Share,
+    /// The most bytes that wait in the transport, if that carries the stream.
+    carried_window: u32,
+    carried_share: Share,
     pub(super) credit: u32,
     end: Outgoing,
     /// True while a writer waits for room.
@@ -86,6 +125,7 @@ pub(super) struct Inbound {
     read: u32,
     /// The most bytes that wait to be read.
     window: u32,
+    share: Share,
     end: Option<Incoming>,
     is_stopped: bool,
     /// True while a reader waits for bytes.
@@ -99,15 +139,20 @@ pub(super) enum Incoming {
 }
 
 impl Stream {
-    pub(super) fn new(opening: Opening, window: u32) -> Self {
+    pub(super) fn new(opening: Opening, window: u32, budget: Option<&Gauge>) -> Self {
         Self {
             opening,
-            outbound: Outbound::default(),
+            outbound: Outbound {
+                waiting_share: Share::new(budget),
+                carried_share: Share::new(budget),
+                ..Outbound::default()
+            },
             inbound: Inbound {
                 arrived: Chunks::default(),
                 left: window,
                 read: 0,
                 window,
+                share: Share::new(budget),
                 end: None,
                 is_stopped: false,
                 is_awaited: false,
@@ -115,6 +160,23 @@ impl Stream {
             has_handle: true,
             is_queued: false,
             is_window_queued: false,
+        }
+    }
+
+    /// Gives a stream that was just accepted its first windows, as far as the budget allows. New
+    /// streams get only half of the budget, because they may stay idle.
+    pub(super) fn begin(&mut self, id: u64, wanted: u32, agenda: &mut Agenda) {
+        let inbound = &mut self.inbound;
+        let window = inbound.share.window(wanted, BUDGET_LEN / 2);
+        let more = window.saturating_sub(inbound.window);
+        inbound.window += more;
+        inbound.left += more;
+        inbound.share.set(inbound.window as usize);
+        if agenda.carried.is_some() {
+            agenda.carry(id, inbound.window);
+            self.outbound.widen(wanted, BUDGET_LEN / 2);
+        } else if more > 0 {
+            agenda.tell(id, Frame::Window(more));
         }
     }
 
@@ -148,17 +210,29 @@ impl Stream {
 }
 
 impl Outbound {
+    /// Raises the credit of a carried stream towards `wanted`. The transport buffers these bytes at
+    /// this end, so the peer's window does not count.
+    pub(super) fn widen(&mut self, wanted: u32, limit: usize) {
+        let window = self.carried_share.window(wanted, limit);
+        let more = window.saturating_sub(self.carried_window);
+        self.carried_window += more;
+        self.credit += more;
+        self.carried_share.set(self.carried_window as usize);
+    }
+
     pub(super) fn put(&mut self, bytes: Bytes) -> Result<Taken, StreamError> {
         if self.room()? == 0 {
             return Ok(Taken::Back(bytes));
         }
         self.waiting.push(bytes);
+        self.waiting_share.set(self.waiting.len());
         Ok(Taken::All)
     }
 
     pub(super) fn put_slice(&mut self, bytes: &[u8]) -> Result<usize, StreamError> {
         let count = bytes.len().min(self.room()?);
         self.waiting.push_slice(&bytes[..count]);
+        self.waiting_share.set(self.waiting.len());
         Ok(count)
     }
 
@@ -177,6 +251,7 @@ impl Outbound {
             return false;
         }
         self.waiting.clear();
+        self.waiting_share.set(0);
         self.end = Outgoing::Over(why);
         true
     }
@@ -191,6 +266,7 @@ impl Outbound {
             return None;
         }
         let bytes = self.waiting.pop(max)?;
+        self.waiting_share.set(self.waiting.len());
         self.credit -= u32::try_from(bytes.len()).expect("at most the credit");
         Some(bytes)
     }
@@ -204,7 +280,7 @@ impl Outbound {
     }
 
     pub(super) fn take_writable(&mut self) -> bool {
-        self.waiting.len() <= UNSENT_LEN_MAX / 2 && std::mem::take(&mut self.is_blocked)
+        self.waiting.len() <= self.unsent_len_max() / 2 && std::mem::take(&mut self.is_blocked)
     }
 
     pub(super) const fn has_turn(&self) -> bool {
@@ -221,10 +297,14 @@ impl Outbound {
         matches!(self.end, Outgoing::Over(_))
     }
 
+    fn unsent_len_max(&self) -> usize {
+        self.waiting_share.allowed(UNSENT_LEN_MAX, BUDGET_LEN)
+    }
+
     fn room(&mut self) -> Result<usize, StreamError> {
         match self.end {
             Outgoing::Open => {
-                let room = UNSENT_LEN_MAX.saturating_sub(self.waiting.len());
+                let room = self.unsent_len_max().saturating_sub(self.waiting.len());
                 self.is_blocked = room == 0;
                 Ok(room)
             }
@@ -291,9 +371,11 @@ impl Inbound {
             return None;
         }
         let read = std::mem::take(&mut self.read);
+        let wanted = self.share.window(wanted, BUDGET_LEN);
         let window = wanted.clamp(self.window - read.min(self.window), self.window + read);
         let more = window + read - self.window;
         self.window = window;
+        self.share.set(window as usize);
         self.left += more;
         (more > 0).then_some(more)
     }

@@ -18,8 +18,10 @@ use bytes::Bytes;
 
 use super::agenda::{Agenda, Timer, Turn};
 use super::event::{Event, StreamId};
+use super::gauge::Gauge;
+use super::options::SessionOptions;
 use super::outgoing::Outgoing;
-use super::stream::{Incoming, Opening, Outbound, Read, Stream, Taken};
+use super::stream::{BUDGET_LEN, Incoming, Opening, Outbound, Read, Stream, Taken};
 use crate::error::{Delivery, MessageError, StreamError, Violation};
 use crate::wire::{Failure, Frame, Settings, WINDOW_LEN_MAX};
 use phalanx_gossip::wire::refusal::Code;
@@ -37,6 +39,9 @@ pub(super) struct Streams {
     places: u32,
     /// The number of streams that the peer may still open.
     places_left: u32,
+    /// The window of a stream that is not accepted yet. The peer knows it from the settings.
+    announced_window: u32,
+    budget: Option<Gauge>,
     window: u32,
     window_max: u32,
     peer_window: u32,
@@ -44,7 +49,12 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    pub(super) fn new(first: u64, ours: &Settings, window_max: u32) -> Self {
+    pub(super) fn new(
+        first: u64,
+        ours: &Settings,
+        options: &SessionOptions,
+        budget: Option<Gauge>,
+    ) -> Self {
         Self {
             streams: BTreeMap::new(),
             waiting: BTreeSet::new(),
@@ -53,16 +63,19 @@ impl Streams {
             last: 0,
             places: 0,
             places_left: ours.streams_max,
-            window: ours.stream_window,
-            window_max,
+            announced_window: ours.stream_window,
+            budget,
+            window: options.settings().stream_window,
+            window_max: options.stream_window.min(WINDOW_LEN_MAX),
             peer_window: 0,
             ended: None,
         }
     }
 
-    pub(super) fn settle(&mut self, peer: &Settings) {
+    pub(super) fn settle(&mut self, peer: &Settings, are_carried: bool) {
         self.places = peer.streams_max;
-        self.peer_window = peer.stream_window;
+        // A carried stream gets its credit from this end, when it is accepted.
+        self.peer_window = if are_carried { 0 } else { peer.stream_window };
     }
 
     pub(super) fn open(
@@ -75,7 +88,8 @@ impl Streams {
         self.next += 2;
         agenda.timers.insert((deadline, Timer::Opening(id)));
         let opening = Opening::Waiting { subject, deadline };
-        self.streams.insert(id, Stream::new(opening, self.window));
+        let stream = Stream::new(opening, self.announced_window, self.budget.as_ref());
+        self.streams.insert(id, stream);
         self.waiting.insert(id);
         StreamId(id)
     }
@@ -118,7 +132,11 @@ impl Streams {
             .checked_sub(1)
             .ok_or(Violation::TooMany("streams"))?;
         self.last = id;
-        let mut stream = Stream::new(Opening::Offered, self.window);
+        let mut stream = Stream::new(
+            Opening::Offered,
+            self.announced_window,
+            self.budget.as_ref(),
+        );
         stream.outbound.credit = self.peer_window;
         self.streams.insert(id, stream);
         agenda.events.push_back(Event::StreamOffered {
@@ -164,7 +182,7 @@ impl Streams {
         if result.is_err() {
             self.streams.remove(&id);
         } else {
-            agenda.carry(id, self.window);
+            stream.begin(id, self.window, agenda);
         }
         if !is_wanted {
             self.drop_handle(id, agenda);
@@ -187,7 +205,7 @@ impl Streams {
         }
         stream.opening = Opening::Open;
         agenda.tell(id, Frame::Opened);
-        agenda.carry(id, self.window);
+        stream.begin(id, self.window, agenda);
         true
     }
 
@@ -355,6 +373,9 @@ impl Streams {
                 stream.outbound.credit = credit
                     .filter(|credit| *credit <= WINDOW_LEN_MAX)
                     .ok_or(Violation::Credit("stream"))?;
+                if agenda.carried.is_some() {
+                    stream.outbound.widen(self.window, BUDGET_LEN);
+                }
                 Self::queue(id, stream, agenda);
             }
             _ => return Err(Violation::Unexpected("a frame")),

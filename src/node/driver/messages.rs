@@ -9,6 +9,7 @@ use crate::messenger::Sender;
 use crate::transport::link::GivenUp;
 use crate::transport::messages::{Closed, Opened};
 use crate::work::Outcome;
+use phalanx_gossip::swim::Voice;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::Side;
 use phalanx_gossip::wire::refusal::Code;
@@ -47,6 +48,7 @@ impl Driver {
             first: Vec::new(),
             side,
             quic: None,
+            budget: None,
         };
         let sender = Sender {
             id,
@@ -59,15 +61,25 @@ impl Driver {
     }
 
     /// Takes over a connection after both ends are proven.
-    pub(super) fn hand_over(&mut self, link: LinkId, peer: Peer, side: Side, first: Option<Frame>) {
+    pub(super) fn hand_over(
+        &mut self,
+        core: &Membership,
+        link: LinkId,
+        peer: Peer,
+        side: Side,
+        first: Option<Frame>,
+    ) {
         // If there is no link, the connection was cut. The core learns that elsewhere.
         let Some(held) = self.links.remove(&link) else {
             return self.dial_for_messages_failed(link, Code::Unreachable);
         };
         tracing::debug!(%link, member = %peer.id, peer = %peer.addr, "a connection now carries messages");
-        if let Some(quic) = &held.quic {
-            quic.lift_limit();
-        }
+        let budget = match core.swim().voice(peer.id.as_str()) {
+            Some(Voice::Key(key)) => Some(self.budgets.of(key)),
+            Some(Voice::Member(_)) => None,
+            // The key of a member that is not in the view is unknown, but its certificate is not.
+            None => peer.leaf.map(|leaf| self.budgets.of(leaf)),
+        };
         let given_up = held.handle.give_up();
         let first = first.map_or_else(Vec::new, |first| {
             first.encode().expect("it is `Ready`, which has no payload")
@@ -83,6 +95,7 @@ impl Driver {
                         first,
                         side,
                         quic: held.quic,
+                        budget,
                     };
                     let id = ConnectionId::Remote(link);
                     let sender = Sender {

@@ -32,7 +32,7 @@ impl Driver {
                 peer,
                 side,
                 first,
-            } => self.hand_over(link, peer, side, first),
+            } => self.hand_over(core, link, peer, side, first),
             Output::Examined(said) => {
                 if let Some(answer) = self.examining.take() {
                     // The caller may have stopped waiting.

@@ -57,6 +57,8 @@ const VERSION: u32 = 1;
 const RAW_WINDOW: u32 = super::link::RAW_LEN_MAX as u32;
 /// The most bytes on the way from a proven peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
+/// Replaces [`WINDOW`] if many connections share a foreign key, until the first byte stream.
+const SMALL_WINDOW: u32 = 128 << 10;
 /// The most bytes on the way in one byte stream. Together with the bytes that wait in the session,
 /// this is 1 MiB.
 const STREAM_WINDOW: u32 = 768 << 10;
@@ -249,6 +251,14 @@ impl Connection {
     /// Raises the peer's limit to that of a member, because the peer is proven.
     pub fn lift_limit(&self) {
         self.0.set_receive_window(VarInt::from_u32(WINDOW));
+        self.0.set_send_window(WINDOW.into());
+    }
+
+    /// Lets QUIC buffer only a few bytes in each direction. The first byte stream lifts this limit,
+    /// because a stream that nobody reads would block all messages otherwise.
+    pub fn use_small_windows(&self) {
+        self.0.set_receive_window(VarInt::from_u32(SMALL_WINDOW));
+        self.0.set_send_window(SMALL_WINDOW.into());
     }
 
     /// Closes the connection now. The peer receives the code.

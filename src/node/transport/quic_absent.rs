@@ -102,6 +102,11 @@ impl Connection {
     }
 
     /// There is no connection.
+    pub const fn use_small_windows(&self) {
+        match self.0 {}
+    }
+
+    /// There is no connection.
     pub const fn lift_limit(&self) {
         match self.0 {}
     }

@@ -256,6 +256,7 @@ async fn no_byte_of_a_message_is_taken_from_whoever_has_not_proven_itself() {
             first: Vec::new(),
             side: Side::Dialer,
             quic: None,
+            budget: None,
         };
         let options = SessionOptions::default();
         let (channel, task) = messages::open(opened, options, Arc::new(Deaf), Arc::new(sockets));

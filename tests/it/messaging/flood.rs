@@ -1,11 +1,13 @@
-//! An endless series of handshakes from one address.
+//! Floods: an endless series of handshakes from one address, and requests of many members with one
+//! key.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use phalanx::{MessagingOptions, Node};
+use bytes::Bytes;
+use phalanx::{MessagingOptions, Node, Request};
 use phalanx_trust::ALPN;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -16,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use super::echo;
-use super::site::{Site, all_see, ask, until};
+use super::site::{Site, all_see, ask, id, until};
 use phalanx_node::Operator;
 
 /// An address of this machine that no member has.
@@ -73,6 +75,62 @@ async fn a_flood_of_handshakes_costs_no_link_and_no_probe() {
     assert_eq!(links(&nodes), before);
     let failed = nodes.map(|node| Operator::new(node).stats().membership.swim.probes_failed);
     assert_eq!(failed, [0, 0]);
+}
+
+/// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
+/// wait for busy handlers, and are all answered later.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_with_foreign_key_share_budget() {
+    const LEN: usize = 4 << 20;
+    const SUBJECTS: [&str; 2] = ["first", "second"];
+    let options = MessagingOptions {
+        handlers_max: std::num::NonZeroUsize::MIN,
+        request_timeout: Duration::from_secs(600),
+        ..MessagingOptions::default()
+    };
+    for site in [Site::tls(), Site::quic()] {
+        let receiver = site.start_with("receiver", None, options).await;
+        site.issue("shared");
+        let mut senders = Vec::new();
+        for number in 0..12 {
+            let builder = site.builder("shared").member_id(format!("sender-{number}"));
+            let builder = builder.messaging(options).contact_point(receiver.addr());
+            senders.push(builder.start().await.unwrap());
+        }
+        all_see(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
+        let (resume, resumed) = tokio::sync::watch::channel(false);
+        let _handlers = SUBJECTS.map(|subject| {
+            let resumed = resumed.clone();
+            receiver
+                .messenger()
+                .handle(subject, move |request: Request| {
+                    let mut resumed = resumed.clone();
+                    async move {
+                        resumed.wait_for(|resumed| *resumed).await.unwrap();
+                        echo(request).await
+                    }
+                })
+        });
+        let payload = Bytes::from(vec![7; LEN]);
+        let mut requests = JoinSet::new();
+        for sender in &senders {
+            for subject in SUBJECTS {
+                let (messenger, payload) = (sender.messenger().clone(), payload.clone());
+                requests.spawn(async move {
+                    messenger.request(&id("receiver"), subject, payload).await
+                });
+            }
+        }
+        let received = || Operator::new(&receiver).stats().messaging.bytes_in;
+        until(|| received() >= 24 << 20).await;
+        // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        assert!(received() < 56 << 20, "{} bytes", received());
+        resume.send_replace(true);
+        while let Some(reply) = requests.join_next().await {
+            assert!(reply.unwrap().unwrap() == payload);
+        }
+    }
 }
 
 async fn knock(

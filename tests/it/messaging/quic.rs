@@ -134,6 +134,7 @@ async fn a_stranger_is_handed_nothing() {
         first: Vec::new(),
         side: Side::Dialer,
         quic: secured.quic,
+        budget: None,
     };
     let (channel, task) = messages::open(
         opened,

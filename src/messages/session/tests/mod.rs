@@ -1,6 +1,7 @@
 //! Two sessions that are connected in virtual time.
 
 mod bounds;
+mod budget;
 mod calls;
 mod random;
 mod shares;

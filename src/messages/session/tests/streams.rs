@@ -115,7 +115,7 @@ fn a_writer_is_sent_back_and_called_again() {
 
 #[test]
 fn a_window_doubles_with_each_one_that_is_read_and_shrinks_as_soon() {
-    let mut stream = stream::Stream::new(stream::Opening::Open, 10);
+    let mut stream = stream::Stream::new(stream::Opening::Open, 10, None);
     let mut window = 10;
     for (wanted, expected) in [(50, 20), (50, 40), (50, 50), (50, 50), (20, 20), (20, 20)] {
         let bytes = Bytes::from(vec![1; window as usize]);

@@ -130,24 +130,32 @@ impl IncomingCall {
     /// also accepts a one-way message.
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
-        let (message, responder) = self.open()?;
+        let (message, responder) = self.open(true)?;
         responder.begun(message.decode())
     }
 
     /// Like [`IncomingCall::begin`], but a long decompression does not delay other messages.
     pub async fn begin_long(self) -> Option<(Bytes, Responder)> {
-        let (message, responder) = self.open()?;
-        let unpacked = responder.place.shared.unpack(message).await;
+        // Otherwise, a few bytes of the peer could start any number of long decompressions.
+        let is_long = self.is_long();
+        let (message, responder) = self.open(!is_long)?;
+        let Place { shared, id, .. } = &responder.place;
+        let unpacked = shared.unpack(message).await;
+        if is_long {
+            shared.with(|state, now| state.session.release(now, *id));
+        }
         responder.begun(unpacked)
     }
 
-    fn open(mut self) -> Option<(Message, Responder)> {
+    fn open(mut self, gives_credit: bool) -> Option<(Message, Responder)> {
         if !self.accept() {
             return None;
         }
         let id = self.place.id;
         let parked = self.place.shared.with(|state, now| {
-            state.session.release(now, id);
+            if gives_credit {
+                state.session.release(now, id);
+            }
             state.parked.remove(&id)
         });
         if self.is_parked {
@@ -176,6 +184,8 @@ impl Responder {
             Ok(payload) if self.wants_reply => {
                 let is_packed = shared.may_compress(&payload) && shared.may_reply(payload.len());
                 if is_packed && packing::is_long_payload(&payload) {
+                    shared
+                        .with(|state, _| state.session.reserve_reply(self.place.id, payload.len()));
                     tokio::spawn(self.reply_long(payload));
                     return;
                 }

@@ -3,6 +3,7 @@
 //!
 //! | module | owns |
 //! |---|---|
+//! | `budget` | the memory that all connections of one foreign key may use |
 //! | `call` | a request of the peer on its way to a handler, and the answer |
 //! | `channel` | the handle, with the requests and streams that this end begins |
 //! | `packing` | compression that does not delay other messages |
@@ -19,6 +20,7 @@
 //! oneshot channel. There is no task per message. No foreign code runs under the lock, neither an
 //! [`Inbox`] nor a waker.
 
+mod budget;
 mod call;
 mod channel;
 mod packing;
@@ -32,6 +34,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+pub use budget::{Budget, Budgets};
 pub use call::{IncomingCall, Responder};
 pub use channel::Channel;
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
@@ -47,6 +50,10 @@ pub use phalanx_messages::{Compression, Delivery, MessageError, SessionOptions, 
 use shared::Shared;
 use task::Task;
 
+/// The number of connections of one foreign key that start with the full windows of QUIC. One
+/// member has two, if both ends dial at once.
+const FULL_WINDOWS_MAX: usize = 2;
+
 /// A connection whose ends are proven, as the driver hands it over.
 pub struct Opened {
     /// Its bytes.
@@ -59,6 +66,8 @@ pub struct Opened {
     pub side: Side,
     /// The QUIC connection, which carries each byte stream separately.
     pub quic: Option<quic::Connection>,
+    /// The budget of the peer's key, if that key is foreign.
+    pub budget: Option<Arc<Budget>>,
 }
 
 /// The frames of a session for streams that QUIC carries.
@@ -120,7 +129,20 @@ pub fn open(
     let (side, quic) = (opened.side, opened.quic.take());
     let (carrier, carried) = mpsc::unbounded_channel();
     let carrier = quic.is_some().then_some(carrier);
-    let shared = Arc::new(Shared::new(side, options, surroundings, carrier));
+    let shared = Arc::new(Shared::new(
+        side,
+        options,
+        surroundings,
+        carrier,
+        opened.budget.take(),
+    ));
+    if let Some(quic) = &quic {
+        if shared.lock().connections() <= FULL_WINDOWS_MAX {
+            quic.lift_limit();
+        } else {
+            quic.use_small_windows();
+        }
+    }
     let channel = Channel::new(Arc::clone(&shared));
     let task = Task::new(opened, Arc::clone(&shared), inbox).run();
     let run = async move {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::budget::{Account, Budget};
 use super::packing;
 use super::{Failure, IncomingCall, MessageError, OfferedStream, SessionOptions};
 use crate::surroundings::Surroundings;
@@ -35,6 +36,8 @@ pub(super) struct Shared {
 
 pub(super) struct State {
     pub(super) session: Session,
+    /// The connection's part of the budget of a foreign key, until the connection ends.
+    account: Option<Account>,
     /// Receives the session's frames on streams that the transport carries.
     carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
     pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<Message, MessageError>>>,
@@ -74,12 +77,15 @@ impl Shared {
         mut options: SessionOptions,
         surroundings: Arc<dyn Surroundings>,
         carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
+        budget: Option<Arc<Budget>>,
     ) -> Self {
+        let streams = budget.as_ref().map(|budget| budget.streams.clone());
         let started = Instant::now();
         options.are_streams_carried = carrier.is_some();
         Self {
             state: Mutex::new(State {
-                session: Session::new(Timestamp::ZERO, side, options),
+                session: Session::with_budget(Timestamp::ZERO, side, options, streams),
+                account: budget.map(Account::new),
                 carrier,
                 calls: BTreeMap::new(),
                 openings: BTreeMap::new(),
@@ -108,6 +114,10 @@ impl Shared {
         let now = self.now();
         let mut state = self.lock();
         let result = command(&mut state, now);
+        // While the task runs, it does this itself.
+        if state.sleeping.is_some() {
+            state.update_account();
+        }
         let task = state.task_to_wake();
         drop(state);
         if let Some(task) = task {
@@ -213,6 +223,46 @@ impl Action {
 }
 
 impl State {
+    /// Returns whether the budget lets the connection handle input. If not, `task` is woken later.
+    pub(super) fn acquire(&mut self, task: &Waker) -> bool {
+        let account = self.account.as_mut();
+        account.is_none_or(|account| account.acquire(task))
+    }
+
+    /// Stops waiting for the budget, because there is no input any more.
+    pub(super) fn stop_waiting(&mut self) {
+        if let Some(account) = &mut self.account
+            && account.is_paused()
+        {
+            account.leave();
+        }
+    }
+
+    /// Reports the session's memory to the budget.
+    pub(super) fn update_account(&mut self) {
+        if self.session.ending().is_some() {
+            self.account = None;
+        }
+        if let Some(account) = &mut self.account {
+            account.update(self.session.buffered(), self.session.has_partial_message());
+            self.session.set_throttled(account.delays_others());
+        }
+    }
+
+    /// Returns the number of connections that share this one's budget.
+    pub(super) fn connections(&self) -> usize {
+        self.account.as_ref().map_or(1, Account::connections)
+    }
+
+    /// Returns whether the session has output that the task may take now.
+    pub(super) fn has_output(&self) -> bool {
+        if self.account.as_ref().is_some_and(Account::is_paused) {
+            self.session.has_output_except_calls()
+        } else {
+            self.session.has_output()
+        }
+    }
+
     /// Moves the session's output into `out`, until about `len_max` bytes wait there.
     pub(super) fn take_out(&mut self, now: Timestamp, out: &mut Outgoing, len_max: usize) {
         if let Some(carrier) = &self.carrier {
@@ -228,15 +278,28 @@ impl State {
         }
     }
 
-    /// Turns the session's events into actions.
-    pub(super) fn collect(&mut self, shared: &Arc<Shared>, actions: &mut Vec<Action>) {
-        while let Some(event) = self.session.poll_event() {
+    /// Turns the session's events into actions. With a budget, it takes at most one call, because
+    /// the reply may exhaust the budget.
+    pub(super) fn collect(
+        &mut self,
+        shared: &Arc<Shared>,
+        actions: &mut Vec<Action>,
+        mut takes_calls: bool,
+    ) {
+        loop {
+            let event = if takes_calls {
+                self.session.poll_event()
+            } else {
+                self.session.poll_event_except_calls()
+            };
+            let Some(event) = event else { break };
             let action = match event {
                 Event::Answered { id, result } => {
                     let caller = self.calls.remove(&id);
                     caller.map(|caller| Action::Answer(caller, result))
                 }
                 Event::Called(called) => {
+                    takes_calls = self.account.is_none();
                     let call = IncomingCall::new(Arc::clone(shared), called);
                     Some(Action::Call(call))
                 }
@@ -275,7 +338,7 @@ impl State {
             let next = self.session.next_timeout();
             next.is_some_and(|at| at < self.wakes_at)
         };
-        if self.session.has_output() || is_early() {
+        if self.has_output() || is_early() {
             return self.sleeping.take();
         }
         None

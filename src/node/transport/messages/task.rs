@@ -4,7 +4,8 @@
 //!   length to the last reads, within limits.
 //! * It sends everything that is queued in one vectored write. **Every burst of writes ends with a
 //!   flush.** See [`crate::transport::link`].
-//! * It always reads. Credit limits the peer, so a slow application stops only its own callers.
+//! * It always reads, unless the [`budget`](super::budget) pauses it. Credit limits the peer, so a
+//!   slow application stops only its own callers.
 //! * It sends the output of commands before it reads, and also the answer to a short message,
 //!   because a caller waits for these.
 //! * After a pause of the process, it reads first, and only then lets timers fire. The silence may
@@ -40,6 +41,8 @@ const READ_LEN_MIN: usize = 16 * 1024;
 /// The greatest length of the buffer for reading. A payload that is passed on without a copy keeps
 /// this much memory in use.
 const READ_LEN_MAX: usize = 256 * 1024;
+/// The connections of one foreign key divide this length among their buffers for reading.
+const SHARED_READ_LEN: usize = 4 * READ_LEN_MAX;
 /// Messages up to this length are answered before more is read.
 const SHORT_LEN_MAX: usize = 4 * 1024;
 /// The most pieces in one write.
@@ -51,6 +54,9 @@ pub(super) struct Task {
     inbox: Arc<dyn Inbox>,
     buffer: BytesMut,
     read_len: usize,
+    read_len_max: usize,
+    /// True while new bytes wait for the budget. Nothing more is read then.
+    is_paused: bool,
     /// The number of new bytes that the session has not handled.
     news: usize,
     out: Outgoing,
@@ -80,6 +86,8 @@ impl Task {
             news: opened.early.len(),
             buffer: opened.early[..].into(),
             read_len: READ_LEN_MIN,
+            read_len_max: READ_LEN_MIN,
+            is_paused: false,
             out,
             burst_len: BURST_LEN_MIN,
             burst_since: None,
@@ -158,10 +166,20 @@ impl Task {
         self.adapt_burst(now);
         let mut state = self.shared.lock();
         state.sleeping = None;
-        let news = std::mem::take(&mut self.news);
-        if news > 0 {
-            state.bytes_in += news as u64;
+        self.read_len_max =
+            (SHARED_READ_LEN / state.connections()).clamp(READ_LEN_MIN, READ_LEN_MAX);
+        let was_paused = self.is_paused;
+        // The last bytes of a connection cannot wait.
+        self.is_paused = self.news > 0 && !is_broken && !state.acquire(cx.waker());
+        if self.is_paused {
+            state.session.handle_paused(now);
+        } else if self.news > 0 {
+            state.bytes_in += std::mem::take(&mut self.news) as u64;
             state.session.handle_bytes(now, &mut self.buffer);
+            if was_paused {
+                // The socket was not polled, so it would not wake the task.
+                cx.waker().wake_by_ref();
+            }
         }
         if is_broken {
             state.session.handle_closed(now);
@@ -173,11 +191,17 @@ impl Task {
             if self.out.len() >= self.burst_len {
                 self.burst_since.get_or_insert(now);
             }
-            state.collect(&self.shared, &mut self.actions);
+            state.update_account();
+            let has_called = state.session.has_called();
+            if !has_called && !self.is_paused {
+                state.stop_waiting();
+            }
+            let takes_calls = has_called && !self.is_paused && state.acquire(cx.waker());
+            state.collect(&self.shared, &mut self.actions, takes_calls);
             let has_ended = state.session.ending().is_some();
             let is_done = has_ended || !self.actions.iter().any(Action::is_for_inbox);
             if is_done {
-                self.has_more = state.session.has_output();
+                self.has_more = state.has_output();
                 // Most deadlines move before they come. Therefore the timer is only set again if it
                 // must fire earlier, or has fired.
                 let next = state.session.next_timeout().unwrap_or(Timestamp::MAX);
@@ -226,6 +250,9 @@ impl Task {
     /// Reads the available bytes until the buffer is full, or until a first piece is shorter than
     /// `short`. `Pending` means that nothing more is available now.
     fn read(&mut self, cx: &mut Context<'_>, short: usize) -> Poll<io::Result<()>> {
+        if self.is_paused {
+            return Poll::Pending;
+        }
         let (mut read, mut is_drained) = (0, false);
         while read < self.read_len && !is_drained {
             if self.buffer.capacity() - self.buffer.len() < READ_LEN_MIN / 2 {
@@ -244,7 +271,7 @@ impl Task {
             }
         }
         if read >= self.read_len / 2 {
-            self.read_len = (self.read_len * 2).min(READ_LEN_MAX);
+            self.read_len = (self.read_len * 2).min(self.read_len_max);
         }
         if is_drained {
             // An idle connection needs no buffer.
@@ -288,7 +315,8 @@ impl Drop for Task {
         let now = self.shared.now();
         let mut state = self.shared.lock();
         state.session.handle_closed(now);
-        state.collect(&self.shared, &mut self.actions);
+        state.update_account();
+        state.collect(&self.shared, &mut self.actions, false);
         drop(state);
         for action in self.actions.drain(..) {
             self.shared.act(action, None);

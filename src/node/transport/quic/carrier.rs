@@ -43,6 +43,9 @@ impl Connection {
                 biased;
                 Some((id, frame)) = frames.recv() => {
                     if frame == Frame::Opened {
+                        if streams.is_empty() {
+                            self.lift_limit();
+                        }
                         let (stream, frames) = mpsc::unbounded_channel();
                         streams.insert(id, stream);
                         let allowed = 2 * streams.len() + STREAMS_SPARE;

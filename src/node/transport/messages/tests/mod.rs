@@ -1,3 +1,5 @@
+mod budget;
+
 use std::io::IoSlice;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,6 +35,11 @@ impl Inbox for TestInbox {
                     responder.reply(Ok(payload));
                 }
             }
+            "large" => {
+                if let Some((_, responder)) = call.begin() {
+                    responder.reply(Ok(vec![1; 4 << 20].into()));
+                }
+            }
             "fail" => call.refuse(Failure::HandlerFailed("no luck".to_owned())),
             "drop" => drop(call),
             "keep" => self.calls.send(call).map_err(drop).unwrap(),
@@ -59,6 +66,18 @@ struct End {
 }
 
 fn end(io: Stream, side: Side, options: SessionOptions, early: Vec<u8>, first: &[u8]) -> End {
+    let opened = Opened {
+        io,
+        early,
+        first: first.to_vec(),
+        side,
+        quic: None,
+        budget: None,
+    };
+    start(opened, options)
+}
+
+fn start(opened: Opened, options: SessionOptions) -> End {
     let (calls_in, calls) = mpsc::unbounded_channel();
     let (streams_in, streams) = mpsc::unbounded_channel();
     let inbox = Arc::new(TestInbox {
@@ -66,13 +85,6 @@ fn end(io: Stream, side: Side, options: SessionOptions, early: Vec<u8>, first: &
         streams: streams_in,
         subjects: Mutex::default(),
     });
-    let opened = Opened {
-        io,
-        early,
-        first: first.to_vec(),
-        side,
-        quic: None,
-    };
     let surroundings = Arc::new(crate::transport::tcp::SocketOptions::default());
     let (channel, task) = open(
         opened,

@@ -1,0 +1,76 @@
+//! Tests of streams that share a budget, and of the credit of carried streams.
+
+use super::*;
+use crate::wire::WINDOW_LEN_MAX;
+
+/// Returns a listener whose peer has announced the largest window for streams.
+fn listener(options: SessionOptions, budget: Option<Gauge>) -> End {
+    let mut end = End::new(Side::Listener, options);
+    end.session = Session::with_budget(START, Side::Listener, options, budget);
+    let settings = Settings {
+        stream_window: WINDOW_LEN_MAX,
+        ..options.settings()
+    };
+    end.put_frame(0, &Frame::Settings(settings));
+    end
+}
+
+/// Accepts a stream, and returns how many bytes can be written to it.
+fn accept_and_fill(end: &mut End, id: u64) -> usize {
+    end.put_frame(id, &Frame::Open("x".into()));
+    assert!(end.session.accept_stream(StreamId(id)));
+    let write = |_| {
+        end.session
+            .write_slice(StreamId(id), &[0; 64 * 1024])
+            .unwrap()
+    };
+    (0..64).map(write).sum()
+}
+
+#[test]
+fn carried_stream_ignores_window_of_peer() {
+    let options = SessionOptions {
+        are_streams_carried: true,
+        ..SessionOptions::default()
+    };
+    let mut end = listener(options, None);
+    assert_eq!(accept_and_fill(&mut end, 2), (256 + 512) * 1024);
+    end.put_frame(2, &Frame::Window(1 << 20));
+    assert!(end.violation().is_some());
+}
+
+#[test]
+fn streams_of_sessions_share_budget() {
+    for are_streams_carried in [false, true] {
+        let options = SessionOptions {
+            are_streams_carried,
+            ..SessionOptions::default()
+        };
+        let budget = Gauge::default();
+        let mut ends = [0, 1].map(|_| listener(options, Some(budget.clone())));
+        let mut total = 0;
+        for end in &mut ends {
+            for id in 1..=100 {
+                let written = accept_and_fill(end, id * 2);
+                assert!(written > 0, "each stream can go on");
+                total += written;
+            }
+        }
+        assert!(total < 20 << 20, "{total} bytes");
+        assert!(budget.get() <= 16 << 20);
+        drop(ends);
+        assert_eq!(budget.get(), 0);
+    }
+}
+
+#[test]
+fn reply_being_compressed_delays_calls() {
+    let mut pair = Pair::new(SessionOptions::default());
+    pair.call("x", Bytes::new(), true);
+    let first = pair.called().id;
+    pair.listener.session.reserve_reply(first, 9 << 20);
+    pair.call("x", Bytes::new(), true);
+    assert_eq!(pair.listener.events(), []);
+    pair.answer(first, Ok(Bytes::new()));
+    assert_ne!(pair.called().id, first);
+}

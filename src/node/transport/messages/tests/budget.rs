@@ -1,0 +1,191 @@
+//! Tests of many connections that share the budget of one foreign key.
+
+use bytes::BytesMut;
+use tokio::io::DuplexStream;
+use tokio::task::JoinSet;
+
+use super::*;
+use phalanx_messages::wire::{Encoding, RequestHead, SEGMENT_LEN_MAX};
+
+const LARGEST: usize = 4 << 20;
+/// Twelve ids with eight connections each.
+const CONNECTIONS: usize = 96;
+/// The limit for a handover, and the requests or replies of one connection.
+const BUFFERED_MAX: usize = 45 << 20;
+const LONG: Duration = Duration::from_secs(600);
+
+/// Returns a listener that uses the budget, and the socket of its peer.
+fn listener(budget: &Arc<Budget>) -> (End, DuplexStream) {
+    let (io, peer) = tokio::io::duplex(16 * 1024);
+    let opened = Opened {
+        io: Box::new(io),
+        early: Vec::new(),
+        first: Vec::new(),
+        side: Side::Listener,
+        quic: None,
+        budget: Some(Arc::clone(budget)),
+    };
+    (start(opened, SessionOptions::default()), peer)
+}
+
+/// Returns an honest member, and the listener at the other end.
+fn honest(budget: &Arc<Budget>) -> (End, End) {
+    let (listener, io) = listener(budget);
+    let options = SessionOptions::default();
+    (
+        end(Box::new(io), Side::Dialer, options, Vec::new(), &[]),
+        listener,
+    )
+}
+
+fn encode(out: &mut BytesMut, id: u64, frame: &Frame) {
+    frame.encode_head(id, out);
+    out.extend_from_slice(frame.data().map_or(&[], |data| data));
+}
+
+fn head(subject: &'static str, wants_reply: bool, len: usize) -> RequestHead {
+    let len = u32::try_from(len).unwrap();
+    RequestHead {
+        subject: subject.into(),
+        wants_reply,
+        remaining_ms: u32::MAX,
+        encoding: Encoding::Plain,
+        len,
+        wire_len: len,
+    }
+}
+
+/// Sends the same frames on all connections, and reads nothing. Returns the listeners, and the
+/// number of bytes that they have read when nothing moves any more.
+async fn attack(budget: &Arc<Budget>, frames: &[u8]) -> (Vec<End>, u64) {
+    let mut bytes = BytesMut::new();
+    encode(
+        &mut bytes,
+        0,
+        &Frame::Settings(SessionOptions::default().settings()),
+    );
+    bytes.extend_from_slice(frames);
+    let bytes = bytes.freeze();
+    let mut listeners = Vec::new();
+    for _ in 0..CONNECTIONS {
+        let (listener, mut peer) = listener(budget);
+        listeners.push(listener);
+        let bytes = bytes.clone();
+        tokio::spawn(async move {
+            let _ = peer.write_all(&bytes).await;
+            sleep(LONG).await;
+        });
+    }
+    // Virtual time passes only when all tasks wait.
+    sleep(Duration::from_secs(1)).await;
+    assert!(listeners.iter().all(|end| end.channel.is_open()));
+    let read = listeners
+        .iter()
+        .map(|end| end.channel.usage().bytes_in)
+        .sum();
+    (listeners, read)
+}
+
+#[tokio::test(start_paused = true)]
+async fn incomplete_calls_stay_within_budget() {
+    let mut frames = BytesMut::new();
+    let segment = pattern(SEGMENT_LEN_MAX);
+    for (id, wants_reply) in [(2, true), (4, false)] {
+        let head = head("echo", wants_reply, LARGEST);
+        encode(&mut frames, id, &Frame::Request(head, segment.slice(1..)));
+        for _ in 1..LARGEST / SEGMENT_LEN_MAX {
+            encode(&mut frames, id, &Frame::RequestMore(segment.clone()));
+        }
+    }
+    let (_listeners, read) = attack(&Arc::default(), &frames).await;
+    assert!(read < BUFFERED_MAX as u64, "{read} bytes");
+
+    let (member, _listener) = honest(&Arc::default());
+    let reply = member.channel.request("echo", pattern(LARGEST), SOON).await;
+    assert_eq!(reply.unwrap().len(), LARGEST, "another key is not delayed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_replies_stay_within_budget() {
+    let mut frames = BytesMut::new();
+    for id in 1..=20 {
+        let request = Frame::Request(head("large", true, 0), Bytes::new());
+        encode(&mut frames, id * 2, &request);
+    }
+    let (listeners, _) = attack(&Arc::default(), &frames).await;
+    let handled = |end: &End| end.inbox.subjects.lock().unwrap().len();
+    let replies: usize = listeners.iter().map(handled).sum();
+    assert!((1..=BUFFERED_MAX / LARGEST).contains(&replies), "{replies}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn compressed_calls_count_decompressed() {
+    let mut frames = BytesMut::new();
+    let head = RequestHead {
+        encoding: Encoding::Gzip,
+        wire_len: 100,
+        ..head("keep", true, LARGEST)
+    };
+    encode(&mut frames, 2, &Frame::Request(head, pattern(100)));
+    let (listeners, _) = attack(&Arc::default(), &frames).await;
+    let offered: usize = listeners.iter().map(|end| end.calls.len()).sum();
+    assert!((1..=BUFFERED_MAX / LARGEST).contains(&offered), "{offered}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_streams_stay_within_budget() {
+    let mut frames = BytesMut::new();
+    let data = pattern(8 * 1024);
+    for id in 1..=256 {
+        encode(&mut frames, id * 2, &Frame::Open("keep".into()));
+        encode(&mut frames, id * 2, &Frame::Data(data.clone()));
+    }
+    let (_listeners, read) = attack(&Arc::default(), &frames).await;
+    assert!(read < BUFFERED_MAX as u64, "{read} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn honest_members_finish_largest_calls() {
+    let budget = Arc::default();
+    let payload = pattern(LARGEST);
+    let members: Vec<_> = (0..24).map(|_| honest(&budget)).collect();
+    let mut calls = JoinSet::new();
+    for (member, listener) in &members {
+        for end in [member, member, listener] {
+            let (channel, payload) = (end.channel.clone(), payload.clone());
+            calls.spawn(async move {
+                // This is shorter than a heartbeat, so a missed wake fails the test.
+                let reply = channel.request("echo", payload.clone(), Duration::from_secs(1));
+                assert!(reply.await.unwrap() == payload);
+            });
+        }
+    }
+    calls.join_all().await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(budget.buffered(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn paused_connections_outlast_heartbeat_timeout() {
+    let budget = Arc::default();
+    let payload = pattern(LARGEST);
+    let mut listeners = Vec::new();
+    let mut calls = JoinSet::new();
+    for _ in 0..16 {
+        let (member, listener) = honest(&budget);
+        listeners.push(listener);
+        let payload = payload.clone();
+        calls.spawn(async move { member.channel.request("keep", payload, LONG).await });
+    }
+    sleep(LONG / 2).await;
+    assert!(budget.buffered() < BUFFERED_MAX, "{}", budget.buffered());
+    for mut listener in listeners {
+        tokio::spawn(async move {
+            let (_, responder) = listener.calls.recv().await.unwrap().begin().unwrap();
+            responder.reply(Ok(Bytes::new()));
+        });
+    }
+    for reply in calls.join_all().await {
+        assert_eq!(reply, Ok(Bytes::new()));
+    }
+}
