@@ -68,12 +68,10 @@ impl Agenda {
             .is_some_and(|frames| !frames.is_empty())
     }
 
-    /// Records that both ends know a stream. The transport can then carry it, and pass in this
-    /// number of bytes.
-    pub(super) fn carry(&mut self, id: u64, window: u32) {
+    /// Records that both ends know a stream. The transport can then carry it.
+    pub(super) fn carry(&mut self, id: u64) {
         if let Some(carried) = &mut self.carried {
             carried.push_back((id, Frame::Opened));
-            carried.push_back((id, Frame::Window(window)));
         }
     }
 

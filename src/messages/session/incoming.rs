@@ -79,8 +79,8 @@ impl Session {
             Frame::Open(subject) => self.streams.handle_open(id, &subject, agenda),
             Frame::Opened => self.streams.handle_opened(id, agenda),
             Frame::Rejected(failure) => self.streams.handle_rejected(id, failure, agenda),
-            // Otherwise, the peer could give itself credit that only the transport may give.
-            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_) | Frame::Window(_)
+            // Otherwise, the stream could end here and still use memory in the transport.
+            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_)
                 if agenda.carried.is_some() =>
             {
                 Err(Violation::Unexpected("a frame of a carried stream"))
@@ -136,7 +136,7 @@ impl Session {
                 self.peer = Some(peer);
                 self.calling.settle(&peer);
                 self.serving.settle(&peer);
-                self.streams.settle(&peer, self.agenda.carried.is_some());
+                self.streams.settle(&peer);
                 self.agenda.events.push_back(Event::Settled);
             }
             Frame::Ping(number) => self.heartbeat.handle_ping(number),

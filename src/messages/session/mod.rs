@@ -142,12 +142,15 @@ impl Session {
         }
     }
 
-    /// Handles a frame of an open stream that the transport carries.
+    /// Handles a frame of an open stream that the transport carries. [`Frame::Window`] has the
+    /// number of bytes that the transport has taken from this end.
     pub fn handle_carried(&mut self, now: Timestamp, id: StreamId, frame: Frame) {
         if self.ending.is_none() {
             self.heartbeat.hear(now);
-            let handled = self.streams.handle_frame(id.0, frame, &mut self.agenda);
-            if let Err(violation) = handled {
+            if let Frame::Window(len) = frame {
+                self.streams.handle_taken(id.0, len, &mut self.agenda);
+            } else if let Err(violation) = self.streams.handle_frame(id.0, frame, &mut self.agenda)
+            {
                 self.end(violation.into());
             }
             self.settle(now);
@@ -408,15 +411,10 @@ impl Session {
     }
 
     /// Returns the next frame of a stream that the transport carries. The first frame of each
-    /// stream is [`Frame::Opened`], at both ends. [`Frame::Window`] has the number of further bytes
-    /// that may be passed in.
+    /// stream is [`Frame::Opened`], at both ends. Credit is sent with the other frames of the
+    /// session, so the transport passes in all bytes at once.
     pub fn poll_carried(&mut self) -> Option<(StreamId, Frame)> {
-        let carried = self.agenda.carried.as_mut()?;
-        let window = || {
-            let (id, more) = self.streams.poll_window(false)?;
-            Some((id, Frame::Window(more)))
-        };
-        let (id, frame) = carried.pop_front().or_else(window)?;
+        let (id, frame) = self.agenda.carried.as_mut()?.pop_front()?;
         Some((StreamId(id), frame))
     }
 
@@ -607,12 +605,11 @@ impl Session {
             };
             out.push_frame(0, &frame);
         }
-        if self.agenda.carried.is_none() {
-            let is_distant = self.heartbeat.rtt().is_some_and(|rtt| rtt >= DISTANT);
-            let has_calls = self.called_at.is_some_and(|at| now < at + UNCALLED);
-            while let Some((id, more)) = self.streams.poll_window(is_distant || !has_calls) {
-                out.push_frame(id, &Frame::Window(more));
-            }
+        let is_distant = self.heartbeat.rtt().is_some_and(|rtt| rtt >= DISTANT);
+        let has_calls = self.called_at.is_some_and(|at| now < at + UNCALLED);
+        let is_large = is_distant || !has_calls || self.agenda.carried.is_some();
+        while let Some((id, more)) = self.streams.poll_window(is_large) {
+            out.push_frame(id, &Frame::Window(more));
         }
     }
 

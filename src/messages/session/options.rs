@@ -21,7 +21,7 @@ pub struct SessionOptions {
     pub streams_max: u32,
     /// The most bytes of one stream that wait to be read. At least one is allowed. A stream moves
     /// at most this many bytes in a round trip. It starts with at most 128 KiB, and grows if the
-    /// peer is distant. If streams are carried, it stays at 256 KiB or less.
+    /// peer is distant. If streams are carried, it starts with at most 256 KiB.
     pub stream_window: u32,
     /// True if a transport with its own streams, such as QUIC, carries the open streams.
     /// [`Session::poll_carried`](super::Session::poll_carried) then returns their frames.
@@ -39,7 +39,7 @@ pub struct SessionOptions {
 /// The first window of a stream. It is small, so that messages to a nearby peer wait behind fewer
 /// bytes.
 const FIRST_WINDOW_LEN_MAX: u32 = 128 * 1024;
-/// The window of a carried stream. Messages do not wait behind its bytes.
+/// The first window of a carried stream. Messages do not wait behind its bytes.
 const CARRIED_WINDOW_LEN_MAX: u32 = 256 * 1024;
 
 impl Default for SessionOptions {

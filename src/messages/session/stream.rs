@@ -98,8 +98,10 @@ pub enum Read {
 pub(super) struct Outbound {
     waiting: Chunks,
     waiting_share: Share,
-    /// The most bytes that wait in the transport, if that carries the stream.
+    /// The most bytes that wait for the transport, if that carries the stream.
     carried_window: u32,
+    /// The number of bytes that wait for the transport.
+    carried_len: u32,
     carried_share: Share,
     pub(super) credit: u32,
     end: Outgoing,
@@ -173,9 +175,10 @@ impl Stream {
         inbound.left += more;
         inbound.share.set(inbound.window as usize);
         if agenda.carried.is_some() {
-            agenda.carry(id, inbound.window);
+            agenda.carry(id);
             self.outbound.widen(wanted, BUDGET_LEN / 2);
-        } else if more > 0 {
+        }
+        if more > 0 {
             agenda.tell(id, Frame::Window(more));
         }
     }
@@ -210,14 +213,25 @@ impl Stream {
 }
 
 impl Outbound {
-    /// Raises the credit of a carried stream towards `wanted`. The transport buffers these bytes at
-    /// this end, so the peer's window does not count.
+    /// Lets up to `wanted` bytes wait for the transport. They use the memory of this end, so the
+    /// peer's credit must not be their only limit.
     pub(super) fn widen(&mut self, wanted: u32, limit: usize) {
         let window = self.carried_share.window(wanted, limit);
-        let more = window.saturating_sub(self.carried_window);
-        self.carried_window += more;
-        self.credit += more;
+        self.carried_window = self.carried_window.max(window);
         self.carried_share.set(self.carried_window as usize);
+    }
+
+    /// Records that the transport has taken bytes.
+    pub(super) const fn handle_taken(&mut self, len: u32) {
+        self.carried_len = self.carried_len.saturating_sub(len);
+    }
+
+    /// Returns the next bytes for a transport that carries the stream.
+    pub(super) fn next_carried(&mut self) -> Option<Bytes> {
+        let max = self.carried_window - self.carried_len;
+        let bytes = self.pop(SEGMENT_LEN_MAX.min(max as usize))?;
+        self.carried_len += u32::try_from(bytes.len()).expect("at most a segment");
+        Some(bytes)
     }
 
     pub(super) fn put(&mut self, bytes: Bytes) -> Result<Taken, StreamError> {
@@ -247,6 +261,7 @@ impl Outbound {
 
     /// Ends this direction, and drops the waiting bytes. Returns `false` if it had already ended.
     pub(super) fn give_up(&mut self, why: StreamError) -> bool {
+        self.carried_len = 0;
         if let Outgoing::Over(_) = self.end {
             return false;
         }
@@ -259,9 +274,11 @@ impl Outbound {
     /// Returns the bytes of the next frame. Its length is at most a quarter of `len_max`, because
     /// the reader gets no bytes before the frame is complete.
     pub(super) fn next_segment(&mut self, len_max: usize) -> Option<Bytes> {
-        let max = (len_max / 4)
-            .clamp(SEGMENT_LEN_MIN, SEGMENT_LEN_MAX)
-            .min(self.credit as usize);
+        self.pop((len_max / 4).clamp(SEGMENT_LEN_MIN, SEGMENT_LEN_MAX))
+    }
+
+    fn pop(&mut self, max: usize) -> Option<Bytes> {
+        let max = max.min(self.credit as usize);
         if max == 0 {
             return None;
         }
@@ -286,6 +303,11 @@ impl Outbound {
     pub(super) const fn has_turn(&self) -> bool {
         let has_bytes = !self.waiting.is_empty() && self.credit > 0;
         has_bytes || (matches!(self.end, Outgoing::Finishing) && self.waiting.is_empty())
+    }
+
+    /// Returns whether no bytes wait for the transport.
+    pub(super) const fn is_flushed(&self) -> bool {
+        self.carried_len == 0
     }
 
     /// Returns whether bytes may be written.

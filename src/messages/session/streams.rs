@@ -72,10 +72,9 @@ impl Streams {
         }
     }
 
-    pub(super) fn settle(&mut self, peer: &Settings, are_carried: bool) {
+    pub(super) fn settle(&mut self, peer: &Settings) {
         self.places = peer.streams_max;
-        // A carried stream gets its credit from this end, when it is accepted.
-        self.peer_window = if are_carried { 0 } else { peer.stream_window };
+        self.peer_window = peer.stream_window;
     }
 
     pub(super) fn open(
@@ -373,15 +372,22 @@ impl Streams {
                 stream.outbound.credit = credit
                     .filter(|credit| *credit <= WINDOW_LEN_MAX)
                     .ok_or(Violation::Credit("stream"))?;
-                if agenda.carried.is_some() {
-                    stream.outbound.widen(self.window, BUDGET_LEN);
-                }
                 Self::queue(id, stream, agenda);
             }
             _ => return Err(Violation::Unexpected("a frame")),
         }
         self.forget_if_over(id, agenda);
         Ok(())
+    }
+
+    /// Records that the transport has taken bytes of a stream that it carries.
+    pub(super) fn handle_taken(&mut self, id: u64, len: u32, agenda: &mut Agenda) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.outbound.handle_taken(len);
+            stream.outbound.widen(self.window, BUDGET_LEN);
+            Self::queue(id, stream, agenda);
+            self.forget_if_over(id, agenda);
+        }
     }
 
     /// Sends one segment, and the end of the stream after the last one.
@@ -515,7 +521,7 @@ impl Streams {
     /// transport carries the stream.
     fn queue(id: u64, stream: &mut Stream, agenda: &mut Agenda) {
         if let Some(carried) = &mut agenda.carried {
-            while let Some(bytes) = stream.outbound.next_segment(usize::MAX) {
+            while let Some(bytes) = stream.outbound.next_carried() {
                 carried.push_back((id, Frame::Data(bytes)));
             }
             if stream.outbound.take_fin() {
@@ -537,6 +543,7 @@ impl Streams {
             is_settled
                 && !stream.has_handle
                 && stream.outbound.is_over()
+                && stream.outbound.is_flushed()
                 && stream.inbound.is_over()
         };
         if self.streams.get(&id).is_some_and(is_over) {

@@ -57,10 +57,9 @@ const VERSION: u32 = 1;
 const RAW_WINDOW: u32 = super::link::RAW_LEN_MAX as u32;
 /// The most bytes on the way from a proven peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
-/// Replaces [`WINDOW`] if many connections share a foreign key, until the first byte stream.
+/// Replaces [`WINDOW`] if many connections share a foreign key.
 const SMALL_WINDOW: u32 = 128 << 10;
-/// The most bytes on the way in one byte stream. Together with the bytes that wait in the session,
-/// this is 1 MiB.
+/// The most bytes on the way in one byte stream. The session's credit limits them too.
 const STREAM_WINDOW: u32 = 768 << 10;
 /// The most new connections that wait, and the most bytes that are stored for the next one.
 const INCOMING_MAX: usize = 1_024;
@@ -251,11 +250,9 @@ impl Connection {
     /// Raises the peer's limit to that of a member, because the peer is proven.
     pub fn lift_limit(&self) {
         self.0.set_receive_window(VarInt::from_u32(WINDOW));
-        self.0.set_send_window(WINDOW.into());
     }
 
-    /// Lets QUIC buffer only a few bytes in each direction. The first byte stream lifts this limit,
-    /// because a stream that nobody reads would block all messages otherwise.
+    /// Lets QUIC buffer only a few bytes in each direction.
     pub fn use_small_windows(&self) {
         self.0.set_receive_window(VarInt::from_u32(SMALL_WINDOW));
         self.0.set_send_window(SMALL_WINDOW.into());

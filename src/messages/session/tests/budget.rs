@@ -35,8 +35,8 @@ fn carried_stream_ignores_window_of_peer() {
     };
     let mut end = listener(options, None);
     assert_eq!(accept_and_fill(&mut end, 2), (256 + 512) * 1024);
-    end.put_frame(2, &Frame::Window(1 << 20));
-    assert!(end.violation().is_some());
+    end.put_frame(2, &Frame::Window(256 * 1024));
+    assert_eq!(end.session.write_slice(StreamId(2), &[0]), Ok(0));
 }
 
 #[test]
@@ -73,4 +73,24 @@ fn reply_being_compressed_delays_calls() {
     assert_eq!(pair.listener.events(), []);
     pair.answer(first, Ok(Bytes::new()));
     assert_ne!(pair.called().id, first);
+}
+
+#[test]
+fn carried_stream_counts_until_flushed() {
+    let options = SessionOptions {
+        are_streams_carried: true,
+        ..SessionOptions::default()
+    };
+    let mut end = listener(options, None);
+    end.put_frame(2, &Frame::Open("x".into()));
+    let session = &mut end.session;
+    let id = StreamId(2);
+    assert!(session.accept_stream(id));
+    assert_eq!(session.write_slice(id, &[0; 100]), Ok(100));
+    session.finish(id).unwrap();
+    session.handle_carried(START, id, Frame::Fin);
+    session.drop_stream(START, id);
+    assert_eq!(session.streams(), 1);
+    session.handle_carried(START, id, Frame::Window(100));
+    assert_eq!(session.streams(), 0);
 }

@@ -50,7 +50,7 @@ pub use phalanx_messages::{Compression, Delivery, MessageError, SessionOptions, 
 use shared::Shared;
 use task::Task;
 
-/// The number of connections of one foreign key that start with the full windows of QUIC. One
+/// The number of connections of one foreign key that get the full windows of QUIC. One
 /// member has two, if both ends dial at once.
 const FULL_WINDOWS_MAX: usize = 2;
 

@@ -6,7 +6,10 @@
 //! |---|---|
 //! | `Opened` | the end that opened the stream opens one of QUIC, which begins with a zero byte |
 //! | `Data`, `Fin`, `Reset`, `Stop` | the same |
-//! | `Window` | this end reads this number of further bytes; the peer waits for the flow control of QUIC |
+//!
+//! The peer's credit comes on the first stream, as over TCP. This end always reads, so unread bytes
+//! wait in the session, where they count against its limits. A `Window` from the carrier tells the
+//! session how many bytes QUIC has taken.
 //!
 //! Both ends see the streams of one opener in the order of `Opened`. Therefore the order identifies
 //! each stream. A number on the stream would not work, because QUIC drops it if the stream is reset
@@ -43,9 +46,6 @@ impl Connection {
                 biased;
                 Some((id, frame)) = frames.recv() => {
                     if frame == Frame::Opened {
-                        if streams.is_empty() {
-                            self.lift_limit();
-                        }
                         let (stream, frames) = mpsc::unbounded_channel();
                         streams.insert(id, stream);
                         let allowed = 2 * streams.len() + STREAMS_SPARE;
@@ -88,8 +88,6 @@ struct Stream {
     waiting: VecDeque<Bytes>,
     /// True if the stream must end after the waiting bytes.
     is_finishing: bool,
-    /// The number of bytes that the session accepts.
-    room: usize,
 }
 
 impl Stream {
@@ -101,7 +99,6 @@ impl Stream {
             inlet: Arc::clone(inlet),
             waiting: VecDeque::new(),
             is_finishing: false,
-            room: 0,
         }
     }
 
@@ -119,6 +116,8 @@ impl Stream {
             let first = self.recv.read_chunk(1, true).await;
             has_received = !matches!(first, Ok(Some(_))) && self.handle_chunk(first);
         }
+        let mut stopped = std::pin::pin!(self.send.stopped());
+        let mut is_stopped = false;
         while !(has_sent && has_received) {
             tokio::select! {
                 biased;
@@ -136,13 +135,19 @@ impl Stream {
                         has_received = true;
                         self.hear(Frame::Fin);
                     }
-                    Some(Frame::Window(more)) => self.room += more as usize,
                     _ => {}
                 },
                 written = self.send.write_chunks(self.waiting.make_contiguous()),
                     if !self.waiting.is_empty() => self.handle_written(written),
-                chunk = self.recv.read_chunk(self.room, true),
-                    if self.room > 0 && !has_received => has_received = self.handle_chunk(chunk),
+                chunk = self.recv.read_chunk(usize::MAX, true),
+                    if !has_received => has_received = self.handle_chunk(chunk),
+                // A writer without credit writes nothing, so no write would report this.
+                stop = &mut stopped, if !has_sent && !is_stopped => {
+                    is_stopped = true;
+                    if let Ok(Some(code)) = stop {
+                        self.hear(Frame::Stop(code_of(code)));
+                    }
+                }
             }
             if self.is_finishing && self.waiting.is_empty() && !has_sent {
                 let _ = self.send.finish();
@@ -171,7 +176,6 @@ impl Stream {
     fn handle_chunk(&mut self, chunk: Result<Option<Chunk>, ReadError>) -> bool {
         match chunk {
             Ok(Some(chunk)) => {
-                self.room -= chunk.bytes.len();
                 self.hear(Frame::Data(chunk.bytes));
                 return false;
             }

@@ -37,7 +37,8 @@ impl Inbox for TestInbox {
             }
             "large" => {
                 if let Some((_, responder)) = call.begin() {
-                    responder.reply(Ok(vec![1; 4 << 20].into()));
+                    // Untouched zeros use no real memory, even if a test fails.
+                    responder.reply(Ok(vec![0; 4 << 20].into()));
                 }
             }
             "fail" => call.refuse(Failure::HandlerFailed("no luck".to_owned())),
