@@ -57,7 +57,8 @@ fn in_own_process(test: impl FnOnce()) {
 
 fn seeds() -> Range<u64> {
     let Ok(seeds) = env::var("PHALANX_ATTACK_SEEDS") else {
-        return 0..1;
+        // With TLS, this seed sends a digest with more unknown ids than fit into one `Want`.
+        return 7..8;
     };
     let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
     first.parse().unwrap()..end.parse().unwrap()
