@@ -65,6 +65,6 @@ pub mod wire;
 pub use error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
 pub use pool::{Caller, ConnectionId, ConnectionPool, NodeTask, PoolOutput, Presented};
 pub use session::{
-    COMPRESSED_LEN_MIN, CallId, Called, Charge, Compression, Event, Gauge, Message, NewCall,
-    Outgoing, Read, ServedId, Session, SessionOptions, StreamId, Taken, Unreadable,
+    Budget, COMPRESSED_LEN_MIN, CallId, Called, Compression, Event, Message, NewCall, Outgoing,
+    Read, ServedId, Session, SessionOptions, StreamId, Taken, Unreadable,
 };

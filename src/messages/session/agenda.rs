@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::budget::{Account, Permit, Resource};
 use super::event::Event;
-use super::gauge::Gauge;
 use crate::wire::Frame;
 use phalanx_time::Timestamp;
 
@@ -42,10 +42,8 @@ pub(super) struct Agenda {
     pub(super) timers: BTreeSet<(Timestamp, Timer)>,
     pub(super) events: VecDeque<Event>,
     pub(super) credit: Credit,
-    /// The bytes of messages that have arrived in part.
-    pub(super) partial: Gauge,
-    /// The decompressed bytes of complete calls that no handler has taken.
-    pub(super) complete: Gauge,
+    /// The access to the budget of the peer's key, until the connection ends.
+    pub(super) account: Option<Account>,
     /// The frames of open streams, if the transport carries each stream separately.
     pub(super) carried: Option<VecDeque<(u64, Frame)>>,
 }
@@ -53,6 +51,30 @@ pub(super) struct Agenda {
 impl Agenda {
     pub(super) fn tell(&mut self, id: u64, frame: Frame) {
         self.control.push_back((id, frame));
+    }
+
+    /// Returns the permit for a message whose first segment has arrived.
+    pub(super) fn admit(
+        &mut self,
+        resource: Resource,
+        id: u64,
+        len: u32,
+        wire_len: u32,
+        segment_len: usize,
+    ) -> Permit {
+        let Some(account) = &self.account else {
+            return Permit::default();
+        };
+        let mut permit = account.admit(resource, id, len, wire_len, segment_len);
+        self.continue_if_granted(id, &mut permit);
+        permit
+    }
+
+    /// Asks for the rest of an announced message, if that is granted.
+    pub(super) fn continue_if_granted(&mut self, id: u64, permit: &mut Permit) {
+        if permit.take_continue() {
+            self.tell(id, Frame::Continue);
+        }
     }
 
     /// Sends a frame of an open stream.

@@ -16,9 +16,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::agenda::{Agenda, Timer, Turn};
+use super::budget::{ANNOUNCED_LEN, Eager, Permit, Resource};
 use super::chunks::{Assembly, kept};
 use super::compression::Message;
 use super::event::{CallId, Event};
+use super::gauge::Charge;
 use super::lines::{Lines, Room};
 use super::outgoing::Outgoing;
 use crate::error::{Delivery, MessageError, Violation};
@@ -40,6 +42,7 @@ pub(super) struct Calling {
     begun: u32,
     window: u32,
     replies_left: u32,
+    eager: Eager,
 }
 
 #[derive(Debug)]
@@ -53,6 +56,11 @@ pub(super) struct Call {
     pub(super) phase: Phase,
     pub(super) is_abandoned: bool,
     pub(super) reply: Option<(ResponseHead, Assembly)>,
+    pub(super) reply_permit: Permit,
+    /// The request's part of the bytes that may be sent eagerly.
+    pub(super) eager: Option<Charge>,
+    /// True while the request waits for `Continue`.
+    pub(super) is_announced: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,11 +82,13 @@ impl Calling {
             begun: 0,
             window: 0,
             replies_left: replies_window,
+            eager: Eager::default(),
         }
     }
 
     pub(super) fn settle(&mut self, peer: &Settings) {
         self.window = peer.requests_window;
+        self.eager = Eager::new(peer.eager_len);
     }
 
     /// Adds a call. It begins at once if the peer has room for it and no other call waits.
@@ -173,7 +183,14 @@ impl Calling {
             return;
         }
         let sent = progress.unwrap_or(0);
-        let end = call.message.wire_len().min(sent + SEGMENT_LEN_MAX);
+        let wire_len = call.message.wire_len();
+        call.is_announced =
+            progress.is_none() && !self.eager.send(call.message.len, wire_len, &mut call.eager);
+        let end = if call.is_announced {
+            ANNOUNCED_LEN
+        } else {
+            wire_len.min(sent + SEGMENT_LEN_MAX)
+        };
         let segment = call.message.bytes.slice(sent..end);
         let frame = match progress {
             None => Frame::Request(call.head(now), segment),
@@ -185,7 +202,26 @@ impl Calling {
             call.message.bytes = Bytes::new();
         } else {
             call.phase = Phase::Sending(Some(end));
+            if !call.is_announced {
+                agenda.turns.push_back(Turn::Request(id));
+            }
+        }
+    }
+
+    /// Sends the rest of an announced request. The call may already have ended.
+    pub(super) fn handle_continue(&mut self, id: u64, agenda: &mut Agenda) {
+        if let Some(call) = self.calls.get_mut(&id)
+            && std::mem::take(&mut call.is_announced)
+        {
             agenda.turns.push_back(Turn::Request(id));
+        }
+    }
+
+    /// Records that the budget has granted a reply.
+    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.reply_permit.confirm();
+            agenda.continue_if_granted(id, &mut call.reply_permit);
         }
     }
 
@@ -267,7 +303,14 @@ impl Calling {
         if segment.len() == head.wire_len as usize {
             self.complete(id, head, kept(segment), agenda);
         } else {
-            call.reply = Some((head, Assembly::new(&segment, &agenda.partial)));
+            call.reply_permit = agenda.admit(
+                Resource::Replies,
+                id,
+                head.len,
+                head.wire_len,
+                segment.len(),
+            );
+            call.reply = Some((head, Assembly::new(&segment)));
         }
         Ok(())
     }
@@ -279,21 +322,19 @@ impl Calling {
         segment: &[u8],
         agenda: &mut Agenda,
     ) -> Result<(), Violation> {
-        let reply = self
-            .calls
-            .get_mut(&id)
-            .and_then(|call| call.reply.as_mut())
-            .ok_or(Violation::Unexpected("ResponseMore"))?;
-        let (head, assembly) = reply;
+        const UNEXPECTED: Violation = Violation::Unexpected("ResponseMore");
+        let call = self.calls.get_mut(&id).ok_or(UNEXPECTED)?;
+        let (head, assembly) = call.reply.as_mut().ok_or(UNEXPECTED)?;
+        call.reply_permit.record_data();
         assembly.push(segment);
         let head = *head;
         match assembly.len().cmp(&(head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                let bytes = assembly.finish();
+                let bytes = std::mem::take(assembly).finish();
                 self.complete(id, head, bytes, agenda);
             }
-            std::cmp::Ordering::Greater => return Err(Violation::Unexpected("ResponseMore")),
+            std::cmp::Ordering::Greater => return Err(UNEXPECTED),
         }
         Ok(())
     }

@@ -5,8 +5,6 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use super::gauge::{Charge, Gauge};
-
 /// Pieces below this length are copied together. A longer piece of a read buffer keeps the whole
 /// buffer alive, so this length bounds the memory per waiting byte.
 pub(super) const COPIED_LEN_MAX: usize = 48 * 1024;
@@ -83,24 +81,21 @@ impl Chunks {
 }
 
 /// A message that arrives in segments. The buffer grows only with the bytes that have arrived.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Assembly {
     bytes: BytesMut,
-    charge: Charge,
 }
 
 impl Assembly {
     /// Starts with the first segment.
-    pub(super) fn new(first: &[u8], gauge: &Gauge) -> Self {
+    pub(super) fn new(first: &[u8]) -> Self {
         Self {
             bytes: first.into(),
-            charge: gauge.charge(first.len()),
         }
     }
 
     pub(super) fn push(&mut self, segment: &[u8]) {
         self.bytes.extend_from_slice(segment);
-        self.charge.set(self.bytes.len());
     }
 
     pub(super) fn len(&self) -> usize {
@@ -112,9 +107,8 @@ impl Assembly {
         self.bytes.capacity()
     }
 
-    pub(super) fn finish(&mut self) -> Bytes {
-        self.charge.set(0);
-        std::mem::take(&mut self.bytes).freeze()
+    pub(super) fn finish(self) -> Bytes {
+        self.bytes.freeze()
     }
 }
 

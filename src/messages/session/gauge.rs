@@ -5,18 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A sum of bytes. Clones have the same sum.
 #[derive(Clone, Debug, Default)]
-pub struct Gauge(Arc<AtomicUsize>);
+pub(super) struct Gauge(Arc<AtomicUsize>);
 
 impl Gauge {
     /// Returns the sum of all charges.
-    #[must_use]
-    pub fn get(&self) -> usize {
+    pub(super) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Adds bytes to the sum, until the result is dropped.
-    #[must_use]
-    pub fn charge(&self, len: usize) -> Charge {
+    pub(super) fn charge(&self, len: usize) -> Charge {
         let mut charge = Charge {
             gauge: self.clone(),
             len: 0,
@@ -28,20 +26,19 @@ impl Gauge {
 
 /// Bytes that count in a [`Gauge`].
 #[derive(Debug)]
-pub struct Charge {
+pub(super) struct Charge {
     gauge: Gauge,
     len: usize,
 }
 
 impl Charge {
     /// Returns the number of bytes.
-    #[must_use]
-    pub const fn get(&self) -> usize {
+    pub(super) const fn get(&self) -> usize {
         self.len
     }
 
     /// Changes the number of bytes.
-    pub fn set(&mut self, len: usize) {
+    pub(super) fn set(&mut self, len: usize) {
         if len != self.len {
             // The addition wraps, so it also subtracts.
             let difference = len.wrapping_sub(self.len);

@@ -66,6 +66,10 @@ impl Heartbeat {
         }
     }
 
+    pub(super) const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
     /// Prepares a ping if one is due. Returns whether the peer has sent nothing for too long.
     pub(super) fn handle_timeout(&mut self, now: Timestamp) -> bool {
         if now >= self.heard + self.timeout {

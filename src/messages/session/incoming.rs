@@ -1,8 +1,11 @@
 //! Passes each incoming frame to the right part of the session.
 
+use std::task::Waker;
+
 use bytes::{Buf, BytesMut};
 
 use super::Session;
+use super::budget::{Account, Resource};
 use super::event::Event;
 use crate::error::{Cause, Ending, Violation};
 use crate::wire::{Frame, HEADER_LEN, Header};
@@ -14,12 +17,17 @@ impl Session {
     /// Handles the complete frames at the start of `buffer`, and removes them. The rest is the
     /// start of the next frame, of at most [`HEADER_LEN`] +
     /// [`PAYLOAD_LEN_MAX`](crate::wire::PAYLOAD_LEN_MAX) bytes. If the peer breaks the protocol,
-    /// the connection ends. See [`Session::ending`].
+    /// the connection ends. See [`Session::ending`]. A session that is
+    /// [paused](Session::is_paused) also leaves complete frames.
     pub fn handle_bytes(&mut self, now: Timestamp, buffer: &mut BytesMut) {
-        if !buffer.is_empty() {
+        if !buffer.is_empty() || self.heartbeat.is_paused() {
             self.heartbeat.resume(now);
         }
         while self.ending.is_none() {
+            self.is_paused = self.must_pause();
+            if self.is_paused {
+                break;
+            }
             match self.next_frame(buffer) {
                 Ok(None) => break,
                 Ok(Some((id, frame))) => {
@@ -34,6 +42,49 @@ impl Session {
             buffer.clear();
         }
         self.settle(now);
+    }
+
+    /// Handles the grants of the budget. `task` is woken when there are more. Call this again after
+    /// each [`Event::Called`] was handled.
+    pub fn poll_budget(&mut self, task: &Waker) {
+        let granted = self
+            .agenda
+            .account
+            .as_mut()
+            .map(|account| account.poll_granted(task));
+        for (resource, id) in granted.into_iter().flatten() {
+            let agenda = &mut self.agenda;
+            match resource {
+                Resource::Requests => self.serving.handle_granted(id, agenda),
+                Resource::Replies => self.calling.handle_granted(id, agenda),
+                Resource::Streams => self.streams.handle_granted(id, agenda),
+                Resource::Backlog => {
+                    if let Some(account) = &mut agenda.account {
+                        account.confirm_call();
+                    }
+                }
+            }
+        }
+        if let Some(account) = &mut self.agenda.account
+            && !self.serving.has_called()
+        {
+            account.release_call();
+        }
+        self.is_paused = self.is_paused && self.must_pause();
+    }
+
+    /// Returns whether the session handles no bytes, because the peer has sent more than the budget
+    /// has granted. [`Session::poll_budget`] ends the pause. Then call [`Session::handle_bytes`].
+    #[must_use]
+    pub const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    fn must_pause(&self) -> bool {
+        self.agenda
+            .account
+            .as_ref()
+            .is_some_and(Account::must_pause)
     }
 
     /// Records that bytes of the peer wait, but are not handled yet. The connection is then alive,
@@ -56,6 +107,7 @@ impl Session {
 
     fn handle_frame(&mut self, now: Timestamp, id: u64, frame: Frame) -> Result<(), Violation> {
         self.check_place(id, &frame)?;
+        let is_ours = id % 2 != self.peer_parity();
         let agenda = &mut self.agenda;
         match frame {
             Frame::Settings(_)
@@ -76,6 +128,14 @@ impl Session {
             Frame::ResponseMore(segment) => self.calling.handle_response_more(id, &segment, agenda),
             Frame::Accepted => self.calling.handle_accepted(id, agenda),
             Frame::Failed(failure) => self.calling.handle_failed(id, failure, agenda),
+            Frame::Continue => {
+                if is_ours {
+                    self.calling.handle_continue(id, agenda);
+                } else {
+                    self.serving.handle_continue(id, agenda);
+                }
+                Ok(())
+            }
             Frame::Open(subject) => self.streams.handle_open(id, &subject, agenda),
             Frame::Opened => self.streams.handle_opened(id, agenda),
             Frame::Rejected(failure) => self.streams.handle_rejected(id, failure, agenda),
@@ -91,6 +151,14 @@ impl Session {
         }
     }
 
+    /// Returns the lowest bit of the ids that the peer chooses.
+    const fn peer_parity(&self) -> u64 {
+        match self.side {
+            Side::Dialer => 1,
+            Side::Listener => 0,
+        }
+    }
+
     /// Checks whether the peer may send such a frame now, with this id.
     fn check_place(&self, id: u64, frame: &Frame) -> Result<(), Violation> {
         let is_first = self.peer.is_none();
@@ -101,10 +169,7 @@ impl Session {
         if self.draining.is_peer_done() && matches!(frame, Frame::Request(..) | Frame::Open(_)) {
             return Err(Violation::Unexpected("a call or stream behind Drain"));
         }
-        let theirs = match self.side {
-            Side::Dialer => 1,
-            Side::Listener => 0,
-        };
+        let theirs = self.peer_parity();
         let is_sound = match frame {
             Frame::Settings(_)
             | Frame::Ping(_)
@@ -121,9 +186,12 @@ impl Session {
             | Frame::Failed(_)
             | Frame::Opened
             | Frame::Rejected(_) => id != 0 && id % 2 != theirs,
-            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_) | Frame::Window(_) => {
-                id != 0
-            }
+            Frame::Data(_)
+            | Frame::Fin
+            | Frame::Reset(_)
+            | Frame::Stop(_)
+            | Frame::Window(_)
+            | Frame::Continue => id != 0,
         };
         is_sound
             .then_some(())

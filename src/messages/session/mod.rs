@@ -7,6 +7,7 @@
 //! | `lines` | calls that wait for room, and the share of each subject |
 //! | `streams`, `stream` | all byte streams, and a single one |
 //! | `chunks`, `outgoing` | bytes that wait, and bytes on their way out |
+//! | `budget` | the memory that all connections of one key may use |
 //! | `gauge` | sums of buffered bytes |
 //! | `compression` | payloads as they are sent |
 //! | `heartbeat` | the test whether the peer still answers |
@@ -15,6 +16,7 @@
 //! | `event`, `options` | the events of a session, and its options |
 
 mod agenda;
+mod budget;
 mod calling;
 mod chunks;
 mod compression;
@@ -31,13 +33,14 @@ mod stream;
 mod streams;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use budget::Budget;
 pub use compression::{COMPRESSED_LEN_MIN, Compression, Message, Unreadable};
 pub use event::{CallId, Called, Event, ServedId, StreamId};
-pub use gauge::{Charge, Gauge};
 pub use options::SessionOptions;
 pub use outgoing::Outgoing;
 pub use stream::{Read, Taken};
@@ -45,6 +48,7 @@ pub use stream::{Read, Taken};
 use crate::error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
 use crate::wire::{Failure, Frame, SUBJECT_LEN_MAX, Settings};
 use agenda::{Agenda, Timer, Turn};
+use budget::{Account, Permit};
 use calling::{Call, Calling, Phase};
 use draining::Draining;
 use heartbeat::Heartbeat;
@@ -59,8 +63,6 @@ use streams::Streams;
 const DISTANT: Duration = Duration::from_millis(1);
 /// After this time without calls, the streams may use the whole connection.
 const UNCALLED: Duration = Duration::from_millis(100);
-/// The approximate memory of an open call of the peer, without its payload.
-const CALL_LEN: usize = 1024;
 
 /// One end of a connection for messages. See the [package](crate).
 #[derive(Debug)]
@@ -79,7 +81,7 @@ pub struct Session {
     called_at: Option<Timestamp>,
     ending: Option<Ending>,
     farewell: Option<Code>,
-    is_throttled: bool,
+    is_paused: bool,
 }
 
 /// A new call.
@@ -102,17 +104,20 @@ impl Session {
         Self::with_budget(now, side, options, None)
     }
 
-    /// Like [`Session::new`]. The streams of all sessions with the same `budget` share 16 MiB for
-    /// their windows and send buffers. Beyond that, a stream has 8 KiB in each direction.
+    /// Like [`Session::new`]. All sessions with the same `budget` share its memory. Such a session
+    /// needs calls of [`Session::poll_budget`].
     #[must_use]
     pub fn with_budget(
         now: Timestamp,
         side: Side,
         options: SessionOptions,
-        budget: Option<Gauge>,
+        budget: Option<Arc<Budget>>,
     ) -> Self {
         let mut ours = options.settings();
-        if budget.is_some() {
+        let buffers = budget.as_ref().map(|budget| budget.stream_buffers.clone());
+        let account = budget.map(Account::new);
+        if let Some(account) = &account {
+            ours.eager_len = account.eager_len();
             ours.stream_window = ours.stream_window.min(BUFFER_LEN_MIN);
         }
         let first = match side {
@@ -121,6 +126,7 @@ impl Session {
         };
         let mut agenda = Agenda {
             carried: options.are_streams_carried.then(VecDeque::new),
+            account,
             ..Agenda::default()
         };
         agenda.tell(0, Frame::Settings(ours));
@@ -132,13 +138,13 @@ impl Session {
             agenda,
             calling: Calling::new(first, ours.replies_window),
             serving: Serving::new(ours.requests_window),
-            streams: Streams::new(first, &ours, &options, budget),
+            streams: Streams::new(first, &ours, &options, buffers),
             heartbeat: Heartbeat::new(now, &options),
             draining: Draining::new(now, options.idle_timeout),
             called_at: None,
             ending: None,
             farewell: None,
-            is_throttled: false,
+            is_paused: false,
         }
     }
 
@@ -206,6 +212,9 @@ impl Session {
             phase: Phase::Waiting,
             is_abandoned: false,
             reply: None,
+            reply_permit: Permit::default(),
+            eager: None,
+            is_announced: false,
         };
         let id = self.calling.add(call, self.peer.as_ref(), &mut self.agenda);
         self.settle(now);
@@ -252,6 +261,7 @@ impl Session {
     /// [`Session::answer`].
     pub fn reserve_reply(&mut self, id: ServedId, len: usize) {
         self.serving.reserve_reply(id.0, len);
+        self.report_backlog();
     }
 
     /// Answers a call of the peer. For a one-way call, `Ok` means that a handler has taken it.
@@ -375,39 +385,18 @@ impl Session {
     /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         let event = self.poll_event_except_calls();
-        event.or_else(|| self.serving.poll_called().map(Event::Called))
+        if event.is_some() || !self.serving.has_called() {
+            return event;
+        }
+        if !self.agenda.account.as_mut().is_none_or(Account::begin_call) {
+            return None;
+        }
+        self.serving.poll_called().map(Event::Called)
     }
 
     /// Returns the next event that is not [`Event::Called`]. The peer's calls wait.
     pub fn poll_event_except_calls(&mut self) -> Option<Event> {
         self.agenda.events.pop_front()
-    }
-
-    /// Returns whether [`Session::poll_event`] has a call of the peer.
-    #[must_use]
-    pub fn has_called(&self) -> bool {
-        self.serving.has_called()
-    }
-
-    /// Returns how many bytes the peer makes this session buffer. A stream counts with its least
-    /// buffers, because the rest counts in the budget of [`Session::with_budget`].
-    #[must_use]
-    pub fn buffered(&self) -> usize {
-        let messages = self.agenda.partial.get() + self.agenda.complete.get();
-        let streams = self.streams.len() * 2 * BUFFER_LEN_MIN as usize;
-        messages + self.serving.backlog() + self.serving.len() * CALL_LEN + streams
-    }
-
-    /// Returns whether a request or reply has arrived in part.
-    #[must_use]
-    pub fn has_partial_message(&self) -> bool {
-        self.agenda.partial.get() > 0
-    }
-
-    /// A throttled session gives no credit while it has a partial message. Therefore even a busy
-    /// peer soon completes all its messages.
-    pub const fn set_throttled(&mut self, is_throttled: bool) {
-        self.is_throttled = is_throttled;
     }
 
     /// Returns the next frame of a stream that the transport carries. The first frame of each
@@ -461,13 +450,13 @@ impl Session {
     /// Returns whether [`Session::poll_event`] or [`Session::poll_transmit`] has output.
     #[must_use]
     pub fn has_output(&self) -> bool {
-        self.has_called() || self.has_output_except_calls()
-    }
-
-    /// Like [`Session::has_output`], but ignores [`Event::Called`].
-    #[must_use]
-    pub fn has_output_except_calls(&self) -> bool {
-        let has_event = !self.agenda.events.is_empty();
+        let is_delayed = self
+            .agenda
+            .account
+            .as_ref()
+            .is_some_and(Account::delays_calls);
+        let has_event =
+            !self.agenda.events.is_empty() || (self.serving.has_called() && !is_delayed);
         let has_words = !self.agenda.control.is_empty()
             || !self.agenda.turns.is_empty()
             || self.streams.has_window()
@@ -564,6 +553,13 @@ impl Session {
         }
         let is_used = has_calls || !self.streams.is_empty();
         self.draining.note_use(now, is_used);
+        self.report_backlog();
+    }
+
+    fn report_backlog(&mut self) {
+        if let Some(account) = &mut self.agenda.account {
+            account.set_backlog(self.serving.backlog());
+        }
     }
 
     /// Sends the frames that go before all turns. Nothing is added while the socket accepts
@@ -614,9 +610,6 @@ impl Session {
     }
 
     fn is_credit_due(&self) -> bool {
-        if self.is_throttled && self.has_partial_message() {
-            return false;
-        }
         let credit = &self.agenda.credit;
         let is_short = !self.serving.has_room_for(self.ours.message_len_max);
         credit.requests > self.ours.requests_window / 4
@@ -651,6 +644,7 @@ impl Session {
         self.agenda.control.clear();
         self.agenda.turns.clear();
         self.agenda.timers.clear();
+        self.agenda.account = None;
         self.calling.end(ending.code, &mut self.agenda);
         self.serving.end(&mut self.agenda);
         self.streams.end(ending.code, &mut self.agenda);

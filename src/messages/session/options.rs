@@ -81,6 +81,7 @@ impl SessionOptions {
             streams_max: self.streams_max,
             stream_window: self.stream_window.clamp(1, first_window_max),
             compressions: Compression::UNDERSTOOD,
+            eager_len: u32::MAX,
         }
     }
 }

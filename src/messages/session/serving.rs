@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::agenda::{Agenda, Timer, Turn};
+use super::budget::{ANNOUNCED_LEN, Eager, Permit, Resource};
 use super::chunks::{Assembly, kept};
 use super::compression::Message;
 use super::event::{Called, Event, ServedId};
@@ -45,6 +46,7 @@ pub(super) struct Serving {
     backlog: usize,
     /// The bytes of replies that are being compressed.
     reserved: Gauge,
+    eager: Eager,
 }
 
 #[derive(Debug)]
@@ -54,8 +56,11 @@ struct Served {
     stage: Stage,
     /// The number of bytes that still count against the peer.
     charged: u32,
-    /// The payload, from its last segment until a handler has taken it.
-    buffered: Charge,
+    permit: Permit,
+    /// The reply's part of `reserved` while it is being compressed, and later of `eager`.
+    reply_charge: Option<Charge>,
+    /// True while the reply waits for `Continue`.
+    is_announced: bool,
     /// The reason why the caller has gone, if it has. The peer is told after the handler has ended.
     gone: Option<Failure>,
 }
@@ -86,11 +91,13 @@ impl Serving {
             window: 0,
             backlog: 0,
             reserved: Gauge::default(),
+            eager: Eager::default(),
         }
     }
 
     pub(super) fn settle(&mut self, peer: &Settings) {
         self.window = peer.replies_window;
+        self.eager = Eager::new(peer.eager_len);
     }
 
     /// Handles the first segment of a request. `ours` are the settings that the peer has received.
@@ -123,13 +130,20 @@ impl Serving {
         self.unanswered += 1;
         let deadline = now + std::time::Duration::from_millis(head.remaining_ms.into());
         agenda.timers.insert((deadline, Timer::Served(id)));
-        let mut buffered = agenda.complete.charge(0);
+        let permit = agenda.admit(
+            Resource::Requests,
+            id,
+            head.len,
+            head.wire_len,
+            segment.len(),
+        );
         let stage = if segment.len() == head.wire_len as usize {
-            buffered.set(head.len as usize);
-            self.complete.insert(id);
+            if permit.is_granted() {
+                self.complete.insert(id);
+            }
             Stage::Complete(kept(segment))
         } else {
-            Stage::Receiving(Assembly::new(&segment, &agenda.partial))
+            Stage::Receiving(Assembly::new(&segment))
         };
         let head = RequestHead {
             subject: Bytes::copy_from_slice(&head.subject),
@@ -139,7 +153,9 @@ impl Serving {
             deadline,
             stage,
             charged: head.len,
-            buffered,
+            permit,
+            reply_charge: None,
+            is_announced: false,
             gone: None,
             head,
         };
@@ -159,17 +175,39 @@ impl Serving {
         let Stage::Receiving(assembly) = &mut call.stage else {
             return Err(UNEXPECTED);
         };
+        call.permit.record_data();
         assembly.push(segment);
         match assembly.len().cmp(&(call.head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                call.stage = Stage::Complete(assembly.finish());
-                call.buffered.set(call.head.len as usize);
-                self.complete.insert(id);
+                call.stage = Stage::Complete(std::mem::take(assembly).finish());
+                if call.permit.is_granted() {
+                    self.complete.insert(id);
+                }
             }
             std::cmp::Ordering::Greater => return Err(UNEXPECTED),
         }
         Ok(())
+    }
+
+    /// Records that the budget has granted a request.
+    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.permit.confirm();
+            agenda.continue_if_granted(id, &mut call.permit);
+            if matches!(call.stage, Stage::Complete(_)) {
+                self.complete.insert(id);
+            }
+        }
+    }
+
+    /// Sends the rest of an announced reply. The call may already have ended.
+    pub(super) fn handle_continue(&mut self, id: u64, agenda: &mut Agenda) {
+        if let Some(call) = self.calls.get_mut(&id)
+            && std::mem::take(&mut call.is_announced)
+        {
+            agenda.turns.push_back(Turn::Reply(id));
+        }
     }
 
     /// Ends a call because its caller has gone.
@@ -214,7 +252,6 @@ impl Serving {
             return;
         };
         agenda.credit.requests += std::mem::take(&mut call.charged);
-        call.buffered.set(0);
         if matches!(call.stage, Stage::Accepted) {
             self.calls.remove(&id);
         }
@@ -232,6 +269,7 @@ impl Serving {
         agenda.timers.remove(&(call.deadline, Timer::Served(id)));
         agenda.tell(id, Frame::Accepted);
         call.stage = Stage::Accepted;
+        call.permit.release_eager();
         if call.charged == 0 {
             self.calls.remove(&id);
         }
@@ -260,6 +298,7 @@ impl Serving {
             return;
         }
         agenda.timers.remove(&(call.deadline, Timer::Served(id)));
+        call.reply_charge = None;
         let result = call.gone.take().map_or(result, Err);
         match result {
             Ok(_) if !call.head.wants_reply => {
@@ -300,13 +339,24 @@ impl Serving {
     pub(super) fn take_turn(&mut self, id: u64, out: &mut Outgoing, agenda: &mut Agenda) {
         let Some(Served {
             stage: Stage::Replying { message, sent },
+            reply_charge,
+            is_announced,
             ..
         }) = self.calls.get_mut(&id)
         else {
             return;
         };
         let start = sent.unwrap_or(0);
-        let end = message.wire_len().min(start + SEGMENT_LEN_MAX);
+        let wire_len = message.wire_len();
+        // The peer passes a reply of one segment on at once, so that needs no grant.
+        *is_announced = sent.is_none()
+            && wire_len > SEGMENT_LEN_MAX
+            && !self.eager.send(message.len, wire_len, reply_charge);
+        let end = if *is_announced {
+            ANNOUNCED_LEN
+        } else {
+            wire_len.min(start + SEGMENT_LEN_MAX)
+        };
         let segment = message.bytes.slice(start..end);
         let frame = match sent {
             None => Frame::Response(
@@ -326,7 +376,9 @@ impl Serving {
             self.unanswered -= 1;
         } else {
             *sent = Some(end);
-            agenda.turns.push_back(Turn::Reply(id));
+            if !*is_announced {
+                agenda.turns.push_back(Turn::Reply(id));
+            }
         }
     }
 
@@ -365,7 +417,7 @@ impl Serving {
     /// Counts a reply as waiting, until the call is answered.
     pub(super) fn reserve_reply(&mut self, id: u64, len: usize) {
         if let Some(call) = self.calls.get_mut(&id) {
-            call.buffered = self.reserved.charge(len);
+            call.reply_charge = Some(self.reserved.charge(len));
         }
     }
 

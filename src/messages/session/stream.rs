@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::agenda::Agenda;
+use super::budget::Permit;
 use super::chunks::Chunks;
 use super::event::{Event, StreamId};
 use super::gauge::{Charge, Gauge};
@@ -17,7 +18,7 @@ const SEGMENT_LEN_MIN: usize = 4 * 1024;
 /// wait.
 pub(super) const UNSENT_LEN_MAX: usize = 512 * 1024;
 /// The window and the send buffer that a stream has even if its budget is exhausted.
-pub(super) const BUFFER_LEN_MIN: u32 = 8 * 1024;
+pub(super) const BUFFER_LEN_MIN: u32 = 2 * 1024;
 /// The most bytes by which all streams with one budget exceed [`BUFFER_LEN_MIN`].
 pub(super) const BUDGET_LEN: usize = 16 << 20;
 
@@ -56,6 +57,9 @@ pub(super) struct Stream {
     pub(super) opening: Opening,
     pub(super) outbound: Outbound,
     pub(super) inbound: Inbound,
+    pub(super) permit: Permit,
+    /// The subject of a stream of the peer, while it waits for its permit.
+    pub(super) pending_subject: Option<String>,
     pub(super) has_handle: bool,
     pub(super) is_queued: bool,
     pub(super) is_window_queued: bool,
@@ -159,6 +163,8 @@ impl Stream {
                 is_stopped: false,
                 is_awaited: false,
             },
+            permit: Permit::default(),
+            pending_subject: None,
             has_handle: true,
             is_queued: false,
             is_window_queued: false,

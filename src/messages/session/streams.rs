@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 
 use super::agenda::{Agenda, Timer, Turn};
+use super::budget::Resource;
 use super::event::{Event, StreamId};
 use super::gauge::Gauge;
 use super::options::SessionOptions;
@@ -137,12 +138,29 @@ impl Streams {
             self.budget.as_ref(),
         );
         stream.outbound.credit = self.peer_window;
+        stream.pending_subject = Some(String::from_utf8_lossy(subject).into_owned());
+        if let Some(account) = &agenda.account {
+            stream.permit = account.acquire(Resource::Streams, id, 1);
+        }
+        let is_granted = stream.permit.is_granted();
         self.streams.insert(id, stream);
-        agenda.events.push_back(Event::StreamOffered {
-            id: StreamId(id),
-            subject: String::from_utf8_lossy(subject).into_owned(),
-        });
+        if is_granted {
+            self.handle_granted(id, agenda);
+        }
         Ok(())
+    }
+
+    /// Offers a stream of the peer, because the budget has granted it.
+    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+        if let Some(stream) = self.streams.get_mut(&id)
+            && let Some(subject) = stream.pending_subject.take()
+        {
+            stream.permit.confirm();
+            let id = StreamId(id);
+            agenda
+                .events
+                .push_back(Event::StreamOffered { id, subject });
+        }
     }
 
     pub(super) fn handle_opened(&mut self, id: u64, agenda: &mut Agenda) -> Result<(), Violation> {
@@ -355,6 +373,7 @@ impl Streams {
         };
         match frame {
             Frame::Data(bytes) => {
+                stream.permit.record_data();
                 if stream.inbound.push(bytes)? {
                     agenda.events.push_back(Event::Readable(StreamId(id)));
                 }
@@ -480,7 +499,7 @@ impl Streams {
                 Opening::Offered | Opening::Open => {
                     agenda.events.push_back(Event::Readable(id));
                     agenda.events.push_back(Event::Writable(id));
-                    stream.has_handle
+                    stream.has_handle && stream.pending_subject.is_none()
                 }
             }
         });

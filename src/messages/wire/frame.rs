@@ -107,6 +107,8 @@ pub enum Frame {
     Accepted,
     /// There will be no reply.
     Failed(Failure),
+    /// Asks for the rest of a request or reply that was announced with its first byte.
+    Continue,
     /// Opens a stream for this subject.
     Open(Bytes),
     /// A handler has accepted the stream.
@@ -171,6 +173,7 @@ impl Frame {
             Self::ResponseMore(_) => 0x14,
             Self::Accepted => 0x15,
             Self::Failed(_) => 0x16,
+            Self::Continue => 0x17,
             Self::Open(_) => 0x20,
             Self::Opened => 0x21,
             Self::Rejected(_) => 0x22,
@@ -207,6 +210,7 @@ impl Frame {
             0x14 => return Ok(Self::ResponseMore(segment(payload)?)),
             0x15 => Self::Accepted,
             0x16 => return Failure::decode(payload).map(Self::Failed),
+            0x17 => Self::Continue,
             0x20 => return subject(payload).map(Self::Open),
             0x21 => Self::Opened,
             0x22 => return Failure::decode(payload).map(Self::Rejected),
@@ -280,6 +284,7 @@ impl Frame {
             | Self::Cancel
             | Self::ResponseMore(_)
             | Self::Accepted
+            | Self::Continue
             | Self::Opened
             | Self::Data(_)
             | Self::Fin => {}

@@ -13,6 +13,7 @@ const SETTINGS: Settings = Settings {
     streams_max: 128,
     stream_window: 1 << 20,
     compressions: COMPRESSION_GZIP | COMPRESSION_SNAPPY,
+    eager_len: u32::MAX,
 };
 
 fn samples() -> Vec<Frame> {
@@ -46,6 +47,10 @@ fn samples() -> Vec<Frame> {
     ];
     let mut frames = vec![
         Frame::Settings(SETTINGS),
+        Frame::Settings(Settings {
+            eager_len: 7,
+            ..SETTINGS
+        }),
         Frame::Ping(7),
         Frame::Pong(u64::MAX),
         Frame::Drain,
@@ -62,6 +67,7 @@ fn samples() -> Vec<Frame> {
         Frame::Response(response, data.clone()),
         Frame::ResponseMore(data.clone()),
         Frame::Accepted,
+        Frame::Continue,
         Frame::Open(Bytes::from_static(b"log")),
         Frame::Opened,
         Frame::Data(data),

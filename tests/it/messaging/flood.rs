@@ -122,7 +122,7 @@ async fn members_with_foreign_key_share_budget() {
             }
         }
         let received = || Operator::new(&receiver).stats().messaging.bytes_in;
-        until(|| received() >= 24 << 20).await;
+        until(|| received() >= 20 << 20).await;
         // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert!(received() < 56 << 20, "{} bytes", received());

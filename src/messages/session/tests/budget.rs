@@ -4,7 +4,7 @@ use super::*;
 use crate::wire::WINDOW_LEN_MAX;
 
 /// Returns a listener whose peer has announced the largest window for streams.
-fn listener(options: SessionOptions, budget: Option<Gauge>) -> End {
+fn listener(options: SessionOptions, budget: Option<Arc<Budget>>) -> End {
     let mut end = End::new(Side::Listener, options);
     end.session = Session::with_budget(START, Side::Listener, options, budget);
     let settings = Settings {
@@ -46,8 +46,8 @@ fn streams_of_sessions_share_budget() {
             are_streams_carried,
             ..SessionOptions::default()
         };
-        let budget = Gauge::default();
-        let mut ends = [0, 1].map(|_| listener(options, Some(budget.clone())));
+        let budget = Arc::<Budget>::default();
+        let mut ends = [0, 1].map(|_| listener(options, Some(Arc::clone(&budget))));
         let mut total = 0;
         for end in &mut ends {
             for id in 1..=100 {
@@ -57,9 +57,9 @@ fn streams_of_sessions_share_budget() {
             }
         }
         assert!(total < 20 << 20, "{total} bytes");
-        assert!(budget.get() <= 16 << 20);
+        assert!(budget.stream_buffers.get() <= 16 << 20);
         drop(ends);
-        assert_eq!(budget.get(), 0);
+        assert_eq!(budget.stream_buffers.get(), 0);
     }
 }
 

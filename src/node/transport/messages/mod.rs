@@ -3,7 +3,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `budget` | the memory that all connections of one foreign key may use |
+//! | `budget` | the memory budget of each foreign key |
 //! | `call` | a request of the peer on its way to a handler, and the answer |
 //! | `channel` | the handle, with the requests and streams that this end begins |
 //! | `packing` | compression that does not delay other messages |
@@ -18,7 +18,7 @@
 //!
 //! A command takes the lock once for a short time, and wakes the task once. An answer needs one
 //! oneshot channel. There is no task per message. No foreign code runs under the lock, neither an
-//! [`Inbox`] nor a waker.
+//! [`Inbox`] nor a waker of the application.
 
 mod budget;
 mod call;
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-pub use budget::{Budget, Budgets};
+pub use budget::Budgets;
 pub use call::{IncomingCall, Responder};
 pub use channel::Channel;
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
@@ -45,8 +45,10 @@ use crate::surroundings::Surroundings;
 use phalanx_gossip::wire::hello::Side;
 pub use phalanx_messages::wire::Failure;
 use phalanx_messages::wire::Frame;
+pub use phalanx_messages::{
+    Budget, Compression, Delivery, MessageError, SessionOptions, StreamError,
+};
 use phalanx_messages::{Cause, Ending, StreamId};
-pub use phalanx_messages::{Compression, Delivery, MessageError, SessionOptions, StreamError};
 use shared::Shared;
 use task::Task;
 

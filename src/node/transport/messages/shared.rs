@@ -9,15 +9,14 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::budget::{Account, Budget};
 use super::packing;
 use super::{Failure, IncomingCall, MessageError, OfferedStream, SessionOptions};
 use crate::surroundings::Surroundings;
 use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::wire::Frame;
 use phalanx_messages::{
-    COMPRESSED_LEN_MIN, CallId, Compression, Event, Message, Outgoing, ServedId, Session, StreamId,
-    Unreadable,
+    Budget, COMPRESSED_LEN_MIN, CallId, Compression, Event, Message, Outgoing, ServedId, Session,
+    StreamId, Unreadable,
 };
 use phalanx_time::Timestamp;
 
@@ -36,8 +35,8 @@ pub(super) struct Shared {
 
 pub(super) struct State {
     pub(super) session: Session,
-    /// The connection's part of the budget of a foreign key, until the connection ends.
-    account: Option<Account>,
+    /// The budget of the peer's key, if that key is foreign.
+    budget: Option<Arc<Budget>>,
     /// Receives the session's frames on streams that the transport carries.
     carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
     pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<Message, MessageError>>>,
@@ -79,13 +78,12 @@ impl Shared {
         carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
         budget: Option<Arc<Budget>>,
     ) -> Self {
-        let streams = budget.as_ref().map(|budget| budget.streams.clone());
         let started = Instant::now();
         options.are_streams_carried = carrier.is_some();
         Self {
             state: Mutex::new(State {
-                session: Session::with_budget(Timestamp::ZERO, side, options, streams),
-                account: budget.map(Account::new),
+                session: Session::with_budget(Timestamp::ZERO, side, options, budget.clone()),
+                budget,
                 carrier,
                 calls: BTreeMap::new(),
                 openings: BTreeMap::new(),
@@ -114,10 +112,6 @@ impl Shared {
         let now = self.now();
         let mut state = self.lock();
         let result = command(&mut state, now);
-        // While the task runs, it does this itself.
-        if state.sleeping.is_some() {
-            state.update_account();
-        }
         let task = state.task_to_wake();
         drop(state);
         if let Some(task) = task {
@@ -223,44 +217,11 @@ impl Action {
 }
 
 impl State {
-    /// Returns whether the budget lets the connection handle input. If not, `task` is woken later.
-    pub(super) fn acquire(&mut self, task: &Waker) -> bool {
-        let account = self.account.as_mut();
-        account.is_none_or(|account| account.acquire(task))
-    }
-
-    /// Stops waiting for the budget, because there is no input any more.
-    pub(super) fn stop_waiting(&mut self) {
-        if let Some(account) = &mut self.account
-            && account.is_paused()
-        {
-            account.leave();
-        }
-    }
-
-    /// Reports the session's memory to the budget.
-    pub(super) fn update_account(&mut self) {
-        if self.session.ending().is_some() {
-            self.account = None;
-        }
-        if let Some(account) = &mut self.account {
-            account.update(self.session.buffered(), self.session.has_partial_message());
-            self.session.set_throttled(account.delays_others());
-        }
-    }
-
     /// Returns the number of connections that share this one's budget.
     pub(super) fn connections(&self) -> usize {
-        self.account.as_ref().map_or(1, Account::connections)
-    }
-
-    /// Returns whether the session has output that the task may take now.
-    pub(super) fn has_output(&self) -> bool {
-        if self.account.as_ref().is_some_and(Account::is_paused) {
-            self.session.has_output_except_calls()
-        } else {
-            self.session.has_output()
-        }
+        self.budget
+            .as_ref()
+            .map_or(1, |budget| budget.connections().max(1))
     }
 
     /// Moves the session's output into `out`, until about `len_max` bytes wait there.
@@ -299,7 +260,7 @@ impl State {
                     caller.map(|caller| Action::Answer(caller, result))
                 }
                 Event::Called(called) => {
-                    takes_calls = self.account.is_none();
+                    takes_calls = self.budget.is_none();
                     let call = IncomingCall::new(Arc::clone(shared), called);
                     Some(Action::Call(call))
                 }
@@ -338,7 +299,7 @@ impl State {
             let next = self.session.next_timeout();
             next.is_some_and(|at| at < self.wakes_at)
         };
-        if self.has_output() || is_early() {
+        if self.session.has_output() || is_early() {
             return self.sleeping.take();
         }
         None

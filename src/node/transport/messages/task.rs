@@ -4,8 +4,8 @@
 //!   length to the last reads, within limits.
 //! * It sends everything that is queued in one vectored write. **Every burst of writes ends with a
 //!   flush.** See [`crate::transport::link`].
-//! * It always reads, unless the [`budget`](super::budget) pauses it. Credit limits the peer, so a
-//!   slow application stops only its own callers.
+//! * It always reads, unless the peer ignores its [`budget`](super::budget). Credit limits the
+//!   peer, so a slow application stops only its own callers.
 //! * It sends the output of commands before it reads, and also the answer to a short message,
 //!   because a caller waits for these.
 //! * After a pause of the process, it reads first, and only then lets timers fire. The silence may
@@ -55,7 +55,7 @@ pub(super) struct Task {
     buffer: BytesMut,
     read_len: usize,
     read_len_max: usize,
-    /// True while new bytes wait for the budget. Nothing more is read then.
+    /// True while the session is paused. Nothing more is read then.
     is_paused: bool,
     /// The number of new bytes that the session has not handled.
     news: usize,
@@ -169,17 +169,14 @@ impl Task {
         self.read_len_max =
             (SHARED_READ_LEN / state.connections()).clamp(READ_LEN_MIN, READ_LEN_MAX);
         let was_paused = self.is_paused;
-        // The last bytes of a connection cannot wait.
-        self.is_paused = self.news > 0 && !is_broken && !state.acquire(cx.waker());
-        if self.is_paused {
-            state.session.handle_paused(now);
-        } else if self.news > 0 {
+        state.session.poll_budget(cx.waker());
+        if !state.session.is_paused() && (self.news > 0 || was_paused) {
             state.bytes_in += std::mem::take(&mut self.news) as u64;
             state.session.handle_bytes(now, &mut self.buffer);
-            if was_paused {
-                // The socket was not polled, so it would not wake the task.
-                cx.waker().wake_by_ref();
-            }
+        }
+        self.is_paused = state.session.is_paused();
+        if self.is_paused {
+            state.session.handle_paused(now);
         }
         if is_broken {
             state.session.handle_closed(now);
@@ -187,21 +184,20 @@ impl Task {
             state.session.handle_timeout(now);
         }
         loop {
+            state.session.poll_budget(cx.waker());
             state.take_out(now, &mut self.out, self.burst_len);
             if self.out.len() >= self.burst_len {
                 self.burst_since.get_or_insert(now);
             }
-            state.update_account();
-            let has_called = state.session.has_called();
-            if !has_called && !self.is_paused {
-                state.stop_waiting();
-            }
-            let takes_calls = has_called && !self.is_paused && state.acquire(cx.waker());
-            state.collect(&self.shared, &mut self.actions, takes_calls);
+            state.collect(&self.shared, &mut self.actions, true);
             let has_ended = state.session.ending().is_some();
             let is_done = has_ended || !self.actions.iter().any(Action::is_for_inbox);
             if is_done {
-                self.has_more = state.has_output();
+                if (was_paused || self.is_paused) && !state.session.is_paused() {
+                    // The socket was not polled, so it would not wake the task.
+                    cx.waker().wake_by_ref();
+                }
+                self.has_more = state.session.has_output();
                 // Most deadlines move before they come. Therefore the timer is only set again if it
                 // must fire earlier, or has fired.
                 let next = state.session.next_timeout().unwrap_or(Timestamp::MAX);
@@ -315,7 +311,6 @@ impl Drop for Task {
         let now = self.shared.now();
         let mut state = self.shared.lock();
         state.session.handle_closed(now);
-        state.update_account();
         state.collect(&self.shared, &mut self.actions, false);
         drop(state);
         for action in self.actions.drain(..) {

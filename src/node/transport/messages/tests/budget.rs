@@ -5,12 +5,13 @@ use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
 
 use super::*;
+use phalanx_messages::Message;
 use phalanx_messages::wire::{Encoding, RequestHead, SEGMENT_LEN_MAX};
 
 const LARGEST: usize = 4 << 20;
 /// Twelve ids with eight connections each.
 const CONNECTIONS: usize = 96;
-/// The limit for a handover, and the requests or replies of one connection.
+/// The limit for requests, and what each connection may send without a grant.
 const BUFFERED_MAX: usize = 45 << 20;
 const LONG: Duration = Duration::from_secs(600);
 
@@ -79,11 +80,13 @@ async fn attack(budget: &Arc<Budget>, frames: &[u8]) -> (Vec<End>, u64) {
     // Virtual time passes only when all tasks wait.
     sleep(Duration::from_secs(1)).await;
     assert!(listeners.iter().all(|end| end.channel.is_open()));
-    let read = listeners
-        .iter()
-        .map(|end| end.channel.usage().bytes_in)
-        .sum();
+    let read = bytes_read(&listeners);
     (listeners, read)
+}
+
+fn bytes_read(listeners: &[End]) -> u64 {
+    let read = |end: &End| end.channel.usage().bytes_in;
+    listeners.iter().map(read).sum()
 }
 
 #[tokio::test(start_paused = true)]
@@ -135,8 +138,8 @@ async fn compressed_calls_count_decompressed() {
 #[tokio::test(start_paused = true)]
 async fn unread_streams_stay_within_budget() {
     let mut frames = BytesMut::new();
-    let data = pattern(8 * 1024);
-    for id in 1..=256 {
+    let data = pattern(2 * 1024);
+    for id in 1..=1024 {
         encode(&mut frames, id * 2, &Frame::Open("keep".into()));
         encode(&mut frames, id * 2, &Frame::Data(data.clone()));
     }
@@ -162,11 +165,11 @@ async fn honest_members_finish_largest_calls() {
     }
     calls.join_all().await;
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(budget.buffered(), 0);
+    assert!(budget.is_unused());
 }
 
 #[tokio::test(start_paused = true)]
-async fn paused_connections_outlast_heartbeat_timeout() {
+async fn waiting_calls_outlast_heartbeat_timeout() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let mut listeners = Vec::new();
@@ -178,7 +181,7 @@ async fn paused_connections_outlast_heartbeat_timeout() {
         calls.spawn(async move { member.channel.request("keep", payload, LONG).await });
     }
     sleep(LONG / 2).await;
-    assert!(budget.buffered() < BUFFERED_MAX, "{}", budget.buffered());
+    assert!(bytes_read(&listeners) < BUFFERED_MAX as u64);
     for mut listener in listeners {
         tokio::spawn(async move {
             let (_, responder) = listener.calls.recv().await.unwrap().begin().unwrap();
@@ -188,4 +191,167 @@ async fn paused_connections_outlast_heartbeat_timeout() {
     for reply in calls.join_all().await {
         assert_eq!(reply, Ok(Bytes::new()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_late_replies_stay_within_budget() {
+    for (compression, encoding) in [
+        (Compression::None, Encoding::Plain),
+        (Compression::Gzip, Encoding::Gzip),
+    ] {
+        let message = Message::compressed(vec![0; LARGEST].into(), compression, u8::MAX);
+        let mut frames = BytesMut::new();
+        for id in [2, 4] {
+            let mut head = Some(RequestHead {
+                encoding,
+                wire_len: u32::try_from(message.bytes.len()).unwrap(),
+                ..head("late", true, LARGEST)
+            });
+            for segment in message.bytes.chunks(SEGMENT_LEN_MAX) {
+                let segment = message.bytes.slice_ref(segment);
+                let frame = match head.take() {
+                    Some(head) => Frame::Request(head, segment),
+                    None => Frame::RequestMore(segment),
+                };
+                encode(&mut frames, id, &frame);
+            }
+        }
+        let (listeners, _) = attack(&Arc::default(), &frames).await;
+        let handled = |end: &End| end.inbox.subjects.lock().unwrap().len();
+        let replies: usize = listeners.iter().map(handled).sum();
+        assert!((1..=BUFFERED_MAX / LARGEST).contains(&replies), "{replies}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_streams_delay_no_calls() {
+    let budget = Arc::default();
+    let mut members: Vec<_> = (0..4).map(|_| honest(&budget)).collect();
+    let mut streams = Vec::new();
+    for (member, listener) in &mut members {
+        for _ in 0..768 {
+            let opening = member.channel.open_stream("keep", SOON);
+            let accepting = async { listener.streams.recv().await.unwrap().accept() };
+            let (opened, accepted) = tokio::join!(opening, timeout(SOON, accepting));
+            streams.push((opened.unwrap(), accepted.unwrap()));
+        }
+    }
+    for (member, _) in &members {
+        let reply = member.channel.request("echo", pattern(100_000), SOON).await;
+        assert_eq!(reply.unwrap().len(), 100_000);
+    }
+
+    // The key has no stream left, so the next one waits until another has ended.
+    let (member, listener) = &mut members[3];
+    let accepting = async {
+        assert!(timeout(SOON, listener.streams.recv()).await.is_err());
+        streams.swap_remove(0);
+        timeout(SOON, listener.streams.recv())
+            .await
+            .unwrap()
+            .unwrap()
+            .accept()
+    };
+    let (opened, _accepted) = tokio::join!(member.channel.open_stream("keep", LONG), accepting);
+    assert!(opened.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn nested_requests_pass_waiting_requests() {
+    let budget = Arc::default();
+    let payload = pattern(LARGEST);
+    let members: Vec<_> = (0..16).map(|_| honest(&budget)).collect();
+    let replicas: Vec<_> = members.iter().map(|(_, end)| end.channel.clone()).collect();
+    let handler = Arc::new(tokio::sync::Mutex::new(()));
+    let mut calls = JoinSet::new();
+    for (index, (member, mut listener)) in members.into_iter().enumerate() {
+        let payload = payload.clone();
+        calls.spawn(async move { member.channel.request("keep", payload, SOON).await });
+        let replica = replicas[(index + 8) % replicas.len()].clone();
+        let handler = Arc::clone(&handler);
+        tokio::spawn(async move {
+            let call = listener.calls.recv().await.unwrap();
+            // All other requests arrive or wait in the meantime.
+            sleep(Duration::from_millis(10)).await;
+            let _busy = handler.lock().await;
+            let (payload, responder) = call.begin().unwrap();
+            let reply = replica.request("echo", payload, SOON).await;
+            responder.reply(Ok(reply.unwrap()));
+        });
+    }
+    for reply in calls.join_all().await {
+        assert!(reply.unwrap() == payload);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_with_mutual_budgets_finish_calls() {
+    const MEMBERS: usize = 5;
+    let budgets: [Arc<Budget>; MEMBERS] = Default::default();
+    let payloads = [0, 1, 2, 40_000, 70_000, LARGEST].map(pattern);
+    let mut calls = JoinSet::new();
+    for (index, near) in budgets.iter().enumerate() {
+        for far in &budgets[..index] {
+            let (listener, io) = listener(far);
+            let opened = Opened {
+                io: Box::new(io),
+                early: Vec::new(),
+                first: Vec::new(),
+                side: Side::Dialer,
+                quic: None,
+                budget: Some(Arc::clone(near)),
+            };
+            for end in [listener, start(opened, SessionOptions::default())] {
+                for subject in ["echo", "late"] {
+                    for payload in payloads.clone() {
+                        let channel = end.channel.clone();
+                        calls.spawn(async move {
+                            let reply =
+                                channel.request(subject, payload.clone(), Duration::from_secs(1));
+                            assert!(reply.await.unwrap() == payload);
+                        });
+                    }
+                }
+            }
+        }
+    }
+    calls.join_all().await;
+    assert!(budgets.iter().all(|budget| budget.is_unused()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn timed_out_calls_free_budget() {
+    let budget = Arc::<Budget>::default();
+    let payload = pattern(LARGEST);
+    let mut members: Vec<_> = (0..12).map(|_| honest(&budget)).collect();
+    let mut calls = JoinSet::new();
+    for (member, _) in &members {
+        let (channel, payload) = (member.channel.clone(), payload.clone());
+        calls.spawn(async move { channel.request("keep", payload, SOON).await });
+    }
+    assert!(calls.join_all().await.iter().all(Result::is_err));
+    sleep(Duration::from_secs(1)).await;
+    for (_, listener) in &mut members {
+        while listener.calls.try_recv().is_ok() {}
+    }
+    assert!(budget.is_unused());
+}
+
+#[tokio::test(start_paused = true)]
+async fn paused_connections_outlast_heartbeat_timeout() {
+    let mut frames = BytesMut::new();
+    let head = RequestHead {
+        encoding: Encoding::Gzip,
+        wire_len: 100,
+        ..head("keep", true, LARGEST)
+    };
+    encode(&mut frames, 2, &Frame::Request(head, pattern(100)));
+    let (mut listeners, _) = attack(&Arc::default(), &frames).await;
+    let mut last = listeners.pop().unwrap();
+    sleep(SOON).await;
+    assert!(last.channel.is_open() && last.calls.is_empty());
+    for listener in listeners {
+        listener.task.abort();
+    }
+    assert!(timeout(SOON, last.calls.recv()).await.unwrap().is_some());
 }

@@ -35,6 +35,14 @@ impl Inbox for TestInbox {
                     responder.reply(Ok(payload));
                 }
             }
+            "late" => {
+                tokio::spawn(async move {
+                    if let Some((payload, responder)) = call.begin_long().await {
+                        tokio::task::yield_now().await;
+                        responder.reply(Ok(payload));
+                    }
+                });
+            }
             "large" => {
                 if let Some((_, responder)) = call.begin() {
                     // Untouched zeros use no real memory, even if a test fails.
