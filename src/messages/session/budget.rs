@@ -24,10 +24,6 @@ const EAGER_LEN_MAX: u32 = 2 << 20;
 const EAGER_LEN_MIN: u32 = 32 << 10;
 /// The part of the backlog that is reserved while a handler begins, because it may reply at once.
 const RESERVED_REPLY_LEN: usize = 4 << 20;
-/// Heads use memory too. If more than this number wait, the connections that have more than
-/// [`WAITING_MIN`] of them are paused.
-const WAITING_MAX: usize = 8_192;
-const WAITING_MIN: usize = 16;
 
 /// A part of a budget that has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +56,6 @@ pub struct Budget {
     /// The windows and send buffers of streams, as far as they exceed the minimum.
     pub(super) stream_buffers: Gauge,
     connections: Gauge,
-    waiting: Gauge,
 }
 
 impl Budget {
@@ -166,7 +161,6 @@ pub(super) struct Permit {
 
 #[derive(Debug)]
 struct Pending {
-    _counts: [Charge; 2],
     /// One, if the peer has sent data without waiting for the grant.
     premature: Charge,
 }
@@ -248,7 +242,6 @@ pub(super) struct Account {
     inbox: Arc<Mutex<Inbox>>,
     eager_requests: Eager,
     eager_replies: Eager,
-    waiting: Gauge,
     premature: Gauge,
     backlog: Ticket,
     /// The permission to offer the next call.
@@ -270,7 +263,6 @@ impl Account {
             inbox: Arc::default(),
             eager_requests: Eager::new(eager_len),
             eager_replies: Eager::new(eager_len),
-            waiting: Gauge::default(),
             premature: Gauge::default(),
             backlog: Ticket {
                 budget: Arc::clone(&budget),
@@ -329,7 +321,6 @@ impl Account {
             let inbox = Arc::clone(&self.inbox);
             pool.queue.insert(number, Waiter { id, amount, inbox });
             Some(Pending {
-                _counts: [self.waiting.charge(1), self.budget.waiting.charge(1)],
                 premature: self.premature.charge(0),
             })
         };
@@ -392,7 +383,6 @@ impl Account {
     /// Returns whether further frames could use memory that is not granted.
     pub(super) fn must_pause(&self) -> bool {
         self.premature.get() > 0
-            || (self.waiting.get() > WAITING_MIN && self.budget.waiting.get() > WAITING_MAX)
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) const UNSENT_LEN_MAX: usize = 512 * 1024;
 pub(super) const BUFFER_LEN_MIN: u32 = 2 * 1024;
 /// The most bytes by which all streams with one budget exceed [`BUFFER_LEN_MIN`].
 pub(super) const BUDGET_LEN: usize = 16 << 20;
+/// A window up to this length may use the second half of the budget.
+const SMALL_WINDOW_LEN: u32 = 64 * 1024;
 
 /// The part of a budget that one buffer uses. Without a budget, nothing is limited.
 #[derive(Debug, Default)]
@@ -102,7 +104,8 @@ pub enum Read {
 pub(super) struct Outbound {
     waiting: Chunks,
     waiting_share: Share,
-    /// The most bytes that wait for the transport, if that carries the stream.
+    /// The most bytes that wait for the transport, if that carries the stream. They use the memory
+    /// of this end, so the peer's credit must not be their only limit.
     carried_window: u32,
     /// The number of bytes that wait for the transport.
     carried_len: u32,
@@ -182,7 +185,7 @@ impl Stream {
         inbound.share.set(inbound.window as usize);
         if agenda.carried.is_some() {
             agenda.carry(id);
-            self.outbound.widen(wanted, BUDGET_LEN / 2);
+            self.outbound.carried_window = wanted;
         }
         if more > 0 {
             agenda.tell(id, Frame::Window(more));
@@ -219,24 +222,19 @@ impl Stream {
 }
 
 impl Outbound {
-    /// Lets up to `wanted` bytes wait for the transport. They use the memory of this end, so the
-    /// peer's credit must not be their only limit.
-    pub(super) fn widen(&mut self, wanted: u32, limit: usize) {
-        let window = self.carried_share.window(wanted, limit);
-        self.carried_window = self.carried_window.max(window);
-        self.carried_share.set(self.carried_window as usize);
-    }
-
     /// Records that the transport has taken bytes.
-    pub(super) const fn handle_taken(&mut self, len: u32) {
+    pub(super) fn handle_taken(&mut self, len: u32) {
         self.carried_len = self.carried_len.saturating_sub(len);
+        self.carried_share.set(self.carried_len as usize);
     }
 
     /// Returns the next bytes for a transport that carries the stream.
     pub(super) fn next_carried(&mut self) -> Option<Bytes> {
-        let max = self.carried_window - self.carried_len;
+        let window = self.carried_share.window(self.carried_window, BUDGET_LEN);
+        let max = window.saturating_sub(self.carried_len);
         let bytes = self.pop(SEGMENT_LEN_MAX.min(max as usize))?;
         self.carried_len += u32::try_from(bytes.len()).expect("at most a segment");
+        self.carried_share.set(self.carried_len as usize);
         Some(bytes)
     }
 
@@ -245,14 +243,14 @@ impl Outbound {
             return Ok(Taken::Back(bytes));
         }
         self.waiting.push(bytes);
-        self.waiting_share.set(self.waiting.len());
+        self.charge_waiting();
         Ok(Taken::All)
     }
 
     pub(super) fn put_slice(&mut self, bytes: &[u8]) -> Result<usize, StreamError> {
         let count = bytes.len().min(self.room()?);
         self.waiting.push_slice(&bytes[..count]);
-        self.waiting_share.set(self.waiting.len());
+        self.charge_waiting();
         Ok(count)
     }
 
@@ -268,6 +266,7 @@ impl Outbound {
     /// Ends this direction, and drops the waiting bytes. Returns `false` if it had already ended.
     pub(super) fn give_up(&mut self, why: StreamError) -> bool {
         self.carried_len = 0;
+        self.carried_share.set(0);
         if let Outgoing::Over(_) = self.end {
             return false;
         }
@@ -289,7 +288,7 @@ impl Outbound {
             return None;
         }
         let bytes = self.waiting.pop(max)?;
-        self.waiting_share.set(self.waiting.len());
+        self.charge_waiting();
         self.credit -= u32::try_from(bytes.len()).expect("at most the credit");
         Some(bytes)
     }
@@ -323,6 +322,13 @@ impl Outbound {
 
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.end, Outgoing::Over(_))
+    }
+
+    /// The application chooses the length of a piece. A long one must not exhaust the budget of
+    /// the other streams.
+    fn charge_waiting(&mut self) {
+        self.waiting_share
+            .set(self.waiting.len().min(UNSENT_LEN_MAX));
     }
 
     fn unsent_len_max(&self) -> usize {
@@ -399,7 +405,11 @@ impl Inbound {
             return None;
         }
         let read = std::mem::take(&mut self.read);
-        let wanted = self.share.window(wanted, BUDGET_LEN);
+        // Credit cannot be taken back from a stream that becomes idle. So large windows get only
+        // half of the budget.
+        let large = self.share.window(wanted, BUDGET_LEN / 2);
+        let small = self.share.window(wanted.min(SMALL_WINDOW_LEN), BUDGET_LEN);
+        let wanted = large.max(small);
         let window = wanted.clamp(self.window - read.min(self.window), self.window + read);
         let more = window + read - self.window;
         self.window = window;

@@ -22,7 +22,7 @@ use super::event::{Event, StreamId};
 use super::gauge::Gauge;
 use super::options::SessionOptions;
 use super::outgoing::Outgoing;
-use super::stream::{BUDGET_LEN, Incoming, Opening, Outbound, Read, Stream, Taken};
+use super::stream::{Incoming, Opening, Outbound, Read, Stream, Taken};
 use crate::error::{Delivery, MessageError, StreamError, Violation};
 use crate::wire::{Failure, Frame, Settings, WINDOW_LEN_MAX};
 use phalanx_gossip::wire::refusal::Code;
@@ -403,7 +403,6 @@ impl Streams {
     pub(super) fn handle_taken(&mut self, id: u64, len: u32, agenda: &mut Agenda) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.outbound.handle_taken(len);
-            stream.outbound.widen(self.window, BUDGET_LEN);
             Self::queue(id, stream, agenda);
             self.forget_if_over(id, agenda);
         }

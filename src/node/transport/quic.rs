@@ -250,6 +250,7 @@ impl Connection {
     /// Raises the peer's limit to that of a member, because the peer is proven.
     pub fn lift_limit(&self) {
         self.0.set_receive_window(VarInt::from_u32(WINDOW));
+        self.0.set_send_window(WINDOW.into());
     }
 
     /// Lets QUIC buffer only a few bytes in each direction.

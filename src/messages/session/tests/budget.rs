@@ -94,3 +94,44 @@ fn carried_stream_counts_until_flushed() {
     session.handle_carried(START, id, Frame::Window(100));
     assert_eq!(session.streams(), 0);
 }
+
+#[test]
+fn idle_carried_streams_leave_send_buffers_free() {
+    let options = SessionOptions {
+        are_streams_carried: true,
+        ..SessionOptions::default()
+    };
+    let mut end = listener(options, Some(Arc::default()));
+    for id in (1..=100).map(|number| number * 2) {
+        end.put_frame(id, &Frame::Open("x".into()));
+        assert!(end.session.accept_stream(StreamId(id)));
+        assert_eq!(end.session.write_slice(StreamId(id), &[0]), Ok(1));
+        end.session
+            .handle_carried(START, StreamId(id), Frame::Window(1));
+    }
+    assert_eq!(accept_and_fill(&mut end, 202), (256 + 512) * 1024);
+}
+
+#[test]
+fn large_write_leaves_other_streams_their_buffers() {
+    let mut end = listener(SessionOptions::default(), Some(Arc::default()));
+    end.put_frame(2, &Frame::Open("x".into()));
+    assert!(end.session.accept_stream(StreamId(2)));
+    let written = end.session.write(StreamId(2), vec![0; 32 << 20].into());
+    assert_eq!(written, Ok(Taken::All));
+    assert_eq!(accept_and_fill(&mut end, 4), 512 * 1024);
+}
+
+#[test]
+fn waiting_streams_pause_no_connection() {
+    let budget = Arc::<Budget>::default();
+    let mut ends: Vec<_> = (0..12)
+        .map(|_| listener(SessionOptions::default(), Some(Arc::clone(&budget))))
+        .collect();
+    for number in 1..=1_024 {
+        for end in &mut ends {
+            end.put_frame(number * 2, &Frame::Open("x".into()));
+            assert!(!end.session.is_paused(), "stream {number}");
+        }
+    }
+}

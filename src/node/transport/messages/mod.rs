@@ -138,15 +138,17 @@ pub fn open(
         carrier,
         opened.budget.take(),
     ));
+    let mut small = None;
     if let Some(quic) = &quic {
         if shared.lock().connections() <= FULL_WINDOWS_MAX {
             quic.lift_limit();
         } else {
             quic.use_small_windows();
+            small = Some(quic.clone());
         }
     }
     let channel = Channel::new(Arc::clone(&shared));
-    let task = Task::new(opened, Arc::clone(&shared), inbox).run();
+    let task = Task::new(opened, Arc::clone(&shared), inbox, small).run();
     let run = async move {
         let Some(quic) = quic else { return task.await };
         let inlet = Arc::new(move |id, frame| shared.hear(id, frame));

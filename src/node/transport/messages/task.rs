@@ -23,9 +23,9 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Sleep, sleep_until, timeout};
 
 use super::shared::{Action, Shared};
-use super::{Closed, Inbox, Opened};
+use super::{Closed, FULL_WINDOWS_MAX, Inbox, Opened};
 use crate::transport::door::Stream;
-use crate::transport::{LINGER, drain};
+use crate::transport::{LINGER, drain, quic};
 use phalanx_gossip::wire::refusal::Code;
 use phalanx_messages::{Cause, Ending, Outgoing};
 use phalanx_time::Timestamp;
@@ -55,6 +55,8 @@ pub(super) struct Task {
     buffer: BytesMut,
     read_len: usize,
     read_len_max: usize,
+    /// The QUIC connection, while it has small windows because its key has many connections.
+    small_quic: Option<quic::Connection>,
     /// True while the session is paused. Nothing more is read then.
     is_paused: bool,
     /// The number of new bytes that the session has not handled.
@@ -75,7 +77,12 @@ pub(super) struct Task {
 type Broken = Option<io::Error>;
 
 impl Task {
-    pub(super) fn new(opened: Opened, shared: Arc<Shared>, inbox: Arc<dyn Inbox>) -> Self {
+    pub(super) fn new(
+        opened: Opened,
+        shared: Arc<Shared>,
+        inbox: Arc<dyn Inbox>,
+        small_quic: Option<quic::Connection>,
+    ) -> Self {
         let mut out = Outgoing::default();
         out.push(opened.first.into());
         let sleep = Box::pin(sleep_until(shared.instant(Timestamp::ZERO)));
@@ -87,6 +94,7 @@ impl Task {
             buffer: opened.early[..].into(),
             read_len: READ_LEN_MIN,
             read_len_max: READ_LEN_MIN,
+            small_quic,
             is_paused: false,
             out,
             burst_len: BURST_LEN_MIN,
@@ -168,6 +176,11 @@ impl Task {
         state.sleeping = None;
         self.read_len_max =
             (SHARED_READ_LEN / state.connections()).clamp(READ_LEN_MIN, READ_LEN_MAX);
+        if state.connections() <= FULL_WINDOWS_MAX
+            && let Some(quic) = self.small_quic.take()
+        {
+            quic.lift_limit();
+        }
         let was_paused = self.is_paused;
         state.session.poll_budget(cx.waker());
         if !state.session.is_paused() && (self.news > 0 || was_paused) {
