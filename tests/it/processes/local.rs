@@ -39,7 +39,10 @@ fn a_local_cluster_forms_and_leaves_with_figures_last() {
             // Before that, nodes may warn that they are alone, and that their certificates are for
             // development.
             let (_, end) = log.rsplit_once("member joined").unwrap();
-            assert!(!end.contains(" WARN "), "{end}");
+            // On a slow machine, the dial-back for a second join can arrive after that join has ended.
+            let is_unexpected =
+                |line: &str| line.contains(" WARN ") && !line.contains("code=NotPending");
+            assert!(!end.lines().any(is_unexpected), "{end}");
         }
         let keys = directory.join("certificates");
         assert!(!keys.exists(), "keys are not kept");
