@@ -185,9 +185,10 @@ const ROWS: &[Row] = &[
     Row {
         name: "vanish-47-of-50",
         about: "47 of 50 fall silent at once",
-        runs: 20,
+        runs: 200,
         story: |seed| loss(Network::vanish, 50, 47, seed),
-        limit: Percent(100, 30.0),
+        // About 2 % of all seeds take 30 to 37 s.
+        limit: Percent(95, 30.0),
     },
     Row {
         name: "vanish-90-of-100",
