@@ -104,7 +104,7 @@
 //! 3. Run `cargo test -p phalanx-simulation --features scenarios --lib seen_to_fail`.
 //!
 //! If only a fault inside the core can break an invariant, the core needs a switch
-//! ([`phalanx_gossip::sabotage`]). There are four switches, and there should be no more than ten,
+//! (`phalanx_gossip::sabotage`). There are four switches, and there should be no more than ten,
 //! because every reader of the core must know that they are off.
 
 mod authority;
