@@ -11,12 +11,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use phalanx_gossip::member::{MemberId, MemberState, Metadata, Role};
-use phalanx_gossip::swim::{Params, PortState};
+use phalanx_gossip::swim::{PortState, SwimConfig};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::admission::{DialBack, LinkChange, LinkId, OpenedLink};
-use phalanx_protocol::membership::{ContactPoint, LocalMember, Membership, Options, Output};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
+use phalanx_protocol::membership::{
+    ContactPoint, LocalMember, Membership, MembershipOptions, Output,
+};
 use phalanx_protocol::seal::Seed;
 use phalanx_time::Timestamp;
 
@@ -76,7 +78,7 @@ impl World {
     fn add_host(&mut self, id: &str) -> Result<(), Box<dyn Error>> {
         let number = u8::try_from(self.hosts.len())?;
         let addr = SocketAddr::from(([10, 0, 0, number], 26_502));
-        let options = Options {
+        let options = MembershipOptions {
             local: LocalMember {
                 id: MemberId::new(id)?,
                 role: Role::Broker,
@@ -89,15 +91,15 @@ impl World {
             cluster: "example".to_owned(),
             cluster_id: None,
             certificate: None,
-            params: Params::lan(),
+            params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(15),
-            dial_back: DialBack::Any,
+            dial_back: DialBackPolicy::Any,
             key_rotation: None,
             join_retry_refused: false,
-            ready_apart: false,
+            ready_on_tls_mismatch: false,
             ready_members: 1,
             token: None,
-            expired_member: phalanx_protocol::membership::ExpiredMember::Keep,
+            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
         };
@@ -122,13 +124,13 @@ impl World {
     fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         while !is_done(self) {
             match self.inputs.pop_front() {
-                Some((host, input)) => self.feed(host, input),
+                Some((host, input)) => self.handle_input(host, input),
                 None => self.sleep(),
             }
         }
     }
 
-    fn feed(&mut self, host: usize, input: Input) {
+    fn handle_input(&mut self, host: usize, input: Input) {
         let (core, now) = (&mut self.hosts[host].core, self.now);
         match input {
             // A real program ignores a datagram that cannot be decoded, and closes a connection
@@ -157,15 +159,15 @@ impl World {
                     self.hosts[host].wakeup = wakeup.map(|wakeup| wakeup.at);
                     return;
                 }
-                output => self.act(host, output),
+                output => self.handle_output(host, output),
             }
         }
     }
 
-    fn act(&mut self, host: usize, output: Output) {
+    fn handle_output(&mut self, host: usize, output: Output) {
         match output {
             Output::CheckPort { check, addr } => {
-                let state = match self.at(addr) {
+                let state = match self.host_at(addr) {
                     Some(_) => PortState::Open,
                     None => PortState::Refused,
                 };
@@ -173,10 +175,11 @@ impl World {
             }
             Output::Event(event) => println!("{} member {host}: {event:?}", self.now),
             // These events tell the application nothing new.
-            Output::Unheard(_) => {}
+            Output::SuppressedEvent(_) => {}
             Output::Transmit { to, payload } => {
                 let input = Input::Datagram(self.hosts[host].addr, payload);
-                self.inputs.extend(self.at(to).map(|there| (there, input)));
+                self.inputs
+                    .extend(self.host_at(to).map(|peer| (peer, input)));
             }
             Output::Resolve(contact) => {
                 let addrs = contact.to_string().parse().into_iter().collect();
@@ -185,16 +188,16 @@ impl World {
             }
             Output::Open { link, addr, .. } => self.connect(host, link, addr),
             Output::Send(link, frame) => {
-                let far = self.hosts[host].links.get(&link);
-                let input = far.map(|(there, link)| (*there, Input::Frame(*link, frame)));
+                let peer_link = self.hosts[host].links.get(&link);
+                let input = peer_link.map(|(peer, link)| (*peer, Input::Frame(*link, frame)));
                 self.inputs.extend(input);
             }
             Output::Close(link) => {
-                let far = self.hosts[host].links.remove(&link);
-                let input = far.map(|(there, link)| {
+                let peer_link = self.hosts[host].links.remove(&link);
+                let input = peer_link.map(|(peer, link)| {
                     (
-                        there,
-                        Input::Link(link, LinkChange::Closed(Code::Unreachable)),
+                        peer,
+                        Input::Link(link, LinkChange::Closed(RefusalCode::Unreachable)),
                     )
                 });
                 self.inputs.extend(input);
@@ -202,10 +205,12 @@ impl World {
             Output::ConnectFailed { .. } | Output::HandOver { .. } => {
                 unreachable!("nobody connects for messages here")
             }
-            Output::Examined(_) | Output::JudgeChain { .. } | Output::Rehearsed(_) => {
+            Output::ConnectivityChecked(_)
+            | Output::VerifyChain { .. }
+            | Output::DryRunFinished(_) => {
                 unreachable!("nothing is examined here")
             }
-            Output::SignIntroduction(_) | Output::VerifyIntroduction { .. } => {
+            Output::SignIdentity(_) | Output::VerifyIdentity { .. } => {
                 unreachable!("there are no certificates without TLS")
             }
             Output::Wait(_) => unreachable!("the drain ends there"),
@@ -213,19 +218,19 @@ impl World {
     }
 
     fn connect(&mut self, host: usize, link: LinkId, addr: SocketAddr) {
-        let there = self.at(addr).expect("everybody is up");
-        self.hosts[there].accepted += 1;
+        let peer = self.host_at(addr).expect("everybody is up");
+        self.hosts[peer].accepted += 1;
         // The side that connects has chosen the id of its end. For the side that accepts, the loop
         // chooses it.
-        let far = LinkId::accepted(self.hosts[there].accepted);
-        for (host, link, there, far, side) in [
-            (host, link, there, far, Side::Dialer),
-            (there, far, host, link, Side::Listener),
+        let peer_link = LinkId::accepted(self.hosts[peer].accepted);
+        for (host, link, peer, peer_link, side) in [
+            (host, link, peer, peer_link, Side::Dialer),
+            (peer, peer_link, host, link, Side::Listener),
         ] {
-            self.hosts[host].links.insert(link, (there, far));
+            self.hosts[host].links.insert(link, (peer, peer_link));
             let opened = OpenedLink {
                 side,
-                peer: self.hosts[there].addr,
+                peer: self.hosts[peer].addr,
                 channel: LinkSecurity::Plain,
                 correlation: None,
             };
@@ -234,7 +239,7 @@ impl World {
         }
     }
 
-    fn at(&self, addr: SocketAddr) -> Option<usize> {
+    fn host_at(&self, addr: SocketAddr) -> Option<usize> {
         self.hosts.iter().position(|host| host.addr == addr)
     }
 }

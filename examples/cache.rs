@@ -9,32 +9,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::Code::Leaving;
 use phalanx::MessageError::{NoHandler, NotAMember, Refused};
+use phalanx::RefusalCode::Leaving;
 use phalanx::{HandlerError, LiveMember, LiveView, Member, Node, Request};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a member asks again, because the views of two members can differ for a moment.
-const PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 pub(crate) struct Cache {
     node: Node,
-    held: Mutex<BTreeMap<String, String>>,
+    entries: Mutex<BTreeMap<String, String>>,
 }
 
 impl Cache {
-    pub(crate) async fn join(node: Node) -> Result<Arc<Self>, Failure> {
+    pub(crate) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
         node.joined().await?;
         let version = node.set_metadata("cache", "here").await?;
-        let known = node.metadata_known(version, PATIENCE).await;
-        known.map_err(|silent| format!("{silent:?} do not answer"))?;
-        let (messenger, held) = (node.messenger(), Mutex::default());
-        let cache = Arc::new(Self { node, held });
-        let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::answer);
+        let propagated = node.wait_metadata_propagated(version, TIMEOUT).await;
+        propagated.map_err(|silent| format!("{silent:?} do not answer"))?;
+        let (messenger, entries) = (node.messenger(), Mutex::default());
+        let cache = Arc::new(Self { node, entries });
+        let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::handle_request);
         handle("hand over").forever();
         handle("take").forever();
         cache.gather(&LiveView::default()).await;
@@ -43,57 +43,63 @@ impl Cache {
     }
 
     pub(crate) async fn leave(self: Arc<Self>) {
-        self.node.retire(PATIENCE).await;
+        self.node.drain(TIMEOUT).await;
         self.clone().hand_over().await;
-        self.node.leave(PATIENCE).await;
+        self.node.leave(TIMEOUT).await;
     }
 
     /// Returns the value of a key, or an empty text if there is none. If `new` is given, it becomes
     /// the value first.
-    pub(crate) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, Failure> {
-        let (messenger, question) = (self.node.messenger(), serde_json::to_vec(&(key, new))?);
+    pub(crate) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
+        let (messenger, payload) = (self.node.messenger(), serde_json::to_vec(&(key, new))?);
         loop {
             let live = self.live();
             let owner = live.owner(key).ok_or("no cache is left")?.id();
-            match messenger.request(owner, "access", question.clone()).await {
+            match messenger.request(owner, "access", payload.clone()).await {
                 Ok(value) => return Ok(String::from_utf8(value.into())?),
-                Err(_) => sleep(PAUSE).await,
+                Err(_) => sleep(RETRY_DELAY).await,
             }
         }
     }
 
-    async fn answer(self: Arc<Self>, request: Request) -> Result<String, HandlerError> {
+    async fn handle_request(self: Arc<Self>, request: Request) -> Result<String, HandlerError> {
         let payload = request.payload();
         match request.subject() {
-            "access" => return self.find(serde_json::from_slice(payload)?).await,
-            "take" => self.take(serde_json::from_slice(payload)?).await?,
+            "access" => return self.handle_access(serde_json::from_slice(payload)?).await,
+            "take" => {
+                self.handle_transfer(serde_json::from_slice(payload)?)
+                    .await?
+            }
             // The task goes on even if the member that asks gives up.
             _ => tokio::spawn(self.hand_over()).await?,
         }
         Ok(String::new())
     }
 
-    async fn find(&self, (key, new): (String, Option<String>)) -> Result<String, HandlerError> {
+    async fn handle_access(
+        &self,
+        (key, new): (String, Option<String>),
+    ) -> Result<String, HandlerError> {
         let live = self.live();
-        if !self.held.lock().await.contains_key(&key) {
+        if !self.entries.lock().await.contains_key(&key) {
             // A member that retires may still have it.
             self.gather(&live).await;
         }
-        let mut held = self.held.lock().await;
+        let mut entries = self.entries.lock().await;
         if !self.owns(&key) || live != self.live() {
             return Err("the members have changed".into());
         }
-        held.extend(new.map(|new| (key.clone(), new)));
-        Ok(held.get(&key).cloned().unwrap_or_default())
+        entries.extend(new.map(|new| (key.clone(), new)));
+        Ok(entries.get(&key).cloned().unwrap_or_default())
     }
 
-    async fn take(&self, entries: BTreeMap<String, String>) -> Result<(), HandlerError> {
+    async fn handle_transfer(&self, entries: BTreeMap<String, String>) -> Result<(), HandlerError> {
         // Two members that hand over to each other must not wait for each other for ever.
-        let mut held = timeout(PAUSE * 2, self.held.lock()).await?;
+        let mut local = timeout(RETRY_DELAY * 2, self.entries.lock()).await?;
         if !entries.keys().all(|key| self.owns(key)) {
             return Err("another member owns them".into());
         }
-        held.extend(entries);
+        local.extend(entries);
         Ok(())
     }
 
@@ -108,38 +114,41 @@ impl Cache {
 
     /// Asks the members that are not in `except` to hand over the keys that now belong to others.
     async fn gather(&self, except: &LiveView) {
-        let is_asked = |member: &&Member| except.get(member.id()).is_none();
+        let is_target = |member: &&Member| except.get(member.id()).is_none();
         // A member that leaves has handed over what it had.
-        let is_done = |answer: &_| {
+        let is_done = |reply: &_| {
             matches!(
-                answer,
+                reply,
                 Ok(_) | Err(NoHandler | NotAMember | Refused { code: Leaving })
             )
         };
         loop {
             let (messenger, members) = (self.node.messenger(), self.node.members());
-            let asked = members.iter().skip(1).filter(is_asked).map(Member::id);
-            let answers = messenger.request_all(asked, "hand over", "").await;
-            if answers.iter().all(|(_, answer)| is_done(answer)) {
+            let targets = members.iter().skip(1).filter(is_target).map(Member::id);
+            let replies = messenger.request_all(targets, "hand over", "").await;
+            if replies.iter().all(|(_, reply)| is_done(reply)) {
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn hand_over(self: Arc<Self>) {
         let (messenger, own) = (self.node.messenger(), self.node.local());
         loop {
-            let (mut held, live) = (self.held.lock().await, self.live());
+            let (mut entries, live) = (self.entries.lock().await, self.live());
             let owner = |key: &String| live.owner(key).map(LiveMember::id);
-            let mut others = held.keys().filter_map(owner).filter(|id| *id != own.id());
+            let mut others = entries
+                .keys()
+                .filter_map(owner)
+                .filter(|id| *id != own.id());
             let Some(to) = others.next() else { return };
-            let mut moving = held.clone();
+            let mut moving = entries.clone();
             moving.retain(|key, _| owner(key) == Some(to));
-            let question = serde_json::to_vec(&moving).expect("texts are valid JSON");
-            match messenger.request(to, "take", question).await {
-                Ok(_) => held.retain(|key, _| !moving.contains_key(key)),
-                Err(_) => sleep(PAUSE).await,
+            let payload = serde_json::to_vec(&moving).expect("texts are valid JSON");
+            match messenger.request(to, "take", payload).await {
+                Ok(_) => entries.retain(|key, _| !moving.contains_key(key)),
+                Err(_) => sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -147,7 +156,7 @@ impl Cache {
 
 #[tokio::main]
 #[allow(dead_code, reason = "a test uses the rest")]
-async fn main() -> Result<(), Failure> {
+async fn main() -> Result<(), BoxError> {
     let node = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
     let one = Cache::join(node("1").start().await?).await?;
     one.access("apple", Some("red")).await?;

@@ -6,22 +6,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::admin::{Admin, Configuration, Management};
+use phalanx::admin::{AdminConfig, AdminServer, ReloadableConfig};
 use phalanx::{MemberId, Node, NodeBuilder, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Starts a node and its management port, which is a free port of loopback.
-pub(crate) async fn start_watched(node: NodeBuilder) -> Result<(Node, SocketAddr), Box<dyn Error>> {
-    let options = Management {
+pub(crate) async fn start_with_admin(
+    node: NodeBuilder,
+) -> Result<(Node, SocketAddr), Box<dyn Error>> {
+    let options = AdminConfig {
         port: Some(0),
-        ..Management::default()
+        ..AdminConfig::default()
     };
     // The management port is opened first, because a node that cannot start must not join.
-    let admin = Admin::bind(&options).await?;
+    let admin = AdminServer::bind(&options).await?;
     let addr = admin.addr().ok_or("it has a port")?;
-    let (node, events) = Node::start_watched(node.config()?).await?;
-    let configuration = Arc::<Configuration>::default();
+    let (node, events) = Node::start_with_events(node.config()?).await?;
+    let configuration = Arc::<ReloadableConfig>::default();
     tokio::spawn(admin.serve(node.clone(), events, configuration));
     Ok((node, addr))
 }
@@ -39,7 +41,7 @@ pub(crate) async fn scrape(addr: SocketAddr) -> Result<String, Box<dyn Error>> {
 #[allow(dead_code, reason = "a test uses the rest")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
-    let (one, management) = start_watched(node("1")).await?;
+    let (one, admin_addr) = start_with_admin(node("1")).await?;
     let two = node("2").contact_point(one.addr()).start().await?;
     one.wait_until(|live| live.len() == 2).await?;
 
@@ -50,8 +52,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let to = MemberId::new("2")?;
         one.messenger().request(&to, "echo", "hello").await?;
     }
-    println!("http://{management}/metrics, among others:");
-    for line in scrape(management).await?.lines() {
+    println!("http://{admin_addr}/metrics, among others:");
+    for line in scrape(admin_addr).await?.lines() {
         if line.starts_with("phalanx_messaging_") && !line.contains("_bucket") {
             println!("{line}");
         }

@@ -20,8 +20,8 @@ pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send +
     let connector = nodes[1].messenger().connector("grpc");
     let endpoint = Endpoint::from_static("http://1");
     let mut client = HealthClient::new(endpoint.connect_with_connector(connector).await?);
-    let answer = client.check(HealthCheckRequest::default()).await?;
-    Ok(format!("{:?}", answer.into_inner().status()))
+    let response = client.check(HealthCheckRequest::default()).await?;
+    Ok(format!("{:?}", response.into_inner().status()))
 }
 
 #[tokio::main]

@@ -4,14 +4,14 @@ use std::error::Error;
 
 use axum::body::{Body, to_bytes};
 use axum::{Router, extract::ConnectInfo, routing::get};
-use phalanx::{Node, http::Peer, testing};
+use phalanx::{Node, http::HttpPeer, testing};
 
 /// Returns the answer of member 1 to member 2.
 pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send + Sync>> {
     // `ConnectInfo` has the member that calls. Routers that do not need it are served directly.
-    let hello = async |ConnectInfo(peer): ConnectInfo<Peer>| format!("hello, member {peer}");
+    let hello = async |ConnectInfo(peer): ConnectInfo<HttpPeer>| format!("hello, member {peer}");
     let router = Router::new().route("/hello", get(hello));
-    let service = router.into_make_service_with_connect_info::<Peer>();
+    let service = router.into_make_service_with_connect_info::<HttpPeer>();
 
     let listener = nodes[0].messenger().listener("http");
     let leaving = listener.leaving();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use phalanx::Node;
 
 /// A time that is longer than each step of this program.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -27,10 +27,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let owner = stores.owner("apple").ok_or("nobody stores keys")?;
     println!("{} owns the apple", owner.id());
 
-    let retired = two.retire(PATIENCE).await;
-    println!("{} members know that 2 retires", retired.acknowledged);
+    let drained = two.drain(TIMEOUT).await;
+    println!("{} members know that 2 retires", drained.acknowledged);
     // A real program would hand over its keys here.
-    two.leave(PATIENCE).await;
+    two.leave(TIMEOUT).await;
 
     let stores = client
         .live()

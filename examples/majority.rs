@@ -8,21 +8,23 @@
 use std::error::Error;
 use std::time::Duration;
 
-use phalanx::{Node, Standing, simulation};
+use phalanx::{Node, QuorumStatus, simulation};
 use tokio::time::sleep;
 
-type Failure = Box<dyn Error + Send + Sync>;
+type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Works whenever this node is with the majority.
-async fn run(node: Node) -> Result<(), Failure> {
+async fn run(node: Node) -> Result<(), BoxError> {
     let id = node.local().id().clone();
-    let mut standing = node.watch_standing();
+    let mut quorum = node.watch_quorum();
     loop {
-        standing.wait_for(|now| *now == Standing::Majority).await?;
+        quorum
+            .wait_for(|now| *now == QuorumStatus::Majority)
+            .await?;
         println!("{id} begins");
         tokio::select! {
             biased;
-            cut_off = standing.wait_for(|now| *now == Standing::Minority) => drop(cut_off?),
+            cut_off = quorum.wait_for(|now| *now == QuorumStatus::Minority) => drop(cut_off?),
             () = work(&node) => {}
         }
         println!("{id} stops");
@@ -32,7 +34,7 @@ async fn run(node: Node) -> Result<(), Failure> {
 async fn work(node: &Node) {
     loop {
         // A process that stood still finds out here, before it does anything.
-        if node.standing() == Standing::Majority {
+        if node.quorum() == QuorumStatus::Majority {
             // Do one step.
         }
         sleep(Duration::from_millis(100)).await;
@@ -40,7 +42,7 @@ async fn work(node: &Node) {
 }
 
 fn main() {
-    simulation::each_seed([1], async |network| {
+    simulation::for_each_seed([1], async |network| {
         for id in ["1", "2", "3"] {
             let node = network.node(id).voters(["1", "2", "3"]);
             tokio::spawn(run(node.start().await?));
@@ -50,7 +52,7 @@ fn main() {
         let cut = network.partition(&[&["1", "2"], &["3"]]);
         sleep(Duration::from_secs(10)).await;
         println!("3 is back");
-        network.lift(cut);
+        network.remove_rule(cut);
         sleep(Duration::from_secs(20)).await;
         Ok(())
     });

@@ -4,18 +4,18 @@
 use std::error::Error;
 use std::time::Duration;
 
-use phalanx::{MemberId, MessageError, Messenger, Node, Request, TrustOptions};
+use phalanx::{MemberId, MessageError, Messenger, Node, Request, TlsConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The time for each figure.
-const TIME: Duration = Duration::from_secs(1);
+const DURATION: Duration = Duration::from_secs(1);
 /// The number of simultaneous requests.
 const REQUESTS: u32 = 64;
 
 /// Answers the others as long as the node runs.
-pub(crate) fn answer(messenger: &Messenger) {
+pub(crate) fn serve(messenger: &Messenger) {
     let echo = async |request: Request| request.into_payload();
     messenger.handle("echo", echo).forever();
     let count = messenger.handle_streams("count", async |stream| {
@@ -32,33 +32,33 @@ pub(crate) async fn measure(
     messenger: &Messenger,
     to: &MemberId,
 ) -> Result<(Duration, u64, u64), Box<dyn Error>> {
-    let one_by_one = ask(messenger.clone(), to.clone()).await?;
+    let one_by_one = send_requests(messenger.clone(), to.clone()).await?;
     let mut senders = JoinSet::new();
     for _ in 0..REQUESTS {
-        senders.spawn(ask(messenger.clone(), to.clone()));
+        senders.spawn(send_requests(messenger.clone(), to.clone()));
     }
-    let answered: Result<Vec<u32>, _> = senders.join_all().await.into_iter().collect();
+    let replies: Result<Vec<u32>, _> = senders.join_all().await.into_iter().collect();
 
     let mut stream = messenger.open_stream(to, "count").await?;
-    let began = Instant::now();
-    while began.elapsed() < TIME {
+    let start = Instant::now();
+    while start.elapsed() < DURATION {
         stream.write_all(&[7; 64 * 1024]).await?;
     }
     stream.shutdown().await?;
-    let bytes = stream.read_u64().await? as f64 / began.elapsed().as_secs_f64();
-    let requests = answered?.into_iter().map(u64::from).sum::<u64>() / TIME.as_secs();
-    Ok((TIME / one_by_one, requests, bytes as u64))
+    let bytes = stream.read_u64().await? as f64 / start.elapsed().as_secs_f64();
+    let requests = replies?.into_iter().map(u64::from).sum::<u64>() / DURATION.as_secs();
+    Ok((DURATION / one_by_one, requests, bytes as u64))
 }
 
 /// Sends requests of 128 bytes one after another. Returns how many were answered in time.
-async fn ask(messenger: Messenger, to: MemberId) -> Result<u32, MessageError> {
-    let began = Instant::now();
-    let mut answered = 0;
-    while answered == 0 || began.elapsed() < TIME {
+async fn send_requests(messenger: Messenger, to: MemberId) -> Result<u32, MessageError> {
+    let start = Instant::now();
+    let mut replies = 0;
+    while replies == 0 || start.elapsed() < DURATION {
         messenger.request(&to, "echo", vec![0; 128]).await?;
-        answered += 1;
+        replies += 1;
     }
-    Ok(answered)
+    Ok(replies)
 }
 
 #[tokio::main]
@@ -68,20 +68,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [id, address, contacts @ ..] = &arguments[..] else {
         return Err("say ID and ADDRESS, and a CONTACT to measure with its cluster".into());
     };
-    let mut node = Node::builder()
-        .member_id(id)
-        .bind(address)
-        .tls(TrustOptions {
-            certificate_chain: format!("certificates/node{id}.pem").into(),
-            private_key: format!("certificates/node{id}.key").into(),
-            ..TrustOptions::default()
-        });
+    let mut node = Node::builder().member_id(id).bind(address).tls(TlsConfig {
+        certificate_chain: format!("certificates/node{id}.pem").into(),
+        private_key: format!("certificates/node{id}.key").into(),
+        ..TlsConfig::default()
+    });
     for contact in contacts {
         node = node.contact_point(contact);
     }
     let node = node.start().await?;
     let messenger = node.messenger();
-    answer(&messenger);
+    serve(&messenger);
     if contacts.is_empty() {
         tokio::signal::ctrl_c().await?;
     } else {

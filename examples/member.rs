@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use phalanx::{Node, TrustOptions};
+use phalanx::{Node, TlsConfig};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
@@ -16,10 +16,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .member_id(id)
         .bind(address)
         .contact_point(contact)
-        .tls(TrustOptions {
+        .tls(TlsConfig {
             certificate_chain: format!("certificates/node{id}.pem").into(),
             private_key: format!("certificates/node{id}.key").into(),
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         })
         .start()
         .await?;

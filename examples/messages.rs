@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use phalanx::testing::DevCertificates;
-use phalanx::{MemberId, Node, Timestamp, TrustOptions};
+use phalanx::{MemberId, Node, Timestamp, TlsConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
@@ -21,10 +21,10 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
         let mut node = Node::builder()
             .member_id(name)
             .bind("127.0.0.1:0")
-            .tls(TrustOptions {
+            .tls(TlsConfig {
                 certificate_chain: files.certificate_chain,
                 private_key: files.private_key,
-                ..TrustOptions::default()
+                ..TlsConfig::default()
             });
         if let Some(contact) = nodes.first() {
             node = node.contact_point(contact.addr());
@@ -41,14 +41,18 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
     let [one, two, three] = &nodes[..] else {
         unreachable!("three were started");
     };
-    let said = talk(one, two, three).await?;
+    let results = exchange_messages(one, two, three).await?;
     for node in &nodes {
         node.leave(Duration::from_secs(5)).await;
     }
-    Ok(said)
+    Ok(results)
 }
 
-async fn talk(one: &Node, two: &Node, three: &Node) -> Result<Vec<String>, Box<dyn Error>> {
+async fn exchange_messages(
+    one: &Node,
+    two: &Node,
+    three: &Node,
+) -> Result<Vec<String>, Box<dyn Error>> {
     // The handler gets the state, and the request has its sender.
     let total = Arc::new(AtomicI64::new(40));
     let adding = two.messenger();
@@ -60,24 +64,24 @@ async fn talk(one: &Node, two: &Node, three: &Node) -> Result<Vec<String>, Box<d
     let to = MemberId::new("2")?;
     let reply = one.messenger().request(&to, "add", "2").await?;
     let failed = three.messenger().request(&to, "add", "two").await;
-    let mut said = vec![
+    let mut results = vec![
         String::from_utf8(reply.to_vec())?,
         failed.expect_err("that is no number").to_string(),
     ];
 
     // A message without a reply. When `send` returns, the handler has the message.
-    let (sender, mut heard) = mpsc::unbounded_channel();
-    let hearing = three.messenger();
-    let _news = hearing.handle_with("news", sender, async |sender, request| {
+    let (sender, mut received) = mpsc::unbounded_channel();
+    let receiver = three.messenger();
+    let _news = receiver.handle_with("news", sender, async |sender, request| {
         Ok(sender.send(request.into_payload())?)
     });
     let to = MemberId::new("3")?;
     two.messenger().send(&to, "news", "it rains").await?;
-    let news = heard.recv().await.ok_or("nothing was heard")?;
-    said.push(String::from_utf8(news.to_vec())?);
+    let news = received.recv().await.ok_or("nothing was heard")?;
+    results.push(String::from_utf8(news.to_vec())?);
 
     // A stream carries bytes in order, in both directions, as long as you like.
-    let _log = hearing.handle_streams("log", async |stream| {
+    let _log = receiver.handle_streams("log", async |stream| {
         let mut stream = stream.accept();
         let mut log = String::new();
         stream.read_to_string(&mut log).await?;
@@ -92,8 +96,8 @@ async fn talk(one: &Node, two: &Node, three: &Node) -> Result<Vec<String>, Box<d
     log.shutdown().await?;
     let mut answer = String::new();
     log.read_to_string(&mut answer).await?;
-    said.push(answer);
-    Ok(said)
+    results.push(answer);
+    Ok(results)
 }
 
 #[expect(

@@ -22,11 +22,11 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use phalanx::simulation::{self, Effect, Latency, Rule, Testbed};
+use phalanx::simulation::{self, FaultEffect, FaultRule, Latency, Testbed};
 use phalanx::{LiveMember, MemberId, Node, Request, StartError};
 use tokio::time::{Instant, sleep};
 
-type Failure = Box<dyn Error + Send + Sync>;
+type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The number of shards.
 pub(crate) const SHARDS: u8 = 12;
@@ -35,7 +35,7 @@ pub(crate) const NODES: u16 = 5;
 /// The time for which a node holds a shard, unless it renews the lease.
 const LEASE: Duration = Duration::from_secs(3);
 /// The time between two attempts to renew.
-const ROUND: Duration = Duration::from_millis(500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 #[allow(dead_code, reason = "a test tries fewer")]
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
@@ -47,7 +47,7 @@ pub(crate) struct Shards {
     /// For each shard, the member to which this node has granted it, and the end of the grant.
     granted: Mutex<BTreeMap<u8, (MemberId, Instant)>>,
     /// For each shard that a majority has granted to this node, the end of the lease.
-    held: Mutex<BTreeMap<u8, Instant>>,
+    leases: Mutex<BTreeMap<u8, Instant>>,
 }
 
 impl Shards {
@@ -59,7 +59,7 @@ impl Shards {
             has_bug,
             started: Instant::now(),
             granted: Mutex::default(),
-            held: Mutex::default(),
+            leases: Mutex::default(),
         });
         let grant = async |shards: Arc<Self>, request: Request| shards.grant(&request);
         let registered = messenger.handle_with("lease", shards.clone(), grant);
@@ -70,35 +70,36 @@ impl Shards {
 
     /// Returns the shards that this node holds now, each with the time until which it surely holds
     /// it.
-    pub(crate) fn held(&self) -> BTreeMap<u8, Instant> {
-        let mut held = self.held.lock().expect("nobody panics").clone();
-        held.retain(|_, until| Instant::now() < *until);
-        held
+    pub(crate) fn leases(&self) -> BTreeMap<u8, Instant> {
+        let mut leases = self.leases.lock().expect("nobody panics").clone();
+        leases.retain(|_, until| Instant::now() < *until);
+        leases
     }
 
     async fn renew(self: Arc<Self>) {
         loop {
             // A member that does not answer must not delay the next round.
-            tokio::spawn(self.clone().ask());
-            sleep(ROUND).await;
+            tokio::spawn(self.clone().request_leases());
+            sleep(RENEW_INTERVAL).await;
         }
     }
 
     /// Asks all members for the shards that belong to this node. All nodes with the same view agree
     /// about that.
-    async fn ask(self: Arc<Self>) {
-        let (messenger, live, asked_at) = (self.node.messenger(), self.node.live(), Instant::now());
+    async fn request_leases(self: Arc<Self>) {
+        let (messenger, live, requested_at) =
+            (self.node.messenger(), self.node.live(), Instant::now());
         let own = self.node.local();
         let is_ours = |shard: &u8| live.owner([*shard]).map(LiveMember::id) == Some(own.id());
         let ours: Vec<u8> = (0..SHARDS).filter(is_ours).collect();
-        let mut asking = tokio::task::JoinSet::new();
+        let mut requests = tokio::task::JoinSet::new();
         for member in live.iter() {
             let (messenger, to, ours) = (messenger.clone(), member.id().clone(), ours.clone());
-            asking.spawn(async move { messenger.request(&to, "lease", ours).await });
+            requests.spawn(async move { messenger.request(&to, "lease", ours).await });
         }
         let mut votes = BTreeMap::<u8, u16>::new();
-        while let Some(answer) = asking.join_next().await {
-            let Ok(Ok(granted)) = answer else { continue };
+        while let Some(reply) = requests.join_next().await {
+            let Ok(Ok(granted)) = reply else { continue };
             for shard in granted {
                 let votes = votes.entry(shard).or_default();
                 *votes += 1;
@@ -108,10 +109,10 @@ impl Shards {
                     let since = if self.has_bug {
                         Instant::now()
                     } else {
-                        asked_at
+                        requested_at
                     };
-                    let mut held = self.held.lock().expect("nobody panics");
-                    let until = held.entry(shard).or_insert(since);
+                    let mut leases = self.leases.lock().expect("nobody panics");
+                    let until = leases.entry(shard).or_insert(since);
                     *until = (*until).max(since + LEASE);
                 }
             }
@@ -137,9 +138,9 @@ impl Shards {
 /// # Errors
 ///
 /// The broken promise.
-pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), Failure> {
+pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError> {
     let latency = Latency::between(Duration::from_millis(10), Duration::from_millis(40));
-    network.impose(Rule::everywhere(None, Effect::Delay(latency)));
+    network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
     let paused = 1 + network.random(NODES.into());
     let mut shards = Vec::new();
     for number in 1..=NODES.into() {
@@ -155,7 +156,7 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), Failure>
     tokio::select! {
         biased;
         shard = two_owners(&shards) => Err(format!("shard {shard} has two owners").into()),
-        kept = pause_and_part(&network, paused, &shards) => kept,
+        result = pause_and_partition(&network, paused, &shards) => result,
     }
 }
 
@@ -163,19 +164,19 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), Failure>
 async fn two_owners(shards: &[Arc<Shards>]) -> u8 {
     loop {
         let mut seen = BTreeSet::new();
-        let mut held = shards.iter().flat_map(|node| node.held().into_keys());
-        if let Some(shard) = held.find(|shard| !seen.insert(*shard)) {
+        let mut leases = shards.iter().flat_map(|node| node.leases().into_keys());
+        if let Some(shard) = leases.find(|shard| !seen.insert(*shard)) {
             return shard;
         }
         sleep(Duration::from_millis(10)).await;
     }
 }
 
-async fn pause_and_part(
+async fn pause_and_partition(
     network: &Testbed,
     paused: u64,
     shards: &[Arc<Shards>],
-) -> Result<(), Failure> {
+) -> Result<(), BoxError> {
     expect_all_owned(shards).await?;
     sleep(Duration::from_millis(network.random(500))).await;
     network.pause(paused);
@@ -186,15 +187,15 @@ async fn pause_and_part(
     let cut = network.partition(&[&["1", "2"], &["3", "4", "5"]]);
     sleep(Duration::from_millis(network.random(5_000))).await;
     expect_all_owned(&shards[2..]).await?;
-    network.lift(cut);
+    network.remove_rule(cut);
     sleep(Duration::from_secs(10)).await;
     expect_all_owned(shards).await
 }
 
 /// Waits until each shard has an owner among these nodes.
-async fn expect_all_owned(shards: &[Arc<Shards>]) -> Result<(), Failure> {
+async fn expect_all_owned(shards: &[Arc<Shards>]) -> Result<(), BoxError> {
     for _ in 0..600 {
-        let owned = shards.iter().map(|node| node.held().len());
+        let owned = shards.iter().map(|node| node.leases().len());
         if owned.sum::<usize>() == usize::from(SHARDS) {
             return Ok(());
         }
@@ -206,7 +207,7 @@ async fn expect_all_owned(shards: &[Arc<Shards>]) -> Result<(), Failure> {
 /// Runs one of five real nodes, and prints what it holds.
 #[allow(dead_code, reason = "a test runs nodes of its own")]
 #[tokio::main]
-async fn run(number: u16) -> Result<(), Failure> {
+async fn run(number: u16) -> Result<(), BoxError> {
     let addr = |number| format!("127.0.0.1:{}", 26_500 + number);
     let mut builder = Node::builder().member_id(number).bind(addr(number));
     for contact in 1..=NODES {
@@ -215,26 +216,26 @@ async fn run(number: u16) -> Result<(), Failure> {
     let shards = Shards::join(builder.start().await?, false);
     let mut shown = Vec::new();
     loop {
-        let held: Vec<u8> = shards.held().into_keys().collect();
-        if held != shown {
-            println!("node {number} holds {held:?}");
-            shown = held;
+        let leases: Vec<u8> = shards.leases().into_keys().collect();
+        if leases != shown {
+            println!("node {number} holds {leases:?}");
+            shown = leases;
         }
         sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[allow(dead_code, reason = "a test runs the rest")]
-fn main() -> Result<(), Failure> {
+fn main() -> Result<(), BoxError> {
     if let Some(number) = std::env::args().nth(1) {
         return run(number.parse()?);
     }
-    let with_bug = || simulation::each_seed(SEEDS, async |network| test(network, true).await);
+    let with_bug = || simulation::for_each_seed(SEEDS, async |network| test(network, true).await);
     if catch_unwind(with_bug).is_ok() {
         return Err("the test does not find the bug".into());
     }
     println!("With the bug, the test fails as it should.");
-    simulation::each_seed(SEEDS, async |network| test(network, false).await);
+    simulation::for_each_seed(SEEDS, async |network| test(network, false).await);
     println!("Without the bug, {} seeds keep the promise.", SEEDS.end());
     Ok(())
 }

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use phalanx_time::Timestamp;
-use phalanx_trust::{IdentityOptions, PeerRole, Trust, TrustPem};
+use phalanx_trust::{PeerIdentityConfig, PeerRole, TlsContext, TlsPem};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
@@ -35,18 +35,18 @@ fn main() -> ExitCode {
     let text = std::fs::read_to_string(file).expect("the file can be read");
     let suite: Value = serde_json::from_str(&text).expect("the file is JSON");
     let cases = suite["testcases"].as_array().expect("a list of cases");
-    let tally = Tally::of(cases.iter().map(Case::read));
-    tally.print();
-    match tally.grave.is_empty() {
+    let results = LimboResults::of(cases.iter().map(LimboCase::read));
+    results.print();
+    match results.severe.is_empty() {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     }
 }
 
 /// One case of the suite.
-struct Case<'a> {
+struct LimboCase<'a> {
     id: &'a str,
-    is_grave: bool,
+    is_severe: bool,
     is_applicable: bool,
     should_pass: bool,
     role: PeerRole,
@@ -58,7 +58,7 @@ struct Case<'a> {
     name: Option<(&'a str, &'a str)>,
 }
 
-impl<'a> Case<'a> {
+impl<'a> LimboCase<'a> {
     fn read(case: &'a Value) -> Self {
         let text = |name: &str| case[name].as_str().expect("a text");
         let list = |name: &str| case[name].as_array().into_iter().flatten();
@@ -69,7 +69,7 @@ impl<'a> Case<'a> {
         let name = &case["expected_peer_name"];
         Self {
             id: text("id"),
-            is_grave: ["critical", "high"].contains(&text("importance")),
+            is_severe: ["critical", "high"].contains(&text("importance")),
             is_applicable: !texts("features").any(|feature| INAPPLICABLE.contains(&feature)),
             should_pass: text("expected_result") == "SUCCESS",
             role: match text("validation_kind") {
@@ -91,20 +91,20 @@ impl<'a> Case<'a> {
     fn is_accepted(&self) -> bool {
         let own = rcgen::generate_simple_self_signed(["limbo".to_owned()]).expect("it can be made");
         let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
-        let mut identity = IdentityOptions::default();
+        let mut identity = PeerIdentityConfig::default();
         match self.name {
             Some(("IP", address)) => identity.ip.push(address.to_owned()),
             Some((_, name)) => identity.dns.push(name.to_owned()),
             None => {}
         }
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: certificate.as_bytes(),
             private_key: key.as_bytes(),
             trusted_certificates: Some(self.trusted.as_bytes()),
             identity,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        let loaded = Trust::from_pem(&pem, self.now);
+        let loaded = TlsContext::from_pem(&pem, self.now);
         loaded.is_ok_and(|(trust, _)| trust.verify_peer(&self.chain, self.role, self.now).is_ok())
     }
 
@@ -135,13 +135,13 @@ impl<'a> Case<'a> {
 
 /// The results of the cases.
 #[derive(Default)]
-struct Tally<'a> {
+struct LimboResults<'a> {
     /// The number of cases by the expected and the real result. `true` means accepted.
     counts: BTreeMap<(bool, bool), usize>,
     /// The cases that a node accepts, but should refuse.
     accepted: Vec<&'a str>,
     /// Those of them that are rated as critical or high.
-    grave: Vec<&'a str>,
+    severe: Vec<&'a str>,
     laxer_than_webpki: Vec<&'a str>,
     stricter_than_webpki: Vec<&'a str>,
     inapplicable: usize,
@@ -149,14 +149,14 @@ struct Tally<'a> {
     inapplicable_accepted: Vec<&'a str>,
 }
 
-impl<'a> Tally<'a> {
-    fn of(cases: impl Iterator<Item = Case<'a>>) -> Self {
-        let mut tally = Self::default();
-        cases.for_each(|case| tally.add(&case));
-        tally
+impl<'a> LimboResults<'a> {
+    fn of(cases: impl Iterator<Item = LimboCase<'a>>) -> Self {
+        let mut results = Self::default();
+        cases.for_each(|case| results.add(&case));
+        results
     }
 
-    fn add(&mut self, case: &Case<'a>) {
+    fn add(&mut self, case: &LimboCase<'a>) {
         let is_accepted = case.is_accepted();
         let is_wrong = is_accepted && !case.should_pass;
         if !case.is_applicable {
@@ -170,8 +170,8 @@ impl<'a> Tally<'a> {
             .entry((case.should_pass, is_accepted))
             .or_default() += 1;
         self.accepted.extend(is_wrong.then_some(case.id));
-        self.grave
-            .extend((is_wrong && case.is_grave).then_some(case.id));
+        self.severe
+            .extend((is_wrong && case.is_severe).then_some(case.id));
         match (is_accepted, case.is_accepted_by_webpki()) {
             (true, false) => self.laxer_than_webpki.push(case.id),
             (false, true) => self.stricter_than_webpki.push(case.id),
@@ -190,7 +190,7 @@ impl<'a> Tally<'a> {
         }
         let lists = [
             ("accepted and to be refused", &self.accepted),
-            ("of these critical or high", &self.grave),
+            ("of these critical or high", &self.severe),
             ("accepted, and refused by webpki", &self.laxer_than_webpki),
             (
                 "refused, and accepted by webpki",

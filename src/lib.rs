@@ -20,7 +20,7 @@
 //! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, and
 //!    [`Node::wait_until`] waits for more of them.
 //! 3. [`Node::live`] returns the members to which you can give work, and [`Node::watch`] each newer
-//!    view. [`Node::events`] returns all events. [`Node::standing`] says whether the node is with
+//!    view. [`Node::events`] returns all events. [`Node::quorum`] says whether the node is with
 //!    the majority.
 //! 4. [`Node::messenger`] sends messages to other members and opens streams to them.
 //! 5. Call [`Node::leave`] last in `main`. It waits until the others know that this node has left.
@@ -38,19 +38,19 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), phalanx::StartError> {
-//! use phalanx::{Node, TrustOptions};
+//! use phalanx::{Node, TlsConfig};
 //!
-//! let files = TrustOptions {
+//! let files = TlsConfig {
 //!     certificate_chain: "node1.pem".into(), // the node's certificate, then others that it trusts
 //!     private_key: "node1.key".into(),
-//!     ..TrustOptions::default()
+//!     ..TlsConfig::default()
 //! };
 //! let node = Node::builder().member_id("1").tls(files).start().await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Certificates from a secret manager go into [`TrustOptions::inline`]. Both ends prove who they
+//! Certificates from a secret manager go into [`TlsConfig::inline`]. Both ends prove who they
 //! are before a connection carries data.
 //!
 //! # Without tokio
@@ -94,23 +94,23 @@ pub use phalanx_gossip::member::{MemberId, MemberState};
 #[doc(inline)]
 pub use phalanx_gossip::swim::Member;
 #[doc(inline)]
-pub use phalanx_gossip::wire::refusal::Code;
+pub use phalanx_gossip::wire::refusal::RefusalCode;
 #[doc(inline)]
-pub use phalanx_messages::{Delivery, MessageError};
+pub use phalanx_messages::{DeliveryStatus, MessageError};
 #[doc(inline)]
 pub use phalanx_node::transport::messages::ByteStream;
 #[doc(inline)]
 pub use phalanx_node::{
-    Ended, EventStream, HandlerError, IncomingStream, JoinError, LiveViews, MessagingOptions,
-    Messenger, Node, NodeBuilder, NodeConfig, NodeEvent, Registration, Reply, Request, StartError,
-    wall_clock,
+    EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, LiveViewReceiver,
+    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
+    StopReason, StreamItem, wall_clock,
 };
 #[doc(inline)]
-pub use phalanx_protocol::membership::{LiveMember, LiveView, Standing};
+pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
 #[doc(inline)]
 pub use phalanx_time::Timestamp;
 #[doc(inline)]
-pub use phalanx_trust::TrustOptions;
+pub use phalanx_trust::TlsConfig;
 
 #[cfg(feature = "http")]
 #[doc(inline)]
@@ -123,29 +123,29 @@ pub mod testing;
 #[cfg(feature = "daemon")]
 pub mod admin {
     #[doc(inline)]
-    pub use phalanx_admin::{Admin, AdminError};
+    pub use phalanx_admin::{AdminError, AdminServer};
     #[doc(inline)]
     pub use phalanx_config::{
-        ClientCertificates, Configuration, Management, ManagementTls, MetricsPort,
+        AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort, ReloadableConfig,
     };
 }
 
 /// Errors of settings, files, texts and streams.
 ///
-/// [`StartError`], [`JoinError`], [`MessageError`] and [`HandlerError`] are on the first page.
+/// [`StartError`], [`NodeStopped`], [`MessageError`] and [`HandlerError`] are on the first page.
 pub mod errors {
     #[doc(inline)]
     pub use phalanx_gossip::member::{ContactPointError, HostError, MemberIdError, MetadataError};
     #[doc(inline)]
-    pub use phalanx_gossip::swim::ParamsError;
+    pub use phalanx_gossip::swim::SwimConfigError;
     #[doc(inline)]
-    pub use phalanx_gossip::wire::advice::Advice;
+    pub use phalanx_gossip::wire::advice::RefusalHelp;
     #[doc(inline)]
     pub use phalanx_messages::StreamError;
     #[doc(inline)]
     pub use phalanx_node::transport::tcp::BindError;
     #[doc(inline)]
-    pub use phalanx_node::{InvalidSetting, ReloadError, Setting, TokenLoadError};
+    pub use phalanx_node::{ConfigField, ConfigFieldError, ReloadError, TokenLoadError};
     #[doc(inline)]
     pub use phalanx_protocol::seal::TokenError;
     #[cfg(feature = "testing")]
@@ -153,7 +153,8 @@ pub mod errors {
     pub use phalanx_trust::issue::IssueError;
     #[doc(inline)]
     pub use phalanx_trust::{
-        CertificateError, LoadError, LoadProblem, NotACa, PemError, RuleError, VerifyError,
+        CertLoadError, CertLoadErrorKind, CertificateError, IdentityRuleError, NotCaReason,
+        PemError, VerifyError,
     };
 
     #[cfg(doc)]
@@ -166,25 +167,26 @@ pub mod members {
     pub use phalanx_gossip::event::{EventDetails, Severity};
     #[doc(inline)]
     pub use phalanx_gossip::member::{
-        Cluster, Generation, Incarnation, IntroductionTag, Lineage, MemberRecord, MemberVersion,
-        Metadata, MetadataStamp, MetadataTag, Participation, ProtocolRange, Role,
+        ClusterInfo, ClusterOrigin, Generation, IdentityDigest, Incarnation, Lifecycle,
+        MemberRecord, MemberVersion, Metadata, MetadataDigest, MetadataVersion, ProtocolRange,
+        Role,
     };
     #[doc(inline)]
     pub use phalanx_gossip::wire::correlation::CorrelationId;
     #[doc(inline)]
-    pub use phalanx_node::{Connection, Retired};
+    pub use phalanx_node::{ConnectionInfo, DrainResult};
     #[doc(inline)]
-    pub use phalanx_protocol::membership::{MemberMetadata, Refusal};
+    pub use phalanx_protocol::membership::{MemberMetadata, RefusalStats};
 }
 
 /// The halves of a byte stream, and counters of messages and streams.
 pub mod messages {
     #[doc(inline)]
-    pub use phalanx_gossip::swim::RoundTrips;
+    pub use phalanx_gossip::swim::RttHistogram;
     #[doc(inline)]
     pub use phalanx_node::transport::messages::{StreamReader, StreamWriter};
     #[doc(inline)]
-    pub use phalanx_node::{CallOutcomes, MessagingStats};
+    pub use phalanx_node::{MessagingStats, RequestStats};
 }
 
 /// The measurements of a node, for Prometheus and others: [`Node::metrics`],
@@ -194,17 +196,17 @@ pub mod metrics {
     #[cfg(doc)]
     use crate::Node;
     #[doc(inline)]
-    pub use phalanx_node::metrics::{CONTENT_TYPE, Collector, Metric, MetricValue};
+    pub use phalanx_node::metrics::{CONTENT_TYPE, Metric, MetricValue, PrometheusCollector};
 }
 
-/// The types and limits of the settings in [`NodeConfig`] and [`MessagingOptions`].
+/// The types and limits of the settings in [`NodeConfig`] and [`MessagingConfig`].
 pub mod options {
     #[cfg(doc)]
-    use crate::{MessagingOptions, NodeConfig};
+    use crate::{MessagingConfig, NodeConfig};
     #[doc(inline)]
     pub use phalanx_gossip::member::ContactPoint;
     #[doc(inline)]
-    pub use phalanx_gossip::swim::Params;
+    pub use phalanx_gossip::swim::SwimConfig;
     #[doc(inline)]
     pub use phalanx_messages::Compression;
     #[doc(inline)]
@@ -216,30 +218,31 @@ pub mod options {
         DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, MESSAGE_LEN_MAX, NodeSecurity, TokenSource,
     };
     #[doc(inline)]
-    pub use phalanx_protocol::membership::{DialBack, ExpiredMember};
+    pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};
 }
 
-/// Tests of your program on a simulated network, in virtual time: [`each_seed`](simulation::each_seed).
+/// Tests of your program on a simulated network, in virtual time: [`for_each_seed`](simulation::for_each_seed).
 #[cfg(feature = "simulation")]
 pub mod simulation {
     #[doc(inline)]
     pub use phalanx_simulation::{
-        Bandwidth, Effect, Groups, Latency, Loss, NodeId, NodeSet, Path, Protocol, Rate, Rule,
-        RuleId, Testbed, each_seed,
+        Bandwidth, FaultEffect, FaultRule, IpProtocol, Latency, LinkSet, LossModel, NodeGroups,
+        NodeId, NodeSet, Probability, RuleId, Testbed, for_each_seed,
     };
 }
 
-/// The types of the settings in [`TrustOptions`], and the encryption of connections.
+/// The types of the settings in [`TlsConfig`], and the encryption of connections.
 pub mod tls {
     #[cfg(doc)]
-    use crate::TrustOptions;
+    use crate::TlsConfig;
     #[doc(inline)]
-    pub use phalanx_node::TrustReload;
+    pub use phalanx_node::ReloadOutcome;
     #[doc(inline)]
     pub use phalanx_node::transport::session::TlsSession;
     #[doc(inline)]
     pub use phalanx_trust::{
-        ClientAuth, ExposedKey, Fingerprint, HostnameVerification, IdentityOptions, Inline,
-        KeyStore, Material, Passphrase, PeerRole, RuleKind, Secret, SystemRoots,
+        CertSource, ClientAuth, Fingerprint, HostnameVerification, IdentityRuleKind, InlinePem,
+        KeyPermissionPolicy, KeyStore, Passphrase, PeerIdentityConfig, PeerRole, Secret,
+        SystemRoots,
     };
 }

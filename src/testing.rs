@@ -1,7 +1,7 @@
 //! Clusters for tests, with newly created certificates.
 //!
 //! The nodes run in the process of the test. Everything else is as in production: sockets on
-//! loopback, TLS 1.3 and the whole protocol. Only the timings are shorter ([`Params::local`]), so
+//! loopback, TLS 1.3 and the whole protocol. Only the timings are shorter ([`SwimConfig::local`]), so
 //! that a test sees a death within a second.
 //!
 //! ```toml
@@ -30,7 +30,7 @@
 //! let mut nodes = testing::cluster(3).await;
 //! let newcomer = testing::node("4").contact_point(nodes[0].addr());
 //! nodes.push(newcomer.metadata("zone", "b").start().await?);
-//! testing::until_all_know(&nodes).await;
+//! testing::wait_converged(&nodes).await;
 //! # Ok(())
 //! # }
 //! ```
@@ -40,10 +40,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::options::Params;
+use crate::options::SwimConfig;
 use crate::{MemberId, MemberState, Node, NodeBuilder, wall_clock};
 #[doc(inline)]
-pub use phalanx_trust::{DevCertificates, DevNode};
+pub use phalanx_trust::{DevCertificates, DevNodeFiles};
 
 /// The CA that issues all certificates of this module, in this process.
 static CERTIFICATES: LazyLock<DevCertificates> =
@@ -51,7 +51,7 @@ static CERTIFICATES: LazyLock<DevCertificates> =
 
 /// The longest wait for nodes that should know each other. Only a fault or a stopped node takes so
 /// long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a cluster of this many nodes over TLS on loopback, and returns when they all know each
 /// other. Their ids are `1`, `2` and so on, in this order.
@@ -68,23 +68,23 @@ pub async fn cluster(count: usize) -> Vec<Node> {
         }
         nodes.push(builder.start().await.expect("the node starts"));
     }
-    until_all_know(&nodes).await;
+    wait_converged(&nodes).await;
     nodes
 }
 
 /// Returns the builder of one node: with TLS, on a free port of 127.0.0.1, and with the timings of
-/// [`Params::local`]. You can change the builder before you start the node.
+/// [`SwimConfig::local`]. You can change the builder before you start the node.
 ///
 /// # Panics
 ///
 /// If the id is not a member id.
 pub fn node(id: impl ToString) -> NodeBuilder {
     let id = id.to_string();
-    let certificate = CERTIFICATES.trust_options(&id);
+    let certificate = CERTIFICATES.tls_config(&id);
     Node::builder()
         .member_id(&id)
         .bind("127.0.0.1:0")
-        .membership(Params::local())
+        .membership(SwimConfig::local())
         .tls(certificate.expect("the id can stand in a certificate"))
 }
 
@@ -93,7 +93,7 @@ pub fn node(id: impl ToString) -> NodeBuilder {
 /// # Panics
 ///
 /// If that takes longer than 30 s, or a node has ended. The text names both members.
-pub async fn until_all_know(nodes: &[Node]) {
+pub async fn wait_converged(nodes: &[Node]) {
     let ids: Vec<MemberId> = nodes
         .iter()
         .map(|node| node.local().record().id.clone())
@@ -111,7 +111,7 @@ pub async fn until_all_know(nodes: &[Node]) {
                     assert!(event.is_some(), "member {id} has ended");
                 }
             };
-            let known = timeout(PATIENCE, known).await;
+            let known = timeout(CONVERGE_TIMEOUT, known).await;
             assert!(
                 known.is_ok(),
                 "member {id} does not see member {other} alive"
@@ -128,10 +128,10 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::{Event, EventStream, HandlerError, NodeEvent, Request};
+    use crate::{Event, EventStream, HandlerError, Request, StreamItem};
 
     #[tokio::test]
-    async fn all_members_of_a_new_cluster_can_talk_to_each_other() {
+    async fn new_cluster_members_exchange_messages() {
         let nodes = cluster(3).await;
         let _handlers: Vec<_> = nodes
             .iter()
@@ -152,21 +152,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_more_node_joins_its_cluster_and_no_other() {
+    async fn added_node_joins_only_its_own_cluster() {
         let (mut nodes, others) = (cluster(2).await, cluster(2).await);
-        let newcomer = node("new").contact_point(nodes[0].addr());
-        nodes.push(newcomer.start().await.unwrap());
-        until_all_know(&nodes).await;
+        let joiner = node("new").contact_point(nodes[0].addr());
+        nodes.push(joiner.start().await.unwrap());
+        wait_converged(&nodes).await;
         assert_eq!(nodes[1].members().len(), 3);
         assert_eq!(others[0].members().len(), 2);
     }
 
     #[tokio::test]
-    async fn two_nodes_alone_find_a_death() {
+    async fn two_node_cluster_detects_crash_and_hang() {
         let nodes = cluster(2).await;
         let mut events = nodes[0].events();
         nodes[1].abort().await;
-        until_death(&mut events).await;
+        wait_for_death(&mut events).await;
 
         // A process that hangs keeps its sockets open, so only its silence shows the fault.
         let (hang, hangs) = oneshot::channel::<()>();
@@ -182,21 +182,21 @@ mod tests {
             (runtime, node)
         });
         let joined = |event: &Event| matches!(event, Event::MemberJoined(_));
-        until(&mut events, joined).await;
+        wait_for_event(&mut events, joined).await;
         hang.send(()).unwrap();
         let (runtime, _node) = process.join().unwrap();
-        until_death(&mut events).await;
+        wait_for_death(&mut events).await;
         runtime.shutdown_background();
     }
 
-    async fn until_death(events: &mut EventStream) {
-        until(events, |event| matches!(event, Event::MemberDied { .. })).await;
+    async fn wait_for_death(events: &mut EventStream) {
+        wait_for_event(events, |event| matches!(event, Event::MemberDied { .. })).await;
     }
 
-    async fn until(events: &mut EventStream, wanted: impl Fn(&Event) -> bool) {
+    async fn wait_for_event(events: &mut EventStream, wanted: impl Fn(&Event) -> bool) {
         loop {
             match events.next().await.expect("the node runs") {
-                NodeEvent::Happened(event) if wanted(&event) => return,
+                StreamItem::Event(event) if wanted(&event) => return,
                 _ => {}
             }
         }

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use cap::Cap;
 
-use ours::Ours;
+use ours::PhalanxNode;
 use rounds::{Comparison, time};
-use theirs::Theirs;
+use theirs::FocaNode;
 use workload::{BATCH, DATAGRAM_LEN_MAX, Workload};
 
 #[global_allocator]
@@ -32,7 +32,7 @@ static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 
 fn main() {
-    let updates = ours::updates_that_fit();
+    let updates = ours::updates_per_datagram();
     println!("{updates} updates a datagram");
     let comparisons: Vec<_> = SIZES
         .into_iter()
@@ -41,7 +41,7 @@ fn main() {
     let known = |size: usize| &comparisons[4 * size];
     let growth = known(2).our_median().as_secs_f64() / known(0).our_median().as_secs_f64();
     println!("growth known-updates from 100 to 10000 members: {growth:.2}");
-    ours::print_tag();
+    ours::print_mac_cost();
     for members in SIZES {
         print_memory(members);
     }
@@ -53,12 +53,12 @@ fn main() {
 /// Runs all comparisons for one number of members.
 fn compare(members: usize, updates: usize) -> [Comparison; 4] {
     let workload = Workload::new(members, updates);
-    let (mut ours, mut theirs) = (Ours::new(members), Theirs::new(members));
+    let (mut ours, mut theirs) = (PhalanxNode::new(members), FocaNode::new(members));
     assert_eq!((ours.members(), theirs.members()), (members, members));
     let compared = [
         known_updates(&workload, &mut ours, &mut theirs),
         ping(&workload, &mut ours, &mut theirs),
-        news(&workload, &mut ours, &mut theirs),
+        new_updates(&workload, &mut ours, &mut theirs),
         gossip_tick(&workload, &mut ours, &mut theirs),
     ];
     for comparison in &compared {
@@ -68,16 +68,16 @@ fn compare(members: usize, updates: usize) -> [Comparison; 4] {
 }
 
 /// A full datagram whose updates are all known already.
-fn known_updates(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> Comparison {
+fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
     let our_data: Vec<_> = workload
-        .about
+        .subjects
         .iter()
-        .map(|about| ours::gossip(about, 0))
+        .map(|subjects| ours::gossip(subjects, 0))
         .collect();
     let their_data: Vec<_> = workload
-        .about
+        .subjects
         .iter()
-        .map(|about| theirs::gossip(about, 0))
+        .map(|subjects| theirs::gossip(subjects, 0))
         .collect();
     let (our_len, their_len) = (our_data[0].len(), their_data[0].len());
     assert!(
@@ -90,58 +90,62 @@ fn known_updates(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> C
     );
     Comparison::run(
         format!("known-updates-{}", workload.members),
-        &mut || time(8 * BATCH, |number| ours.take_in(&our_data[number % BATCH])),
         &mut || {
-            time(8 * BATCH, |number| {
-                theirs.take_in(&their_data[number % BATCH])
+            time(8 * BATCH, |index| {
+                ours.handle_datagram(&our_data[index % BATCH])
+            })
+        },
+        &mut || {
+            time(8 * BATCH, |index| {
+                theirs.handle_datagram(&their_data[index % BATCH])
             })
         },
     )
 }
 
 /// A ping without updates, and the answer.
-fn ping(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> Comparison {
+fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
     ours.drain_backlog();
     theirs.drain_backlog();
-    ours.take_in(&ours::ping(0));
-    let view = ours::view_in(&ours.take_sent()[0].1);
+    ours.handle_datagram(&ours::ping(0));
+    let view = ours::view_of_ack(&ours.take_sent()[0].1);
     let (our_ping, their_ping) = (ours::ping(view), theirs::ping());
     theirs.take_sent();
     let count = 64 * BATCH;
     Comparison::run(
         format!("ping-{}", workload.members),
         &mut || {
-            let taken = time(count, |_| ours.take_in(&our_ping));
+            let elapsed = time(count, |_| ours.handle_datagram(&our_ping));
             assert_eq!(ours.take_sent().len(), count);
-            taken
+            elapsed
         },
         &mut || {
-            let taken = time(count, |_| theirs.take_in(&their_ping));
+            let elapsed = time(count, |_| theirs.handle_datagram(&their_ping));
             assert_eq!(theirs.take_sent(), count);
-            taken
+            elapsed
         },
     )
 }
 
 /// A full datagram whose updates are all new.
-fn news(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> Comparison {
-    let (mut our_news, mut their_news) = (workload.news(1), workload.news(1));
+fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+    let (mut our_updates, mut their_updates) = (workload.new_updates(1), workload.new_updates(1));
     Comparison::run(
         format!("news-{}", workload.members),
         &mut || {
-            let batch: Vec<_> = our_news.by_ref().take(BATCH).collect();
+            let batch: Vec<_> = our_updates.by_ref().take(BATCH).collect();
             let data: Vec<_> = batch
                 .iter()
-                .map(|(about, newer)| ours::gossip(about, (*newer).into()))
+                .map(|(subjects, incarnation)| ours::gossip(subjects, (*incarnation).into()))
                 .collect();
-            time(data.len(), |number| ours.take_in(&data[number]))
+            time(data.len(), |index| ours.handle_datagram(&data[index]))
         },
         &mut || {
-            let batch = their_news.by_ref().take(BATCH);
+            let batch = their_updates.by_ref().take(BATCH);
             let data: Vec<_> = batch
-                .map(|(about, newer)| theirs::gossip(about, newer))
+                .map(|(subjects, incarnation)| theirs::gossip(subjects, incarnation))
                 .collect();
-            time(data.len(), |number| theirs.take_in(&data[number]))
+            time(data.len(), |index| theirs.handle_datagram(&data[index]))
         },
     )
 }
@@ -149,27 +153,36 @@ fn news(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> Comparison
 /// One gossip tick, which sends a full datagram to each of two members. A datagram of news comes in
 /// before every few ticks, after the earlier news have been sent. Therefore both sides have the
 /// same updates to send.
-fn gossip_tick(workload: &Workload, ours: &mut Ours, theirs: &mut Theirs) -> Comparison {
-    let (mut our_news, mut their_news) = (workload.news(LATER), workload.news(LATER));
+fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+    let (mut our_updates, mut their_updates) = (
+        workload.new_updates(LATER_INCARNATION),
+        workload.new_updates(LATER_INCARNATION),
+    );
     Comparison::run(
         format!("gossip-tick-{}", workload.members),
         &mut || {
-            let ticks = our_news.by_ref().take(BATCH).map(|(about, newer)| {
-                ours.drain_backlog();
-                ours.take_in(&ours::gossip(about, newer.into()));
-                ours.time_gossip_ticks(TICKS)
-            });
+            let ticks = our_updates
+                .by_ref()
+                .take(BATCH)
+                .map(|(subjects, incarnation)| {
+                    ours.drain_backlog();
+                    ours.handle_datagram(&ours::gossip(subjects, incarnation.into()));
+                    ours.time_gossip_ticks(MEASURED_TICKS)
+                });
             mean(ticks)
         },
         &mut || {
-            let ticks = their_news.by_ref().take(BATCH).map(|(about, newer)| {
-                theirs.drain_backlog();
-                theirs.take_in(&theirs::gossip(about, newer));
-                theirs.take_sent();
-                let taken = mean((0..TICKS).map(|_| time(1, |_| theirs.gossip())));
-                assert_eq!(theirs.take_sent(), TICKS * Workload::FAN_OUT);
-                taken
-            });
+            let ticks = their_updates
+                .by_ref()
+                .take(BATCH)
+                .map(|(subjects, incarnation)| {
+                    theirs.drain_backlog();
+                    theirs.handle_datagram(&theirs::gossip(subjects, incarnation));
+                    theirs.take_sent();
+                    let elapsed = mean((0..MEASURED_TICKS).map(|_| time(1, |_| theirs.gossip())));
+                    assert_eq!(theirs.take_sent(), MEASURED_TICKS * Workload::FAN_OUT);
+                    elapsed
+                });
             mean(ticks)
         },
     )
@@ -183,9 +196,9 @@ fn mean(times: impl Iterator<Item = Duration>) -> Duration {
 /// Prints the bytes that each known member takes.
 fn print_memory(members: usize) {
     let before = ALLOCATOR.allocated();
-    let ours = Ours::new(members);
+    let ours = PhalanxNode::new(members);
     let with_ours = ALLOCATOR.allocated();
-    let theirs = Theirs::new(members);
+    let theirs = FocaNode::new(members);
     let with_theirs = ALLOCATOR.allocated();
     let (our_bytes, their_bytes) = (with_ours - before, with_theirs - with_ours);
     println!(
@@ -198,6 +211,6 @@ fn print_memory(members: usize) {
 
 /// The number of ticks that are measured after each datagram of news. An update is sent on in more
 /// ticks than that.
-const TICKS: usize = 3;
+const MEASURED_TICKS: usize = 3;
 /// An incarnation above all incarnations of the earlier comparison.
-const LATER: u16 = 8_192;
+const LATER_INCARNATION: u16 = 8_192;

@@ -9,16 +9,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use phalanx_gossip::member::{
-    Generation, Incarnation, MemberId, MemberRecord, MetadataStamp, Participation, ProtocolRange,
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
 };
 use phalanx_gossip::swim;
-use phalanx_gossip::wire::datagram::{self, DatagramGroup, DatagramHeader};
+use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
-use phalanx_protocol::membership::{Membership, Output, Timer, Wakeup};
-use phalanx_protocol::seal::{GossipKeyPair, Keyring, Secrets, Seed};
+use phalanx_protocol::membership::{Membership, MembershipTimer, Output, Wakeup};
+use phalanx_protocol::seal::{GossipKeyPair, Keyring, SecretGenerator, Seed};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
 use phalanx_time::Timestamp;
 
@@ -26,16 +26,16 @@ use super::rounds::time;
 use super::workload::{DATAGRAM_LEN_MAX, Workload, addr};
 
 /// The measured `Membership`.
-pub(crate) struct Ours {
+pub(crate) struct PhalanxNode {
     membership: Membership,
     now: Timestamp,
     wakeup: Option<Wakeup>,
     outbox: Vec<(SocketAddr, Vec<u8>)>,
 }
 
-impl Ours {
+impl PhalanxNode {
     pub(crate) fn new(members: usize) -> Self {
-        let (membership, now) = joined();
+        let (membership, now) = joined_membership();
         let mut ours = Self {
             membership,
             now,
@@ -44,8 +44,8 @@ impl Ours {
         };
         ours.drain();
         let others: Vec<_> = (2..=members).collect();
-        for about in others.chunks(updates_that_fit()) {
-            ours.take_in(&gossip(about, 0));
+        for subjects in others.chunks(updates_per_datagram()) {
+            ours.handle_datagram(&gossip(subjects, 0));
         }
         ours.drain_backlog();
         ours
@@ -61,15 +61,15 @@ impl Ours {
     }
 
     /// Handles an incoming datagram like a driver.
-    pub(crate) fn take_in(&mut self, payload: &[u8]) {
-        let taken = self.membership.handle_datagram(self.now, addr(1), payload);
-        taken.expect("a sound datagram");
+    pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
+        let result = self.membership.handle_datagram(self.now, addr(1), payload);
+        result.expect("a sound datagram");
         self.drain();
     }
 
     /// Lets time pass until no update is left to send.
     pub(crate) fn drain_backlog(&mut self) {
-        let is_gossip = |timer| timer == Timer::Swim(swim::Timer::Gossip);
+        let is_gossip = |timer| timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
         let mut quiet = 0;
         while quiet < 8 {
             let wakeup = self.wakeup.expect("there is always a next probe");
@@ -79,7 +79,7 @@ impl Ours {
                 quiet + 1
             };
             self.tick(wakeup.at);
-            self.answer_pings();
+            self.ack_pings();
         }
     }
 
@@ -90,13 +90,13 @@ impl Ours {
         let mut timed = 0;
         while timed < count {
             let wakeup = self.wakeup.expect("there is always a next probe");
-            let taken = time(1, |_| self.tick(wakeup.at));
-            let is_gossip = wakeup.timer == Timer::Swim(swim::Timer::Gossip);
+            let elapsed = time(1, |_| self.tick(wakeup.at));
+            let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
             if is_gossip && self.outbox.len() == Workload::FAN_OUT {
-                sum += taken;
+                sum += elapsed;
                 timed += 1;
             }
-            self.answer_pings();
+            self.ack_pings();
         }
         sum / u32::try_from(count).expect("few ticks")
     }
@@ -125,21 +125,21 @@ impl Ours {
         }
     }
 
-    fn answer_pings(&mut self) {
+    fn ack_pings(&mut self) {
         for (to, payload) in self.take_sent() {
-            let asked = datagram::parse(&payload).expect("our own datagram");
-            let body = GossipBody::decode(asked.body).expect("our own body");
+            let request = datagram::parse(&payload).expect("our own datagram");
+            let body = GossipBody::decode(request.body).expect("our own body");
             if let GossipMessage::Ping { probe, view, .. } = body.message {
-                let generation = asked.header.generation;
+                let generation = request.header.generation;
                 let ack = GossipMessage::Ack {
                     probe,
                     generation,
                     view,
-                    proof: None,
+                    mac: None,
                 };
-                let ack = seal(asked.header.recipient, &ack, &[]);
-                let taken = self.membership.handle_datagram(self.now, to, &ack);
-                taken.expect("a sound datagram");
+                let ack = seal(request.header.recipient, &ack, &[]);
+                let result = self.membership.handle_datagram(self.now, to, &ack);
+                result.expect("a sound datagram");
                 self.drain();
             }
         }
@@ -147,7 +147,7 @@ impl Ours {
 }
 
 /// Returns number 0 after it has joined number 1 on a virtual network.
-fn joined() -> (Membership, Timestamp) {
+fn joined_membership() -> (Membership, Timestamp) {
     let mut network = Network::new(NetworkOptions::default(), 1);
     let nodes = network.add_plain_nodes(2);
     network.start_all();
@@ -163,17 +163,17 @@ fn joined() -> (Membership, Timestamp) {
 }
 
 /// Returns how many updates fit into a datagram.
-pub(crate) fn updates_that_fit() -> usize {
-    let mut about = vec![9_999];
-    while gossip(&about, u16::MAX.into()).len() <= DATAGRAM_LEN_MAX {
-        about.push(9_999);
+pub(crate) fn updates_per_datagram() -> usize {
+    let mut subjects = vec![9_999];
+    while gossip(&subjects, u16::MAX.into()).len() <= DATAGRAM_LEN_MAX {
+        subjects.push(9_999);
     }
-    about.len() - 1
+    subjects.len() - 1
 }
 
 /// Returns a gossip datagram from member 1 about these members with this incarnation.
-pub(crate) fn gossip(about: &[usize], incarnation: u32) -> Vec<u8> {
-    let records: Vec<_> = about
+pub(crate) fn gossip(subjects: &[usize], incarnation: u32) -> Vec<u8> {
+    let records: Vec<_> = subjects
         .iter()
         .map(|number| record(*number, incarnation))
         .collect();
@@ -187,14 +187,14 @@ pub(crate) fn ping(view: u64) -> Vec<u8> {
         &GossipMessage::Ping {
             probe: 7,
             view,
-            asked: None,
+            origin: None,
         },
         &[],
     )
 }
 
 /// Returns the view that an answer to a ping names.
-pub(crate) fn view_in(ack: &[u8]) -> u64 {
+pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
     let body = GossipBody::decode(datagram::parse(ack).expect("our own datagram").body);
     match body.expect("our own body").message {
         GossipMessage::Ack { view, .. } => view,
@@ -204,26 +204,26 @@ pub(crate) fn view_in(ack: &[u8]) -> u64 {
 
 /// Prints the cost of a tag for the sender and the recipient of a datagram, and the cost of the
 /// first datagram between two members.
-pub(crate) fn print_tag() {
+pub(crate) fn print_mac_cost() {
     let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
     let agreement = other.agreement();
-    let agreed = time(1_000, |_| {
+    let agreement_time = time(1_000, |_| {
         std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
     });
     let pair = own.agree(&agreement).expect("both keys are sound");
-    let key = Secrets::new(Seed::new([1; 32])).gossip_key();
+    let key = SecretGenerator::new(Seed::new([1; 32])).gossip_key();
     let ring = Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30));
     let datagram = vec![7; DATAGRAM_LEN_MAX];
     let tag = ring.tag(&pair, &datagram);
-    let made = time(10_000, |_| {
+    let sign_time = time(10_000, |_| {
         std::hint::black_box(ring.tag(&pair, std::hint::black_box(&datagram)));
     });
-    let checked = time(10_000, |_| {
+    let verify_time = time(10_000, |_| {
         ring.verify(ring.newest(), &pair, std::hint::black_box(&datagram), &tag)
             .expect("our own tag");
     });
-    println!("tag {DATAGRAM_LEN_MAX} bytes: made in {made:.2?}, checked in {checked:.2?}");
-    println!("pair secret: agreed on in {agreed:.2?}");
+    println!("tag {DATAGRAM_LEN_MAX} bytes: made in {sign_time:.2?}, checked in {verify_time:.2?}");
+    println!("pair secret: agreed on in {agreement_time:.2?}");
 }
 
 /// Returns a record. Its id has the same length for every number of members, so that full datagrams
@@ -233,19 +233,19 @@ fn record(number: usize, incarnation: u32) -> MemberRecord {
         id: MemberId::new(&format!("{number:05}")).expect("digits"),
         generation: generation(),
         incarnation: Incarnation::new(incarnation),
-        participation: Participation::Active,
+        lifecycle: Lifecycle::Active,
         addr: addr(number),
         udp: true,
         role: Role::Broker,
         protocols: ProtocolRange::CURRENT,
-        metadata: MetadataStamp::default(),
-        introduction: None,
+        metadata: MetadataVersion::default(),
+        identity: None,
     }
 }
 
 fn seal(sender: &str, message: &GossipMessage<'_>, updates: &[MemberRecord]) -> Vec<u8> {
     let header = DatagramHeader {
-        group: DatagramGroup::Plain(cluster_hash(&plain_options(0).cluster)),
+        scope: DatagramScope::Plain(cluster_hash(&plain_options(0).cluster)),
         sender,
         generation: generation(),
         recipient: "0",

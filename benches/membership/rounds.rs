@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 const ROUNDS: usize = 21;
 
 /// Measures one batch, and returns the time of one operation.
-pub(crate) type Batch<'a> = &'a mut dyn FnMut() -> Duration;
+pub(crate) type BatchTimer<'a> = &'a mut dyn FnMut() -> Duration;
 
 /// One comparison with the results of all its rounds.
 pub(crate) struct Comparison {
@@ -18,7 +18,7 @@ pub(crate) struct Comparison {
 
 impl Comparison {
     /// Runs both sides in turns. The first round only warms up and does not count.
-    pub(crate) fn run(name: String, ours: Batch<'_>, theirs: Batch<'_>) -> Self {
+    pub(crate) fn run(name: String, ours: BatchTimer<'_>, theirs: BatchTimer<'_>) -> Self {
         let mut comparison = Self {
             name,
             ours: Vec::new(),

@@ -22,24 +22,24 @@ use super::workload::{DATAGRAM_LEN_MAX, Workload, addr};
 
 /// The data of one of our records, as an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Node {
+pub(crate) struct FocaIdentity {
     addr: SocketAddr,
     generation: u64,
     /// Id, role, protocols and similar data. They have as many bytes as ours.
-    about: [u8; 18],
+    padding: [u8; 18],
 }
 
-impl Node {
+impl FocaIdentity {
     fn new(number: usize) -> Self {
         Self {
             addr: addr(number),
             generation: 1_800_000_000_000,
-            about: [7; 18],
+            padding: [7; 18],
         }
     }
 }
 
-impl Identity for Node {
+impl Identity for FocaIdentity {
     type Addr = SocketAddr;
 
     fn renew(&self) -> Option<Self> {
@@ -56,8 +56,8 @@ impl Identity for Node {
 }
 
 /// One foca instance with number 0 that knows members 1 to n.
-pub(crate) struct Theirs {
-    foca: Foca<Node, PostcardCodec, Pcg64, NoCustomBroadcast>,
+pub(crate) struct FocaNode {
+    foca: Foca<FocaIdentity, PostcardCodec, Pcg64, NoCustomBroadcast>,
     runtime: Outbox,
 }
 
@@ -68,33 +68,33 @@ struct Outbox {
     sent: usize,
 }
 
-impl Runtime<Node> for &mut Outbox {
-    fn notify(&mut self, notification: Notification<'_, Node>) {
+impl Runtime<FocaIdentity> for &mut Outbox {
+    fn notify(&mut self, notification: Notification<'_, FocaIdentity>) {
         black_box(notification);
     }
 
-    fn send_to(&mut self, to: Node, data: &[u8]) {
+    fn send_to(&mut self, to: FocaIdentity, data: &[u8]) {
         black_box(to);
         self.bytes.clear();
         self.bytes.extend_from_slice(data);
         self.sent += 1;
     }
 
-    fn submit_after(&mut self, event: Timer<Node>, after: Duration) {
+    fn submit_after(&mut self, event: Timer<FocaIdentity>, after: Duration) {
         black_box((event, after));
     }
 }
 
-impl Theirs {
+impl FocaNode {
     pub(crate) fn new(members: usize) -> Self {
         let size = NonZeroU32::new(u32::try_from(members).expect("few members"));
         let mut config = Config::new_lan(size.expect("at least one"));
         config.max_packet_size = NonZeroUsize::new(DATAGRAM_LEN_MAX).expect("not zero");
         config.num_indirect_probes = NonZeroUsize::new(Workload::FAN_OUT).expect("not zero");
         let rng = Pcg64::seed_from_u64(1);
-        let mut foca = Foca::new(Node::new(0), config, rng, PostcardCodec);
+        let mut foca = Foca::new(FocaIdentity::new(0), config, rng, PostcardCodec);
         let mut runtime = Outbox::default();
-        let others = (1..=members).map(|number| Member::alive(Node::new(number)));
+        let others = (1..=members).map(|number| Member::alive(FocaIdentity::new(number)));
         foca.apply_many(others, false, &mut runtime)
             .expect("members are taken in");
         Self { foca, runtime }
@@ -104,7 +104,7 @@ impl Theirs {
         self.foca.num_members()
     }
 
-    pub(crate) fn take_in(&mut self, datagram: &[u8]) {
+    pub(crate) fn handle_datagram(&mut self, datagram: &[u8]) {
         self.foca
             .handle_data(datagram, &mut self.runtime)
             .expect("a sound datagram");
@@ -132,8 +132,8 @@ impl Theirs {
 }
 
 /// Returns a gossip datagram from member 1 about these members with this incarnation.
-pub(crate) fn gossip(about: &[usize], incarnation: u16) -> Vec<u8> {
-    datagram(Message::Gossip, about, incarnation)
+pub(crate) fn gossip(subjects: &[usize], incarnation: u16) -> Vec<u8> {
+    datagram(Message::Gossip, subjects, incarnation)
 }
 
 /// Returns a ping from member 1.
@@ -141,21 +141,25 @@ pub(crate) fn ping() -> Vec<u8> {
     datagram(Message::Ping(7), &[], 0)
 }
 
-fn datagram(message: Message<Node>, about: &[usize], incarnation: Incarnation) -> Vec<u8> {
+fn datagram(
+    message: Message<FocaIdentity>,
+    subjects: &[usize],
+    incarnation: Incarnation,
+) -> Vec<u8> {
     let mut bytes = Vec::new();
     let header = Header {
-        src: Node::new(1),
+        src: FocaIdentity::new(1),
         src_incarnation: 0,
-        dst: Node::new(0),
+        dst: FocaIdentity::new(0),
         message,
     };
     PostcardCodec
         .encode_header(&header, &mut bytes)
         .expect("into a vector");
-    let count = u16::try_from(about.len()).expect("few updates");
+    let count = u16::try_from(subjects.len()).expect("few updates");
     bytes.extend(count.to_be_bytes());
-    for number in about {
-        let member = Member::new(Node::new(*number), incarnation, State::Alive);
+    for number in subjects {
+        let member = Member::new(FocaIdentity::new(*number), incarnation, State::Alive);
         PostcardCodec
             .encode_member(&member, &mut bytes)
             .expect("into a vector");

@@ -17,7 +17,7 @@ pub(crate) struct Workload {
     /// The number of other members. The measured side has number 0.
     pub(crate) members: usize,
     /// The members in each of several datagrams, drawn at random.
-    pub(crate) about: Vec<Vec<usize>>,
+    pub(crate) subjects: Vec<Vec<usize>>,
 }
 
 impl Workload {
@@ -35,14 +35,14 @@ impl Workload {
                 .map(|at| at + 2)
                 .collect()
         };
-        let about = (0..BATCH).map(|_| draw()).collect();
-        Self { members, about }
+        let subjects = (0..BATCH).map(|_| draw()).collect();
+        Self { members, subjects }
     }
 
     /// Returns one datagram after the other. Each has a higher incarnation than all before it, and
     /// the first one has `first`.
-    pub(crate) fn news(&self, first: u16) -> impl Iterator<Item = (&[usize], u16)> {
-        self.about.iter().map(Vec::as_slice).cycle().zip(first..)
+    pub(crate) fn new_updates(&self, first: u16) -> impl Iterator<Item = (&[usize], u16)> {
+        self.subjects.iter().map(Vec::as_slice).cycle().zip(first..)
     }
 }
 

@@ -11,8 +11,8 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use phalanx_gossip::member::MemberState;
-use phalanx_gossip::swim::Params;
-use phalanx_simulation::{Change, Network, NetworkOptions, NodeId, plain_options};
+use phalanx_gossip::swim::SwimConfig;
+use phalanx_simulation::{Network, NetworkOptions, NodeId, StateChange, plain_options};
 use rand::SeedableRng;
 use rand::seq::index::sample;
 use rand_pcg::Pcg64;
@@ -23,22 +23,22 @@ pub(crate) const MEMBERS: u32 = 128;
 const ALPHA: f64 = 5.0;
 const BETA: u32 = 6;
 /// The shortest time of an interval experiment, and the longest of a threshold experiment.
-const LENGTH: Duration = Duration::from_secs(120);
+const EXPERIMENT_DURATION: Duration = Duration::from_secs(120);
 /// The time at the start in which the cluster is left alone.
-const QUIET: Duration = Duration::from_secs(15);
+const WARM_UP: Duration = Duration::from_secs(15);
 /// Linux's default receive buffer, as the kernel counts it. The kernel doubles the requested size.
 const RECEIVE_BUFFER: usize = 425_984;
 
 /// The active parts of Lifeguard. Without any of them, this is plain SWIM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Parts {
+pub(crate) struct LifeguardFeatures {
     pub(crate) name: &'static str,
     probe: bool,
     suspicion: bool,
     buddy: bool,
 }
 
-impl Parts {
+impl LifeguardFeatures {
     pub(crate) const SWIM: Self = Self::new("SWIM", [false, false, false]);
     pub(crate) const LIFEGUARD: Self = Self::new("Lifeguard", [true, true, true]);
     /// All combinations, in the paper's order.
@@ -62,18 +62,18 @@ impl Parts {
     /// Returns the paper's settings, which are memberlist's settings for a local network. A
     /// suspicion lasts α · log10 n probe intervals. If its length adapts, it begins at β times
     /// that.
-    fn params(self, setup: Setup) -> Params {
+    fn swim_config(self, setup: LifeguardSetup) -> SwimConfig {
         let count = |count| NonZeroUsize::new(count).expect("not zero");
         let micros = 1e6 * ALPHA * f64::from(MEMBERS).log10();
         let floor = Duration::from_micros(micros as u64);
-        Params {
+        SwimConfig {
             awareness_max: if self.probe { 8 } else { 0 },
             broadcast_disputes: false,
             broadcast_updates: false,
             buddy: self.buddy,
             failure_timeout: if self.suspicion { floor * BETA } else { floor },
-            gossip_at_once: setup.at_once,
-            heard_counts_from: usize::MAX,
+            eager_gossip: setup.eager_gossip,
+            count_received_queue_min: usize::MAX,
             gossip_fanout: count(3),
             gossip_interval: Duration::from_millis(200),
             probe_interval: Duration::from_secs(1),
@@ -84,25 +84,25 @@ impl Parts {
             suspicion_floor: floor,
             // memberlist's interval is 30 s, and it triples this for 128 members.
             sync_interval: Duration::from_secs(90),
-            ..Params::lan()
+            ..SwimConfig::lan()
         }
     }
 }
 
 /// The settings that all runs of an experiment share.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Setup {
-    pub(crate) parts: Parts,
+pub(crate) struct LifeguardSetup {
+    pub(crate) features: LifeguardFeatures,
     /// The time that a member needs for a message.
     pub(crate) service_time: Duration,
     /// True if updates are sent at once, which is our default. Otherwise they are sent at fixed
     /// intervals, as in memberlist.
-    pub(crate) at_once: bool,
+    pub(crate) eager_gossip: bool,
 }
 
 /// One cell of the grid.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cell {
+pub(crate) struct AnomalyPattern {
     /// C, the number of anomalous members.
     pub(crate) anomalous: usize,
     /// D, the time for which they block.
@@ -113,7 +113,7 @@ pub(crate) struct Cell {
 
 /// The results of an interval experiment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct IntervalCounts {
     /// The number of failure events about healthy members.
     pub(crate) false_positives: usize,
     /// The number of those events that happened at healthy members.
@@ -122,7 +122,7 @@ pub(crate) struct Counts {
     pub(crate) messages: u64,
 }
 
-impl std::iter::Sum for Counts {
+impl std::iter::Sum for IntervalCounts {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
         all.fold(Self::default(), |sum, one| Self {
             false_positives: sum.false_positives + one.false_positives,
@@ -135,14 +135,14 @@ impl std::iter::Sum for Counts {
 /// The times after which anomalous members were declared dead, counted from the start of the
 /// anomaly.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Detections {
+pub(crate) struct DetectionTimes {
     /// The time of the first healthy member.
     pub(crate) first: Vec<Duration>,
     /// The time of the last healthy member.
     pub(crate) full: Vec<Duration>,
 }
 
-impl std::iter::Sum for Detections {
+impl std::iter::Sum for DetectionTimes {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
         all.fold(Self::default(), |mut sum, one| {
             sum.first.extend(one.first);
@@ -153,13 +153,17 @@ impl std::iter::Sum for Detections {
 }
 
 /// Runs an interval experiment.
-pub(crate) fn interval(setup: Setup, cell: Cell, seed: u64) -> Counts {
-    let mut experiment = Experiment::new(setup, cell.anomalous, seed);
+pub(crate) fn interval(
+    setup: LifeguardSetup,
+    pattern: AnomalyPattern,
+    seed: u64,
+) -> IntervalCounts {
+    let mut experiment = Experiment::new(setup, pattern.anomalous, seed);
     let before = experiment.sent();
-    experiment.come_and_go(cell);
+    experiment.run_intervals(pattern);
     let false_positives =
         experiment.failures(|experiment, subject| !experiment.is_anomalous(subject));
-    Counts {
+    IntervalCounts {
         false_positives: false_positives.len(),
         at_healthy: false_positives
             .iter()
@@ -171,22 +175,22 @@ pub(crate) fn interval(setup: Setup, cell: Cell, seed: u64) -> Counts {
 
 /// Runs a threshold experiment.
 pub(crate) fn threshold(
-    setup: Setup,
+    setup: LifeguardSetup,
     anomalous: usize,
     blocked: Duration,
     seed: u64,
-) -> Detections {
+) -> DetectionTimes {
     let mut experiment = Experiment::new(setup, anomalous, seed);
     let start = experiment.network.now();
     experiment.block_for(blocked);
-    let rest = LENGTH.saturating_sub(blocked);
+    let rest = EXPERIMENT_DURATION.saturating_sub(blocked);
     let healthy =
         experiment
             .network
             .run_until(rest, Duration::from_secs(1), Network::views_are_complete);
     healthy.expect("no promise is broken");
     let failures = experiment.failures(Experiment::is_anomalous);
-    let mut detections = Detections::default();
+    let mut detections = DetectionTimes::default();
     for subject in &experiment.anomalous {
         let mut seen: Vec<_> = failures
             .iter()
@@ -209,50 +213,54 @@ struct Experiment {
     nodes: Vec<NodeId>,
     anomalous: Vec<NodeId>,
     /// The length of the transcript when the anomalies began.
-    mark: usize,
+    transcript_start: usize,
 }
 
 impl Experiment {
     /// Creates a cluster that has formed and is at rest, and chooses the anomalous members.
-    fn new(setup: Setup, anomalous: usize, seed: u64) -> Self {
+    fn new(setup: LifeguardSetup, anomalous: usize, seed: u64) -> Self {
         let options = NetworkOptions {
             receive_buffer: RECEIVE_BUFFER,
             service_time: setup.service_time,
             ..NetworkOptions::default()
         };
         let mut network = Network::new(options, seed);
-        let params = setup.parts.params(setup);
+        let config = setup.features.swim_config(setup);
         let contact = plain_options(0).local.advertised;
         let add = |number| {
             let mut options = plain_options(number);
-            options.params = params.clone();
+            options.params = config.clone();
             network.add_node(options, None, vec![contact.into()])
         };
         let nodes: Vec<_> = (0..MEMBERS).map(add).collect();
         network.start_all();
-        let formed = network.run_until(LENGTH, Duration::from_secs(1), Network::views_are_complete);
+        let formed = network.run_until(
+            EXPERIMENT_DURATION,
+            Duration::from_secs(1),
+            Network::views_are_complete,
+        );
         let formed = formed.expect("no promise is broken");
         assert!(formed.is_some(), "seed {seed}: the cluster does not form");
-        network.run_for(QUIET).expect("no promise is broken");
+        network.run_for(WARM_UP).expect("no promise is broken");
         let drawn = sample(&mut Pcg64::seed_from_u64(seed), nodes.len(), anomalous);
-        let mark = network.transcript().entries().len();
+        let transcript_start = network.transcript().entries().len();
         Self {
             anomalous: drawn.iter().map(|at| nodes[at]).collect(),
             network,
             nodes,
-            mark,
+            transcript_start,
         }
     }
 
     /// Blocks and unblocks the anomalous members for the length of an interval experiment.
-    fn come_and_go(&mut self, cell: Cell) {
+    fn run_intervals(&mut self, pattern: AnomalyPattern) {
         let start = self.network.now();
         loop {
-            self.block_for(cell.blocked);
-            if self.network.now() >= start + LENGTH {
+            self.block_for(pattern.blocked);
+            if self.network.now() >= start + EXPERIMENT_DURATION {
                 break;
             }
-            self.run_for(cell.normal);
+            self.run_for(pattern.normal);
         }
     }
 
@@ -277,10 +285,10 @@ impl Experiment {
     }
 
     /// Returns the failure events about some members since the anomalies began.
-    fn failures(&self, is_about: impl Fn(&Self, NodeId) -> bool) -> Vec<Change> {
+    fn failures(&self, is_about: impl Fn(&Self, NodeId) -> bool) -> Vec<StateChange> {
         self.network
             .transcript()
-            .changes_since(self.mark)
+            .changes_since(self.transcript_start)
             .filter(|change| change.to.state == MemberState::Dead && is_about(self, change.subject))
             .copied()
             .collect()

@@ -2,25 +2,28 @@
 
 use std::time::Duration;
 
-use super::lifeguard::{Cell, Counts, Detections, Parts, Setup, interval, threshold};
+use super::lifeguard::{
+    AnomalyPattern, DetectionTimes, IntervalCounts, LifeguardFeatures, LifeguardSetup, interval,
+    threshold,
+};
 use super::parallel;
 
 /// The cells of the interval experiment that are run.
-struct Grid {
+struct ParameterGrid {
     anomalous: &'static [usize],
     blocked_ms: &'static [u64],
     normal_ms: &'static [u64],
 }
 
 /// The paper's grid.
-const FULL: Grid = Grid {
+const FULL: ParameterGrid = ParameterGrid {
     anomalous: &[1, 4, 8, 12, 16, 20, 24, 28, 32],
     blocked_ms: &[128, 512, 2_048, 8_192, 16_384, 32_768],
     normal_ms: &[1, 4, 16, 64, 256, 1_024, 4_096, 16_384],
 };
 /// A few values across the whole range, for every number of anomalous members. These are 72 of 432
 /// cells.
-const SUBSET: Grid = Grid {
+const SUBSET: ParameterGrid = ParameterGrid {
     anomalous: FULL.anomalous,
     blocked_ms: &[2_048, 16_384],
     normal_ms: &[1, 16, 256, 4_096],
@@ -41,63 +44,67 @@ const PAPER: [[f64; 5]; 5] = [
 ];
 
 /// The results of one row.
-struct Row {
-    parts: Parts,
-    sum: Counts,
-    found: Detections,
+struct ResultRow {
+    features: LifeguardFeatures,
+    sum: IntervalCounts,
+    detections: DetectionTimes,
 }
 
-pub(crate) fn run(full: bool, at_once: bool, service_micros: u64) {
+pub(crate) fn run(full: bool, eager_gossip: bool, service_micros: u64) {
     let grid = if full { FULL } else { SUBSET };
     println!(
-        "{} interval experiments a row, {service_micros} µs a message, news at once: {at_once}",
+        "{} interval experiments a row, {service_micros} µs a message, news at once: {eager_gossip}",
         grid.cells().len()
     );
     println!(
         "| | FP | FP- | FP % (paper) | FP- % (paper) | messages % (paper) | first detection, s: median, p99 (paper's median) | full |"
     );
     println!("|---|---|---|---|---|---|---|---|");
-    let mut rows: Vec<Row> = Vec::new();
-    for (parts, paper) in Parts::ALL.into_iter().zip(PAPER) {
-        let setup = Setup {
-            parts,
+    let mut rows: Vec<ResultRow> = Vec::new();
+    for (features, paper) in LifeguardFeatures::ALL.into_iter().zip(PAPER) {
+        let setup = LifeguardSetup {
+            features,
             service_time: Duration::from_micros(service_micros),
-            at_once,
+            eager_gossip,
         };
         rows.push(measure(setup, &grid));
         print(&rows[0].sum, &rows[rows.len() - 1], paper);
     }
 }
 
-fn measure(setup: Setup, grid: &Grid) -> Row {
+fn measure(setup: LifeguardSetup, grid: &ParameterGrid) -> ResultRow {
     let cells = grid.cells();
     let counts = parallel::map(&cells, |(seed, cell)| interval(setup, *cell, *seed));
     let (anomalous, blocked) = THRESHOLD;
-    let found = parallel::map(&anomalous, |anomalous| {
+    let detections = parallel::map(&anomalous, |anomalous| {
         threshold(setup, *anomalous, blocked, *anomalous as u64)
     });
-    Row {
-        parts: setup.parts,
+    ResultRow {
+        features: setup.features,
         sum: counts.into_iter().sum(),
-        found: found.into_iter().sum(),
+        detections: detections.into_iter().sum(),
     }
 }
 
-fn print(swim: &Counts, row: &Row, [fp, at_healthy, messages, first, full]: [f64; 5]) {
+fn print(
+    swim: &IntervalCounts,
+    row: &ResultRow,
+    [fp, at_healthy, messages, first, full]: [f64; 5],
+) {
     let percent = |of: usize, all: usize| match all {
         0 => "-".to_owned(),
         _ => format!("{:.2}", 100.0 * of as f64 / all as f64),
     };
     println!(
         "| {} | {} | {} | {} ({fp}) | {} ({at_healthy}) | {:.2} ({messages}) | {} ({first}) | {} ({full}) |",
-        row.parts.name,
+        row.features.name,
         row.sum.false_positives,
         row.sum.at_healthy,
         percent(row.sum.false_positives, swim.false_positives),
         percent(row.sum.at_healthy, swim.at_healthy),
         100.0 * row.sum.messages as f64 / swim.messages as f64,
-        quantiles(&row.found.first),
-        quantiles(&row.found.full),
+        quantiles(&row.detections.first),
+        quantiles(&row.detections.full),
     );
 }
 
@@ -113,14 +120,14 @@ fn quantile(times: &[Duration], percent: usize) -> f64 {
     time.map_or(0.0, Duration::as_secs_f64)
 }
 
-impl Grid {
+impl ParameterGrid {
     /// Returns every cell. Each has its own seed.
-    fn cells(&self) -> Vec<(u64, Cell)> {
+    fn cells(&self) -> Vec<(u64, AnomalyPattern)> {
         let mut cells = Vec::new();
         for anomalous in self.anomalous {
             for blocked_ms in self.blocked_ms {
                 for normal_ms in self.normal_ms {
-                    let cell = Cell {
+                    let cell = AnomalyPattern {
                         anomalous: *anomalous,
                         blocked: Duration::from_millis(*blocked_ms),
                         normal: Duration::from_millis(*normal_ms),

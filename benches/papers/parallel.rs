@@ -4,20 +4,20 @@ use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::thread;
 
-/// Runs `each` for every input, and returns the results in the order of the inputs. `PAPERS_JOBS`
+/// Runs `run` for every input, and returns the results in the order of the inputs. `PAPERS_JOBS`
 /// sets the number of runs at a time. The default is the number of processors.
-pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], each: impl Fn(&I) -> O + Sync) -> Vec<O> {
+pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) -> Vec<O> {
     let next = Mutex::new(inputs.iter().enumerate());
     let done = Mutex::new(Vec::new());
     let work = || {
         loop {
-            let Some((place, input)) = next.lock().expect("nobody panics with it").next() else {
+            let Some((index, input)) = next.lock().expect("nobody panics with it").next() else {
                 return;
             };
-            let output = each(input);
+            let output = run(input);
             done.lock()
                 .expect("nobody panics with it")
-                .push((place, output));
+                .push((index, output));
         }
     };
     thread::scope(|scope| {
@@ -26,13 +26,13 @@ pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], each: impl Fn(&I) -> O + Sync)
         }
     });
     let mut done = done.into_inner().expect("nobody panics with it");
-    done.sort_unstable_by_key(|(place, _)| *place);
+    done.sort_unstable_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, output)| output).collect()
 }
 
 fn jobs() -> usize {
-    let asked = std::env::var("PAPERS_JOBS")
+    let configured = std::env::var("PAPERS_JOBS")
         .ok()
         .and_then(|jobs| jobs.parse().ok());
-    asked.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZeroUsize::get))
+    configured.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZeroUsize::get))
 }

@@ -3,16 +3,17 @@
 use std::time::{Duration, Instant};
 
 use phalanx_simulation::{
-    CertificateAuthority, Detail, Network, NetworkOptions, NodeId, Rule, Validity, tls_options,
+    CertValidity, CertificateAuthority, FaultRule, Network, NetworkOptions, NodeId,
+    TranscriptDetail, tls_options,
 };
 
 use super::ALLOCATOR;
 
 /// The time between the starts of two nodes.
-const STEP: Duration = Duration::from_millis(1);
+const START_INTERVAL: Duration = Duration::from_millis(1);
 /// The same time for clusters of more than a thousand members. It is longer, because every node
 /// keeps all recent updates.
-const STEP_LARGE: Duration = Duration::from_millis(10);
+const START_INTERVAL_LARGE: Duration = Duration::from_millis(10);
 
 /// Lets all nodes join through one contact point, a thousand per second, or a hundred per second in
 /// larger clusters. Then a partition divides them into halves, and ends. This takes 59 more virtual
@@ -22,7 +23,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     let start = Instant::now();
     let before = ALLOCATOR.allocated();
     let options = NetworkOptions {
-        detail: Detail::Events,
+        detail: TranscriptDetail::Events,
         ..NetworkOptions::default()
     };
     let mut network = Network::new(options, 1);
@@ -30,14 +31,18 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         true => add_tls_nodes(&mut network, count),
         false => network.add_plain_nodes(count),
     };
-    let step = if count > 1_000 { STEP_LARGE } else { STEP };
+    let step = if count > 1_000 {
+        START_INTERVAL_LARGE
+    } else {
+        START_INTERVAL
+    };
     for node in &nodes {
         network.start(*node);
         network.run_for(step).expect("no promise is broken");
     }
-    let report = |network: &Network, what: &str| {
+    let report = |network: &Network, phase: &str| {
         println!(
-            "{what}: virtual {:?}, wall {:.2?}, {} MiB, complete: {}",
+            "{phase}: virtual {:?}, wall {:.2?}, {} MiB, complete: {}",
             network
                 .now()
                 .saturating_since(NetworkOptions::default().start),
@@ -61,10 +66,10 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         report(&network, "at rest");
     } else {
         let (left, right) = nodes.split_at(nodes.len() / 2);
-        let cut = network.impose(Rule::partition(&[left, right]));
+        let partition = network.add_rule(FaultRule::partition(&[left, right]));
         run(&mut network, 20);
         report(&network, "cut for 20 s");
-        network.lift(cut);
+        network.remove_rule(partition);
         run(&mut network, 25);
         report(&network, "healed");
     }
@@ -72,14 +77,14 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         .iter()
         .filter_map(|node| network.membership(*node))
         .map(|membership| membership.stats().swim);
-    let (received, news) = updates.fold((0, 0), |sum, stats| {
-        (sum.0 + stats.updates_received, sum.1 + stats.updates_news)
+    let (received, new_updates) = updates.fold((0, 0), |sum, stats| {
+        (sum.0 + stats.updates_received, sum.1 + stats.updates_new)
     });
     let datagrams: u64 = nodes
         .iter()
         .map(|node| network.traffic(*node).datagrams_sent().packets)
         .sum();
-    println!("{datagrams} datagrams, {received} updates received, {news} news");
+    println!("{datagrams} datagrams, {received} updates received, {new_updates} news");
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find(|line| line.starts_with("VmHWM"));
     println!("resident at most: {}", peak.unwrap_or("not known here"));
@@ -90,10 +95,10 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
 fn add_tls_nodes(network: &mut Network, count: u32) -> Vec<NodeId> {
     const DAY: Duration = Duration::from_secs(86_400);
     let now = network.now();
-    let validity = Validity::lasting(now - DAY, 365 * DAY);
-    let mut authority = CertificateAuthority::new(1, "authority", validity);
+    let validity = CertValidity::lasting(now - DAY, 365 * DAY);
+    let mut ca = CertificateAuthority::new(1, "authority", validity);
     let mut add = |number| {
-        let certificate = authority.issue("node", validity, &[]);
+        let certificate = ca.issue("node", validity, &[]);
         let trust = certificate.load(None, now).expect("a certificate of ours");
         let contact = tls_options(0, &trust).local.advertised;
         network.add_node(

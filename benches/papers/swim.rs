@@ -6,9 +6,10 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use phalanx_gossip::member::MemberState;
-use phalanx_gossip::swim::Params;
+use phalanx_gossip::swim::SwimConfig;
 use phalanx_simulation::{
-    Change, Effect, Loss, Network, NetworkOptions, NodeId, Protocol, Rule, plain_options,
+    FaultEffect, FaultRule, IpProtocol, LossModel, Network, NetworkOptions, NodeId, StateChange,
+    plain_options,
 };
 
 /// The length of a period, the paper's T.
@@ -17,7 +18,7 @@ const NEVER: Duration = Duration::from_secs(1_000_000);
 
 /// The settings of a group that may differ from the paper's experiments.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Setup {
+pub(crate) struct SwimSetup {
     /// The number of members.
     pub(crate) members: u32,
     /// The number of relays for an indirect probe, the paper's k.
@@ -31,7 +32,7 @@ pub(crate) fn suspicion_periods(members: u32) -> u32 {
     3 * f64::from(members + 1).ln().ceil() as u32
 }
 
-impl Setup {
+impl SwimSetup {
     /// Returns the paper's own settings.
     pub(crate) fn new(members: u32) -> Self {
         Self {
@@ -41,15 +42,15 @@ impl Setup {
         }
     }
 
-    fn params(self) -> Params {
-        Params {
+    fn swim_config(self) -> SwimConfig {
+        SwimConfig {
             awareness_max: 0,
             broadcast_disputes: false,
             buddy: false,
             failure_timeout: self.suspicion,
             gossip_interval: NEVER,
-            gossip_at_once: false,
-            heard_counts_from: usize::MAX,
+            eager_gossip: false,
+            count_received_queue_min: usize::MAX,
             probe_interval: PERIOD,
             probe_timeout: PERIOD / 4,
             suspect_probes: NonZeroUsize::new(self.relays + 1).expect("at least one"),
@@ -57,19 +58,19 @@ impl Setup {
             suspicion_floor: self.suspicion.min(PERIOD),
             sync_interval: NEVER,
             tombstone_ttl: NEVER,
-            ..Params::lan()
+            ..SwimConfig::lan()
         }
     }
 }
 
 /// A group that has formed and then lost its connections. Only datagrams are left.
-pub(crate) struct Group {
+pub(crate) struct SwimGroup {
     pub(crate) network: Network,
     pub(crate) nodes: Vec<NodeId>,
 }
 
-impl Group {
-    pub(crate) fn new(setup: Setup, seed: u64) -> Self {
+impl SwimGroup {
+    pub(crate) fn new(setup: SwimSetup, seed: u64) -> Self {
         let mut group = Self::empty(seed);
         for _ in 0..setup.members {
             group.join(setup);
@@ -79,8 +80,8 @@ impl Group {
             .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete);
         let formed = formed.expect("no promise is broken");
         assert!(formed.is_some(), "seed {seed}: the group does not form");
-        let no_connections = Rule::everywhere(Some(Protocol::Tcp), Effect::Cut);
-        group.network.impose(no_connections);
+        let no_connections = FaultRule::everywhere(Some(IpProtocol::Tcp), FaultEffect::Cut);
+        group.network.add_rule(no_connections);
         group.run(40);
         group
     }
@@ -98,10 +99,10 @@ impl Group {
         }
     }
 
-    fn join(&mut self, setup: Setup) {
+    fn join(&mut self, setup: SwimSetup) {
         let number = u32::try_from(self.nodes.len()).expect("few nodes");
         let mut options = plain_options(number);
-        options.params = setup.params();
+        options.params = setup.swim_config();
         let contact = plain_options(0).local.advertised;
         let node = self.network.add_node(options, None, vec![contact.into()]);
         self.network.start(node);
@@ -115,10 +116,10 @@ impl Group {
             .expect("no promise is broken");
     }
 
-    fn lose(&mut self, percent: u32) {
-        let loss = Effect::Lose(Loss::percent(percent));
+    fn add_loss(&mut self, percent: u32) {
+        let loss = FaultEffect::Lose(LossModel::percent(percent));
         self.network
-            .impose(Rule::everywhere(Some(Protocol::Udp), loss));
+            .add_rule(FaultRule::everywhere(Some(IpProtocol::Udp), loss));
     }
 
     fn datagrams(&self) -> u64 {
@@ -126,15 +127,15 @@ impl Group {
         sent.map(|traffic| traffic.datagrams_sent().packets).sum()
     }
 
-    fn mark(&self) -> usize {
+    fn transcript_len(&self) -> usize {
         self.network.transcript().entries().len()
     }
 
-    /// Returns the changes since `mark` in which members set the state of `subject` to `state`.
-    fn changes(&self, mark: usize, subject: NodeId, state: MemberState) -> Vec<Change> {
+    /// Returns the changes since `start_index` in which members set the state of `subject` to `state`.
+    fn changes(&self, start_index: usize, subject: NodeId, state: MemberState) -> Vec<StateChange> {
         self.network
             .transcript()
-            .changes_since(mark)
+            .changes_since(start_index)
             .filter(|change| change.subject == subject && change.to.state == state)
             .copied()
             .collect()
@@ -144,7 +145,7 @@ impl Group {
 /// Returns how many datagrams each member sends per period in a group at rest. The expected value
 /// is 2, a ping and an ack.
 pub(crate) fn load(members: u32, periods: u32) -> f64 {
-    let mut group = Group::new(Setup::new(members), 1);
+    let mut group = SwimGroup::new(SwimSetup::new(members), 1);
     let before = group.datagrams();
     group.run(periods);
     let sent = (group.datagrams() - before) as f64;
@@ -153,7 +154,7 @@ pub(crate) fn load(members: u32, periods: u32) -> f64 {
 
 /// The results of a crash.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Crash {
+pub(crate) struct CrashResult {
     /// The period after the crash in which the first probe failed, counted from 1.
     pub(crate) period: u32,
     /// The time from the first suspicion to the death, at the member that suspected first.
@@ -165,9 +166,9 @@ pub(crate) struct Crash {
 }
 
 /// Crashes one member after the other in a group of `members`, until a quarter is left.
-pub(crate) fn crashes(members: u32, seed: u64) -> Vec<Crash> {
-    let setup = Setup::new(members);
-    let mut group = Group::new(setup, seed);
+pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashResult> {
+    let setup = SwimSetup::new(members);
+    let mut group = SwimGroup::new(setup, seed);
     let count = group.nodes.len() * 3 / 4;
     (0..count)
         .filter_map(|number| {
@@ -180,23 +181,23 @@ pub(crate) fn crashes(members: u32, seed: u64) -> Vec<Crash> {
         .collect()
 }
 
-fn crash(group: &mut Group, setup: Setup) -> Option<Crash> {
-    let (mark, at) = (group.mark(), group.network.now());
+fn crash(group: &mut SwimGroup, setup: SwimSetup) -> Option<CrashResult> {
+    let (start_index, at) = (group.transcript_len(), group.network.now());
     let subject = group.nodes.pop()?;
     group.network.crash(subject);
     group.run(10 + suspicion_periods(setup.members) + 20);
-    let suspicions = group.changes(mark, subject, MemberState::Suspect);
-    let deaths = group.changes(mark, subject, MemberState::Dead);
+    let suspicions = group.changes(start_index, subject, MemberState::Suspect);
+    let deaths = group.changes(start_index, subject, MemberState::Dead);
     let first = suspicions.first()?;
     let own = deaths
         .iter()
         .find(|change| change.observer == first.observer)?;
-    let heard = |change: &Change| change.at.saturating_since(first.at);
-    Some(Crash {
+    let delay = |change: &StateChange| change.at.saturating_since(first.at);
+    Some(CrashResult {
         period: periods_begun(first.at.saturating_since(at)),
         suspicion: own.at.saturating_since(first.at),
-        half: heard(&suspicions[suspicions.len() / 2]),
-        all: suspicions.last().map(heard)?,
+        half: delay(&suspicions[suspicions.len() / 2]),
+        all: suspicions.last().map(delay)?,
     })
 }
 
@@ -213,16 +214,16 @@ fn periods_begun(suspected_after: Duration) -> u32 {
 pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
     let members = 32;
     let suspicion = NEVER;
-    let mut group = Group::new(
-        Setup {
+    let mut group = SwimGroup::new(
+        SwimSetup {
             members,
             relays,
             suspicion,
         },
         1,
     );
-    group.lose(loss);
-    let probes = |group: &Group| {
+    group.add_loss(loss);
+    let probes = |group: &SwimGroup| {
         let stats = group
             .nodes
             .iter()
@@ -250,13 +251,13 @@ pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
 /// 17 processes join one after the other within 80 s, while a tenth of all datagrams is lost.
 /// Returns how many members the first one sees after 175 s.
 pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
-    let setup = Setup {
+    let setup = SwimSetup {
         members: 17,
         relays: 1,
         suspicion,
     };
-    let mut group = Group::empty(seed);
-    group.lose(10);
+    let mut group = SwimGroup::empty(seed);
+    group.add_loss(10);
     for _ in 0..setup.members {
         group.join(setup);
         let gap = Duration::from_secs(5);

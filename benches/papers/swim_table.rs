@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::parallel;
 use super::swim::{
-    Crash, PERIOD, crashes, expected_false_detections, false_detections, group_under_loss, load,
-    suspicion_periods,
+    CrashResult, PERIOD, crashes, expected_false_detections, false_detections, group_under_loss,
+    load, suspicion_periods,
 };
 
 /// The sizes of the paper's groups.
@@ -21,8 +21,11 @@ pub(crate) fn run() {
         let load = load(members, 200);
         let seeds: Vec<u64> = (1..=u64::from(2_800 / (members * 3))).collect();
         let crashes = parallel::map(&seeds, |seed| crashes(members, *seed)).concat();
-        let [half, whole] = [|crash: &Crash| crash.half, |crash: &Crash| crash.all]
-            .map(|of| median(crashes.iter().map(of).collect()));
+        let [half, whole] = [
+            |crash: &CrashResult| crash.half,
+            |crash: &CrashResult| crash.all,
+        ]
+        .map(|of| median(crashes.iter().map(of).collect()));
         let lasted = crashes.iter().map(|crash| periods(crash.suspicion));
         let (least, most) = lasted.fold((f64::MAX, 0.0_f64), |(least, most), one| {
             (least.min(one), most.max(one))
@@ -68,7 +71,7 @@ pub(crate) fn run() {
     }
 }
 
-pub(crate) fn mean(crashes: &[Crash]) -> f64 {
+pub(crate) fn mean(crashes: &[CrashResult]) -> f64 {
     let sum: u32 = crashes.iter().map(|crash| crash.period).sum();
     f64::from(sum) / crashes.len() as f64
 }

@@ -1,7 +1,7 @@
 //! The time until members learn that another one is gone, and the number of false verdicts:
 //! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--short]`.
 //!
-//! Each row of [`ROWS`] is a test that runs with many seeds. The table shows its figure, its limit,
+//! Each row of [`BENCHMARKS`] is a test that runs with many seeds. The table shows its figure, its limit,
 //! and whether it passes. A row is chosen by its name or the beginning of its name. `--short`
 //! skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the others.
 
@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use phalanx_gossip::member::MemberState;
 use phalanx_simulation::{
-    Change, Count, Effect, Loss, Network, NetworkOptions, NodeId, Path, Rule, Violation,
+    FaultEffect, FaultRule, InvariantViolation, LinkSet, LossModel, Network, NetworkOptions,
+    NodeId, StateChange, TrafficCount,
 };
 
 use phalanx_protocol::membership::Event;
 
-use super::lifeguard::{Cell, Parts, Setup, interval};
+use super::lifeguard::{AnomalyPattern, LifeguardFeatures, LifeguardSetup, interval};
 use super::parallel;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -23,17 +24,17 @@ const SECOND: Duration = Duration::from_secs(1);
 const SHORT_RUNS_MAX: u64 = 200;
 
 /// A test and its limit.
-struct Row {
+struct Benchmark {
     name: &'static str,
-    about: &'static str,
+    description: &'static str,
     /// The number of runs. Each has its own seed.
     runs: u64,
-    story: Story,
+    measure: Measurement,
     limit: Limit,
 }
 
 /// Runs a test with one seed, and returns a figure.
-type Story = fn(u64) -> Result<f64, Violation>;
+type Measurement = fn(u64) -> Result<f64, InvariantViolation>;
 
 /// The limit that the figures of all runs must keep.
 #[derive(Clone, Copy)]
@@ -48,258 +49,258 @@ enum Limit {
 use Limit::{Percent, Sum};
 
 /// All rows. Times are in seconds, after the fault.
-const ROWS: &[Row] = &[
-    Row {
+const BENCHMARKS: &[Benchmark] = &[
+    Benchmark {
         name: "grid",
-        about: "one of 3 to 30 members has a bad link: runs in which others declare each other dead",
+        description: "one of 3 to 30 members has a bad link: runs in which others declare each other dead",
         runs: 10_000,
-        story: grid,
+        measure: grid,
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "bad-links",
-        about: "the same, with two and three bad links among 5 and 10 members",
+        description: "the same, with two and three bad links among 5 and 10 members",
         runs: 160,
-        story: bad_links,
+        measure: bad_links,
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "reject-3",
-        about: "a firewall rejects 3 of 10 members towards one other: runs with false deaths",
+        description: "a firewall rejects 3 of 10 members towards one other: runs with false deaths",
         runs: 40,
-        story: |seed| reject(10, 3, seed),
+        measure: |seed| reject(10, 3, seed),
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "reject-7",
-        about: "the same with 7 of 10",
+        description: "the same with 7 of 10",
         runs: 40,
-        story: |seed| reject(10, 7, seed),
+        measure: |seed| reject(10, 7, seed),
         limit: Sum(19.0),
     },
-    Row {
+    Benchmark {
         name: "noise",
-        about: "20 members, 40 % loss on every link: runs with false deaths",
+        description: "20 members, 40 % loss on every link: runs with false deaths",
         runs: 48,
-        story: noise,
+        measure: noise,
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "crash-2",
-        about: "one of 2 processes killed: the other knows",
+        description: "one of 2 processes killed: the other knows",
         runs: 40,
-        story: |seed| loss(Network::crash, 2, 1, seed),
+        measure: |seed| detection_time(Network::crash, 2, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Row {
+    Benchmark {
         name: "crash-3",
-        about: "one of 3 killed: all know",
+        description: "one of 3 killed: all know",
         runs: 40,
-        story: |seed| loss(Network::crash, 3, 1, seed),
+        measure: |seed| detection_time(Network::crash, 3, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Row {
+    Benchmark {
         name: "crash-100",
-        about: "one of 100 killed",
+        description: "one of 100 killed",
         runs: 10,
-        story: |seed| loss(Network::crash, 100, 1, seed),
+        measure: |seed| detection_time(Network::crash, 100, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Row {
+    Benchmark {
         name: "crash-1000",
-        about: "one of 1,000 killed",
+        description: "one of 1,000 killed",
         runs: 2,
-        story: |seed| loss(Network::crash, 1_000, 1, seed),
+        measure: |seed| detection_time(Network::crash, 1_000, 1, seed),
         limit: Percent(100, 1.0),
     },
-    Row {
+    Benchmark {
         name: "crash-27-of-30",
-        about: "27 of 30 killed at once",
+        description: "27 of 30 killed at once",
         runs: 40,
-        story: |seed| loss(Network::crash, 30, 27, seed),
+        measure: |seed| detection_time(Network::crash, 30, 27, seed),
         limit: Percent(100, 1.0),
     },
-    Row {
+    Benchmark {
         name: "crash-900-of-1000",
-        about: "900 of 1,000 killed at once",
+        description: "900 of 1,000 killed at once",
         runs: 2,
-        story: |seed| loss(Network::crash, 1_000, 900, seed),
+        measure: |seed| detection_time(Network::crash, 1_000, 900, seed),
         limit: Percent(100, 2.0),
     },
-    Row {
+    Benchmark {
         name: "vanish-2",
-        about: "one of 2 hosts falls silent: the other knows",
+        description: "one of 2 hosts falls silent: the other knows",
         runs: 40,
-        story: |seed| loss(Network::vanish, 2, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 2, 1, seed),
         limit: Percent(100, 5.5),
     },
-    Row {
+    Benchmark {
         name: "vanish-3",
-        about: "one of 3 falls silent: all know",
+        description: "one of 3 falls silent: all know",
         runs: 100,
-        story: |seed| loss(Network::vanish, 3, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 3, 1, seed),
         limit: Percent(50, 5.0),
     },
-    Row {
+    Benchmark {
         name: "vanish-10",
-        about: "one of 10 falls silent",
+        description: "one of 10 falls silent",
         runs: 1_000,
-        story: |seed| loss(Network::vanish, 10, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 10, 1, seed),
         limit: Percent(50, 5.7),
     },
-    Row {
+    Benchmark {
         name: "vanish-30",
-        about: "one of 30 falls silent",
+        description: "one of 30 falls silent",
         runs: 60,
-        story: |seed| loss(Network::vanish, 30, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 30, 1, seed),
         limit: Percent(50, 6.7),
     },
-    Row {
+    Benchmark {
         name: "vanish-100",
-        about: "one of 100 falls silent",
+        description: "one of 100 falls silent",
         runs: 200,
-        story: |seed| loss(Network::vanish, 100, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 100, 1, seed),
         limit: Percent(50, 8.3),
     },
-    Row {
+    Benchmark {
         name: "vanish-1000",
-        about: "one of 1,000 falls silent",
+        description: "one of 1,000 falls silent",
         runs: 2,
-        story: |seed| loss(Network::vanish, 1_000, 1, seed),
+        measure: |seed| detection_time(Network::vanish, 1_000, 1, seed),
         limit: Percent(100, 13.1),
     },
-    Row {
+    Benchmark {
         name: "vanish-7-of-10",
-        about: "7 of 10 fall silent at once",
+        description: "7 of 10 fall silent at once",
         runs: 40,
-        story: |seed| loss(Network::vanish, 10, 7, seed),
+        measure: |seed| detection_time(Network::vanish, 10, 7, seed),
         limit: Percent(100, 20.0),
     },
-    Row {
+    Benchmark {
         name: "vanish-27-of-30",
-        about: "27 of 30 fall silent at once",
+        description: "27 of 30 fall silent at once",
         runs: 40,
-        story: |seed| loss(Network::vanish, 30, 27, seed),
+        measure: |seed| detection_time(Network::vanish, 30, 27, seed),
         limit: Percent(100, 30.0),
     },
-    Row {
+    Benchmark {
         name: "vanish-47-of-50",
-        about: "47 of 50 fall silent at once",
+        description: "47 of 50 fall silent at once",
         runs: 200,
-        story: |seed| loss(Network::vanish, 50, 47, seed),
+        measure: |seed| detection_time(Network::vanish, 50, 47, seed),
         // About 2 % of all seeds take 30 to 37 s.
         limit: Percent(95, 30.0),
     },
-    Row {
+    Benchmark {
         name: "vanish-90-of-100",
-        about: "90 of 100 fall silent at once",
+        description: "90 of 100 fall silent at once",
         runs: 10,
-        story: |seed| loss(Network::vanish, 100, 90, seed),
+        measure: |seed| detection_time(Network::vanish, 100, 90, seed),
         limit: Percent(100, 30.0),
     },
-    Row {
+    Benchmark {
         name: "pause-3",
-        about: "one of 3 processes stands still for 4.5 s: runs in which it is declared dead",
+        description: "one of 3 processes stands still for 4.5 s: runs in which it is declared dead",
         runs: 1_000,
-        story: |seed| pause(3, Duration::from_millis(4_500), seed),
+        measure: |seed| pause(3, Duration::from_millis(4_500), seed),
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "pause-30",
-        about: "one of 30 stands still for 6 s",
+        description: "one of 30 stands still for 6 s",
         runs: 20,
-        story: |seed| pause(30, 6 * SECOND, seed),
+        measure: |seed| pause(30, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "pause-100",
-        about: "one of 100 stands still for 6 s",
+        description: "one of 100 stands still for 6 s",
         runs: 6,
-        story: |seed| pause(100, 6 * SECOND, seed),
+        measure: |seed| pause(100, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
-    Row {
+    Benchmark {
         name: "flap-20-20",
-        about: "a link is 20 s off and 20 s on for an hour: deaths and returns told to a user",
+        description: "a link is 20 s off and 20 s on for an hour: deaths and returns told to a user",
         runs: 4,
-        story: |seed| flap(20, 20, seed),
+        measure: |seed| flap(20, 20, seed),
         limit: Percent(100, 2.0),
     },
-    Row {
+    Benchmark {
         name: "flap-60-60",
-        about: "60 s off and 60 s on",
+        description: "60 s off and 60 s on",
         runs: 4,
-        story: |seed| flap(60, 60, seed),
+        measure: |seed| flap(60, 60, seed),
         limit: Percent(100, 2.0),
     },
-    Row {
+    Benchmark {
         name: "flap-8-30",
-        about: "8 s off and 30 s on",
+        description: "8 s off and 30 s on",
         runs: 4,
-        story: |seed| flap(8, 30, seed),
+        measure: |seed| flap(8, 30, seed),
         limit: Percent(100, 2.0),
     },
-    Row {
+    Benchmark {
         name: "churn",
-        about: "100 members died earlier, then 2 and 2 are parted for a minute: whole again",
+        description: "100 members died earlier, then 2 and 2 are parted for a minute: whole again",
         runs: 20,
-        story: churn,
+        measure: churn,
         limit: Percent(90, 5.0),
     },
-    Row {
+    Benchmark {
         name: "rest-datagrams-3",
-        about: "3 members at rest: datagrams a second and member",
+        description: "3 members at rest: datagrams a second and member",
         runs: 4,
-        story: |seed| rest(3, seed, |sent| sent.packets),
+        measure: |seed| idle_traffic(3, seed, |sent| sent.packets),
         limit: Percent(50, 2.005),
     },
-    Row {
+    Benchmark {
         name: "rest-bytes-3",
-        about: "3 members at rest: bytes of datagrams a second and member",
+        description: "3 members at rest: bytes of datagrams a second and member",
         runs: 4,
-        story: |seed| rest(3, seed, |sent| sent.bytes),
+        measure: |seed| idle_traffic(3, seed, |sent| sent.bytes),
         limit: Percent(50, 107.5),
     },
-    Row {
+    Benchmark {
         name: "rest-datagrams-100",
-        about: "100 members at rest: datagrams",
+        description: "100 members at rest: datagrams",
         runs: 4,
-        story: |seed| rest(100, seed, |sent| sent.packets),
+        measure: |seed| idle_traffic(100, seed, |sent| sent.packets),
         limit: Percent(50, 2.005),
     },
-    Row {
+    Benchmark {
         name: "rest-bytes-100",
-        about: "100 members at rest: bytes",
+        description: "100 members at rest: bytes",
         runs: 4,
-        story: |seed| rest(100, seed, |sent| sent.bytes),
+        measure: |seed| idle_traffic(100, seed, |sent| sent.bytes),
         limit: Percent(50, 111.5),
     },
-    Row {
+    Benchmark {
         name: "blocked-lifeguard",
-        about: "Lifeguard's interval experiment, 8 of its cells twice: false positives",
+        description: "Lifeguard's interval experiment, 8 of its cells twice: false positives",
         runs: 16,
-        story: |run| Ok(blocked(Parts::LIFEGUARD, run)),
+        measure: |run| Ok(blocked(LifeguardFeatures::LIFEGUARD, run)),
         limit: Sum(61.0),
     },
-    Row {
+    Benchmark {
         name: "blocked-swim",
-        about: "the same with plain SWIM",
+        description: "the same with plain SWIM",
         runs: 16,
-        story: |run| Ok(blocked(Parts::SWIM, run)),
+        measure: |run| Ok(blocked(LifeguardFeatures::SWIM, run)),
         limit: Sum(454.0),
     },
 ];
 
 /// Runs the rows whose names begin with one of these words, or all of them. Succeeds if all pass.
-pub(crate) fn run(words: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
-    let is_chosen = |row: &&Row| {
-        let mut words = words.iter();
-        words.len() == 0 || words.any(|word| row.name.starts_with(word))
+pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
+    let is_chosen = |row: &&Benchmark| {
+        let mut prefixes = prefixes.iter();
+        prefixes.len() == 0 || prefixes.any(|word| row.name.starts_with(word))
     };
     println!("| row | runs | figure | limit | | took | |");
     println!("|---|---|---|---|---|---|---|");
     let mut pass = true;
-    for row in ROWS.iter().filter(is_chosen) {
+    for row in BENCHMARKS.iter().filter(is_chosen) {
         if !is_short {
             pass &= row.run(runs.unwrap_or(row.runs));
         } else if !row.name.ends_with("1000") {
@@ -312,38 +313,42 @@ pub(crate) fn run(words: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode
     }
 }
 
-impl Row {
+impl Benchmark {
     /// Prints the row, and the seeds that miss the limit if it fails. Returns whether it passes.
     fn run(&self, runs: u64) -> bool {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
         let start = std::time::Instant::now();
         let seeds: Vec<_> = (0..runs).collect();
-        let outcomes = parallel::map(&seeds, |seed| (self.story)(*seed));
+        let outcomes = parallel::map(&seeds, |seed| (self.measure)(*seed));
         let mut figures: Vec<_> = outcomes.iter().flatten().copied().collect();
         figures.sort_by(f64::total_cmp);
-        let (figure, limit, is_bad_from) = match self.limit {
+        let (figure, limit, outlier_threshold) = match self.limit {
             Sum(limit) => {
                 let share = runs as f64 / self.runs as f64;
                 (figures.iter().sum(), (limit * share).floor(), 0.0)
             }
             Percent(percent, limit) => {
-                let place = (figures.len().saturating_sub(1) * percent as usize).div_ceil(100);
+                let index = (figures.len().saturating_sub(1) * percent as usize).div_ceil(100);
                 (
-                    figures.get(place).copied().unwrap_or(f64::NAN),
+                    figures.get(index).copied().unwrap_or(f64::NAN),
                     limit,
                     limit,
                 )
             }
         };
-        let is_broken = figures.len() < outcomes.len();
-        let passes = !is_broken && figure <= limit;
+        let has_violation = figures.len() < outcomes.len();
+        let passes = !has_violation && figure <= limit;
         let verdict = if passes { "pass" } else { "FAIL" };
-        let (name, about, took) = (self.name, self.about, start.elapsed());
-        println!("| {name} | {runs} | {figure:.2} | {limit} | {verdict} | {took:.0?} | {about} |");
+        let (name, description, took) = (self.name, self.description, start.elapsed());
+        println!(
+            "| {name} | {runs} | {figure:.2} | {limit} | {verdict} | {took:.0?} | {description} |"
+        );
         if !passes {
             for (seed, outcome) in outcomes.iter().enumerate() {
                 match outcome {
-                    Ok(figure) if *figure > is_bad_from => println!("  seed {seed}: {figure:.2}"),
+                    Ok(figure) if *figure > outlier_threshold => {
+                        println!("  seed {seed}: {figure:.2}")
+                    }
                     Ok(_) => {}
                     Err(violation) => println!("  {violation}"),
                 }
@@ -355,7 +360,11 @@ impl Row {
 
 /// Returns a cluster that has formed and is at rest. Its age depends on the seed, so that faults
 /// begin at different points of a probe round.
-fn cluster(members: u32, seed: u64, quiet: Duration) -> Result<(Network, Vec<NodeId>), Violation> {
+fn cluster(
+    members: u32,
+    seed: u64,
+    quiet: Duration,
+) -> Result<(Network, Vec<NodeId>), InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = network.add_plain_nodes(members);
     form(&mut network, seed, quiet)?;
@@ -364,7 +373,7 @@ fn cluster(members: u32, seed: u64, quiet: Duration) -> Result<(Network, Vec<Nod
 
 /// Starts all nodes, waits until they have formed a cluster, and then leaves them alone for a
 /// while.
-fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), Violation> {
+fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), InvariantViolation> {
     network.start_all();
     let formed = network.run_until(120 * SECOND, SECOND / 2, Network::views_are_complete)?;
     assert!(formed.is_some(), "seed {seed}: the cluster does not form");
@@ -373,22 +382,22 @@ fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), Violati
 }
 
 /// Returns `count` nodes that depend on the seed, and the others.
-fn draw(nodes: &[NodeId], count: usize, seed: u64) -> (Vec<NodeId>, Vec<NodeId>) {
+fn split_nodes(nodes: &[NodeId], count: usize, seed: u64) -> (Vec<NodeId>, Vec<NodeId>) {
     let first = usize::try_from(seed).expect("a small number") * 7 % nodes.len();
-    let mut turned = nodes.to_vec();
-    turned.rotate_left(first);
-    let others = turned.split_off(count);
-    (turned, others)
+    let mut rotated = nodes.to_vec();
+    rotated.rotate_left(first);
+    let others = rotated.split_off(count);
+    (rotated, others)
 }
 
-/// The changes since `mark` in which one of `observers` declares one of `subjects` dead.
+/// The changes since `start_index` in which one of `observers` declares one of `subjects` dead.
 fn deaths<'a>(
     network: &'a Network,
-    mark: usize,
+    start_index: usize,
     observers: &'a [NodeId],
     subjects: &'a [NodeId],
-) -> impl Iterator<Item = &'a Change> {
-    let changes = network.transcript().changes_since(mark);
+) -> impl Iterator<Item = &'a StateChange> {
+    let changes = network.transcript().changes_since(start_index);
     changes.filter(move |change| {
         change.to.state == MemberState::Dead
             && observers.contains(&change.observer)
@@ -397,14 +406,14 @@ fn deaths<'a>(
 }
 
 /// Returns 1 if one of these members has declared another of them dead, and 0 otherwise.
-fn has_false_deaths(network: &Network, mark: usize, healthy: &[NodeId]) -> f64 {
-    let deaths = deaths(network, mark, healthy, healthy).count();
+fn has_false_deaths(network: &Network, start_index: usize, healthy: &[NodeId]) -> f64 {
+    let deaths = deaths(network, start_index, healthy, healthy).count();
     f64::from(u8::from(deaths > 0))
 }
 
-fn one_way(from: &[NodeId], to: &[NodeId], effect: Effect) -> Rule {
-    Rule {
-        path: Path::OneWay {
+fn one_way(from: &[NodeId], to: &[NodeId], effect: FaultEffect) -> FaultRule {
+    FaultRule {
+        links: LinkSet::OneWay {
             from: from.into(),
             to: to.into(),
         },
@@ -414,7 +423,7 @@ fn one_way(from: &[NodeId], to: &[NodeId], effect: Effect) -> Rule {
 }
 
 /// Runs one cell of the grid. The cells combine sizes of the cluster with faults of one member.
-fn grid(run: u64) -> Result<f64, Violation> {
+fn grid(run: u64) -> Result<f64, InvariantViolation> {
     const MEMBERS: [u32; 8] = [3, 4, 5, 7, 10, 14, 20, 30];
     const LOSSES: [u32; 7] = [30, 40, 50, 60, 70, 80, 90];
     const CUTS: [u64; 6] = [5, 8, 12, 20, 35, 60];
@@ -424,7 +433,7 @@ fn grid(run: u64) -> Result<f64, Violation> {
         2 * LOSSES.len() + 2 + CUTS.len(),
         run / MEMBERS.len() as u64,
     );
-    let all_lost = Effect::Cut;
+    let all_lost = FaultEffect::Cut;
     match fault {
         0..7 => bad_link(members, 1, [Some(lost(LOSSES[fault])), None], run),
         7..14 => bad_link(members, 1, [Some(lost(LOSSES[fault - 7])); 2], run),
@@ -434,7 +443,7 @@ fn grid(run: u64) -> Result<f64, Violation> {
     }
 }
 
-fn bad_links(run: u64) -> Result<f64, Violation> {
+fn bad_links(run: u64) -> Result<f64, InvariantViolation> {
     let members = if run.is_multiple_of(2) { 5 } else { 10 };
     let bad = if (run / 2).is_multiple_of(2) { 2 } else { 3 };
     let loss = lost([50, 80][usize::from((run / 4).is_multiple_of(2))]);
@@ -442,78 +451,78 @@ fn bad_links(run: u64) -> Result<f64, Violation> {
     bad_link(members, bad, [Some(loss), back], run)
 }
 
-fn lost(percent: u32) -> Effect {
-    Effect::Lose(Loss::percent(percent))
+fn lost(percent: u32) -> FaultEffect {
+    FaultEffect::Lose(LossModel::percent(percent))
 }
 
 /// Some members lose packets that they send and packets that they should receive, for two minutes.
 fn bad_link(
     members: u32,
     bad: usize,
-    [outward, inward]: [Option<Effect>; 2],
+    [outward, inward]: [Option<FaultEffect>; 2],
     seed: u64,
-) -> Result<f64, Violation> {
+) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
-    let mark = network.transcript().entries().len();
-    let (bad, healthy) = draw(&nodes, bad, seed);
+    let start_index = network.transcript().entries().len();
+    let (bad, healthy) = split_nodes(&nodes, bad, seed);
     if let Some(effect) = outward {
-        network.impose(one_way(&bad, &nodes, effect));
+        network.add_rule(one_way(&bad, &nodes, effect));
     }
     if let Some(effect) = inward {
-        network.impose(one_way(&healthy, &bad, effect));
+        network.add_rule(one_way(&healthy, &bad, effect));
     }
     network.run_for(120 * SECOND)?;
-    Ok(has_false_deaths(&network, mark, &healthy))
+    Ok(has_false_deaths(&network, start_index, &healthy))
 }
 
 /// Cuts one member off for a time, and lets it return.
-fn cut_off(members: u32, secs: u64, seed: u64) -> Result<f64, Violation> {
+fn cut_off(members: u32, secs: u64, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 8 * SECOND)?;
-    let mark = network.transcript().entries().len();
-    let (bad, healthy) = draw(&nodes, 1, seed);
-    let cut = network.impose(Rule::partition(&[&bad, &healthy]));
+    let start_index = network.transcript().entries().len();
+    let (bad, healthy) = split_nodes(&nodes, 1, seed);
+    let partition = network.add_rule(FaultRule::partition(&[&bad, &healthy]));
     network.run_for(Duration::from_secs(secs))?;
-    network.lift(cut);
+    network.remove_rule(partition);
     network.run_for(60 * SECOND)?;
-    Ok(has_false_deaths(&network, mark, &healthy))
+    Ok(has_false_deaths(&network, start_index, &healthy))
 }
 
 /// A firewall rejects the connections of some members to one other. With every second seed, the
 /// connections that this member already has are reset too.
-fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, Violation> {
+fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
-    let mark = network.transcript().entries().len();
-    let (accused, others) = draw(&nodes, 1, seed);
-    let path = Path::Between(others[..rejected].into(), accused[..].into());
-    network.impose(Rule {
-        path,
+    let start_index = network.transcript().entries().len();
+    let (accused, others) = split_nodes(&nodes, 1, seed);
+    let links = LinkSet::Between(others[..rejected].into(), accused[..].into());
+    network.add_rule(FaultRule {
+        links,
         protocol: None,
-        effect: Effect::Reject,
+        effect: FaultEffect::Reject,
     });
     if seed % 2 == 1 {
         network.reset_connections(accused[0]);
     }
     network.run_for(120 * SECOND)?;
-    Ok(has_false_deaths(&network, mark, &nodes))
+    Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
-fn noise(seed: u64) -> Result<f64, Violation> {
+fn noise(seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(20, seed, 10 * SECOND)?;
-    let mark = network.transcript().entries().len();
-    network.impose(Rule::everywhere(None, lost(40)));
+    let start_index = network.transcript().entries().len();
+    network.add_rule(FaultRule::everywhere(None, lost(40)));
     network.run_for(200 * SECOND)?;
-    Ok(has_false_deaths(&network, mark, &nodes))
+    Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
 /// Silences some members at once. Returns when all others know that, and see all remaining members.
-fn loss(
+fn detection_time(
     lose: fn(&mut Network, NodeId),
     members: u32,
     gone: usize,
     seed: u64,
-) -> Result<f64, Violation> {
+) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
-    let (gone, left) = draw(&nodes, gone, seed);
+    let (gone, left) = split_nodes(&nodes, gone, seed);
     for node in gone {
         lose(&mut network, node);
     }
@@ -526,66 +535,70 @@ fn loss(
 }
 
 /// Returns 1 if a process that is paused for this time is declared dead, and 0 otherwise.
-fn pause(members: u32, lasts: Duration, seed: u64) -> Result<f64, Violation> {
+fn pause(members: u32, lasts: Duration, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 10 * SECOND)?;
-    let mark = network.transcript().entries().len();
-    let (paused, others) = draw(&nodes, 1, seed);
+    let start_index = network.transcript().entries().len();
+    let (paused, others) = split_nodes(&nodes, 1, seed);
     network.pause(paused[0]);
     network.run_for(lasts)?;
     network.resume(paused[0]);
     network.run_for(20 * SECOND)?;
-    let deaths = deaths(&network, mark, &others, &paused).count();
+    let deaths = deaths(&network, start_index, &others, &paused).count();
     Ok(f64::from(u8::from(deaths > 0)))
 }
 
 /// Cuts one of 10 members off over and over. Returns how many of its deaths and returns the
 /// application of another member hears of.
-fn flap(off: u64, on: u64, seed: u64) -> Result<f64, Violation> {
+fn flap(off: u64, on: u64, seed: u64) -> Result<f64, InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = network.add_plain_nodes(10);
     form(&mut network, seed, 15 * SECOND)?;
-    let (bad, others) = draw(&nodes, 1, seed);
+    let (bad, others) = split_nodes(&nodes, 1, seed);
     for node in &others {
-        network.take_told(*node);
+        network.take_events(*node);
     }
     let end = network.now() + 3_600 * SECOND;
     while network.now() < end {
-        let cut = network.impose(Rule::partition(&[&bad, &others]));
+        let partition = network.add_rule(FaultRule::partition(&[&bad, &others]));
         network.run_for(Duration::from_secs(off))?;
-        network.lift(cut);
+        network.remove_rule(partition);
         network.run_for(Duration::from_secs(on))?;
     }
     let id = network
         .membership(bad[0])
         .map(|node| node.local().id().clone());
     let id = id.expect("it runs");
-    let told = others.iter().map(|node| {
-        let told = network.take_told(*node).into_iter();
+    let events = others.iter().map(|node| {
+        let events = network.take_events(*node).into_iter();
         let is_about = |event: &Event| match event {
             Event::MemberDied { record, .. } | Event::MemberJoined(record) => record.id == id,
             _ => false,
         };
-        told.filter(|(_, event)| is_about(event)).count() as u32
+        events.filter(|(_, event)| is_about(event)).count() as u32
     });
-    Ok(told.max().unwrap_or(0).into())
+    Ok(events.max().unwrap_or(0).into())
 }
 
 /// 100 members die. A quarter of an hour later, a partition divides the 4 others.
-fn churn(seed: u64) -> Result<f64, Violation> {
+fn churn(seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(104, seed, 15 * SECOND)?;
     for node in &nodes[4..] {
         network.vanish(*node);
     }
     network.run_for(970 * SECOND)?;
-    let cut = network.impose(Rule::partition(&[&nodes[..2], &nodes[2..4]]));
+    let partition = network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..4]]));
     network.run_for(60 * SECOND)?;
-    network.lift(cut);
+    network.remove_rule(partition);
     let took = network.run_until(240 * SECOND, SECOND / 20, Network::views_are_complete)?;
     Ok(took.map_or(f64::INFINITY, |took| took.as_secs_f64()))
 }
 
 /// Returns how much each member sends per second in a cluster at rest.
-fn rest(members: u32, seed: u64, count: fn(Count) -> u64) -> Result<f64, Violation> {
+fn idle_traffic(
+    members: u32,
+    seed: u64,
+    count: fn(TrafficCount) -> u64,
+) -> Result<f64, InvariantViolation> {
     const SECS: u64 = 120;
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
     let sent = |network: &Network| {
@@ -599,14 +612,14 @@ fn rest(members: u32, seed: u64, count: fn(Count) -> u64) -> Result<f64, Violati
 }
 
 /// Returns the false positives in one of 8 cells of Lifeguard's interval experiment.
-fn blocked(parts: Parts, run: u64) -> f64 {
-    let setup = Setup {
-        parts,
+fn blocked(features: LifeguardFeatures, run: u64) -> f64 {
+    let setup = LifeguardSetup {
+        features,
         service_time: Duration::from_micros(5),
-        at_once: true,
+        eager_gossip: true,
     };
     let pick = |bit: u64, [one, other]: [u64; 2]| if run >> bit & 1 == 0 { one } else { other };
-    let cell = Cell {
+    let cell = AnomalyPattern {
         anomalous: if run & 1 == 0 { 4 } else { 16 },
         blocked: Duration::from_millis(pick(1, [8_192, 32_768])),
         normal: Duration::from_millis(pick(2, [64, 1_024])),

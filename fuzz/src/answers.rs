@@ -5,24 +5,24 @@
 #[path = "../../src/cli/client/parser.rs"]
 mod parser;
 
-use parser::Parser;
+use parser::SseParser;
 
 /// Reads an event stream. The first byte tells where the rest is cut.
-pub fn answers(bytes: &[u8]) {
-    let Some((cut, stream)) = bytes.split_first() else {
+pub fn event_stream(bytes: &[u8]) {
+    let Some((chunk_len, stream)) = bytes.split_first() else {
         return;
     };
-    let mut whole = Parser::default();
+    let mut whole = SseParser::default();
     whole.feed(stream);
-    let mut pieces = Parser::default();
-    for piece in stream.chunks(usize::from(*cut).max(1)) {
-        pieces.feed(piece);
+    let mut chunked = SseParser::default();
+    for chunk in stream.chunks(usize::from(*chunk_len).max(1)) {
+        chunked.feed(chunk);
     }
-    assert_eq!(whole.messages, pieces.messages);
-    assert_eq!(whole.last, pieces.last);
-    assert_eq!(whole.waiting_len(), pieces.waiting_len());
-    pieces.cut();
-    assert_eq!(pieces.waiting_len(), 0);
+    assert_eq!(whole.messages, chunked.messages);
+    assert_eq!(whole.last_id, chunked.last_id);
+    assert_eq!(whole.partial_len(), chunked.partial_len());
+    chunked.discard_partial();
+    assert_eq!(chunked.partial_len(), 0);
 }
 
 /// Returns an event stream with each kind of line.

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use phalanx_time::Timestamp;
 use phalanx_trust::{
-    Claim, Fingerprint, HostnameVerification, IdentityOptions, PeerRole, Trust, TrustPem,
-    certificates_from_pem, certificates_to_pem,
+    Fingerprint, HostnameVerification, PeerClaims, PeerIdentityConfig, PeerRole, TlsContext,
+    TlsPem, certificates_from_pem, certificates_to_pem,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
@@ -18,20 +18,20 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 /// Reads a chain, and checks it like the chain of a peer in a handshake. Random bytes have no valid
 /// signature of the CA, so only the key of the one certificate that it has signed may be accepted.
 pub fn chain(bytes: &[u8]) {
-    let World { trust, chain, now } = &*WORLD;
-    let shown: Vec<_> = certificates(bytes);
-    let claim = Claim {
+    let Fixture { trust, chain, now } = &*FIXTURE;
+    let presented: Vec<_> = split_certificates(bytes);
+    let claim = PeerClaims {
         member_id: Some("1"),
-        ..Claim::default()
+        ..PeerClaims::default()
     };
     for role in [PeerRole::Client, PeerRole::Server] {
-        if let Ok(peer) = trust.verify_claim(&shown, role, &claim, *now) {
+        if let Ok(peer) = trust.verify_claims(&presented, role, &claim, *now) {
             let known = trust.verify_peer(chain, role, *now).expect("our own chain");
             assert_eq!(peer.key_sha256(), known.key_sha256());
             assert_eq!(peer.subject(), known.subject());
         }
     }
-    if let Some(first) = shown.first() {
+    if let Some(first) = presented.first() {
         let _ = trust.matching_rules(first, "1");
         let _ = Fingerprint::of(first).to_string();
     }
@@ -39,7 +39,7 @@ pub fn chain(bytes: &[u8]) {
 
 /// Reads a PEM file, and checks it like the next chain file of a node.
 pub fn pem(bytes: &[u8]) {
-    let World { trust, now, .. } = &*WORLD;
+    let Fixture { trust, now, .. } = &*FIXTURE;
     let _ = trust.candidate(bytes, *now);
     if let Ok(certificates) = certificates_from_pem(bytes) {
         assert!(!certificates.is_empty());
@@ -51,7 +51,7 @@ pub fn pem(bytes: &[u8]) {
 
 /// Divides bytes into certificates by their length in DER. If the rest has no such length, it is
 /// one certificate.
-fn certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
+fn split_certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     let mut certificates = Vec::new();
     while !bytes.is_empty() {
         let len = match *bytes {
@@ -65,30 +65,30 @@ fn certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     certificates
 }
 
-struct World {
-    trust: Trust,
+struct Fixture {
+    trust: TlsContext,
     chain: Vec<CertificateDer<'static>>,
     now: Timestamp,
 }
 
-static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let [chain, key] = files();
-    let pem = TrustPem {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
+    let [chain, key] = node_pem_files();
+    let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
-        identity: IdentityOptions {
+        identity: PeerIdentityConfig {
             common_name: vec![r"node-{memberId}".to_owned()],
             dns: vec!["{memberId}.a.test".to_owned()],
             ip: vec!["10.0.0.1".to_owned()],
             uri: vec!["spiffe://a.test/{memberId}".to_owned()],
             hostname_verification: HostnameVerification::Off,
         },
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
     // This time is in 2030. rcgen's certificates are valid from 1975 to 4096.
     let now = Timestamp::from_secs(1_900_000_000);
-    let (trust, _) = Trust::from_pem(&pem, now).expect("certificates that were just made");
-    World {
+    let (trust, _) = TlsContext::from_pem(&pem, now).expect("certificates that were just made");
+    Fixture {
         chain: trust.chain().to_vec(),
         trust,
         now,
@@ -96,24 +96,22 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
 });
 
 /// Returns the chain file and the key of a node. They are the same in each run.
-fn files() -> [String; 2] {
-    let mut authority = CertificateParams::default();
-    authority
-        .distinguished_name
-        .push(DnType::CommonName, "authority");
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    authority.serial_number = Some(SerialNumber::from(1));
-    let authority = CertifiedIssuer::self_signed(authority, key(1)).expect("an authority");
+fn node_pem_files() -> [String; 2] {
+    let mut ca = CertificateParams::default();
+    ca.distinguished_name.push(DnType::CommonName, "authority");
+    ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    ca.serial_number = Some(SerialNumber::from(1));
+    let ca = CertifiedIssuer::self_signed(ca, key(1)).expect("an authority");
     let mut node = CertificateParams::new(["1.a.test".to_owned()]).expect("a name");
     node.distinguished_name.push(DnType::CommonName, "node-1");
     let uri = "spiffe://a.test/1".try_into().expect("a URI");
     node.subject_alt_names.push(SanType::URI(uri));
     node.serial_number = Some(SerialNumber::from(2));
-    let own = key(2);
-    let node = node.signed_by(&own, &authority).expect("a certificate");
-    let chain = certificates_to_pem(&[node.der().clone(), authority.der().clone()]);
-    [chain, own.serialize_pem()]
+    let node_key = key(2);
+    let node = node.signed_by(&node_key, &ca).expect("a certificate");
+    let chain = certificates_to_pem(&[node.der().clone(), ca.der().clone()]);
+    [chain, node_key.serialize_pem()]
 }
 
 /// Returns an Ed25519 key. Its signatures need no random numbers (RFC 8410, section 7).
@@ -129,7 +127,7 @@ fn key(secret: u8) -> KeyPair {
 /// Returns the accepted chain.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
-    let chain: Vec<_> = certificates_from_pem(files()[0].as_bytes()).expect("a chain");
+    let chain: Vec<_> = certificates_from_pem(node_pem_files()[0].as_bytes()).expect("a chain");
     vec![
         chain.iter().flat_map(|one| one.to_vec()).collect(),
         chain[0].to_vec(),
@@ -139,5 +137,5 @@ pub fn seeds() -> Vec<Vec<u8>> {
 /// Returns the chain file and the key.
 #[must_use]
 pub fn pem_seeds() -> Vec<Vec<u8>> {
-    files().map(String::into_bytes).into()
+    node_pem_files().map(String::into_bytes).into()
 }

@@ -1,21 +1,21 @@
 //! Datagrams and frames.
 
 use phalanx_gossip::member::{
-    Generation, Incarnation, Lineage, MemberId, MemberRecord, Metadata, MetadataStamp, MetadataTag,
-    Participation, ProtocolRange, Role,
+    ClusterOrigin, Generation, Incarnation, Lifecycle, MemberId, MemberRecord, Metadata,
+    MetadataDigest, MetadataVersion, ProtocolRange, Role,
 };
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::datagram::{self, DatagramGroup, DatagramHeader, KeyId, TAG_LEN};
+use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope, KeyId, TAG_LEN};
 use phalanx_gossip::wire::frame::{
-    DigestEntry, FRAME_HEADER_LEN, Fault, Finding, Frame, FrameHeader, PageEntry, WireKeyring,
-    WireVerdict,
+    DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PageEntry, PeerCheck, PeerCheckFailure,
+    WireAccusationKind, WireKeyring,
 };
 use phalanx_gossip::wire::hello::{
-    Hello, Introduction, IntroductionFields, IntroductionHash, JoinId, Purpose,
+    Hello, IdentityClaims, IdentityHash, JoinId, LinkPurpose, SignedIdentity,
 };
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
-use phalanx_gossip::wire::metadata::SealedMetadata;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, SIGNATURE_LEN, UpdateRef, decode_update, encode_accusation,
     encode_record,
@@ -32,10 +32,10 @@ pub fn datagram(bytes: &[u8]) {
     assert_eq!(again, datagram.covered);
     again.extend(datagram.tag.iter().flatten());
     assert_eq!(again, bytes);
-    body(datagram.body);
+    check_body(datagram.body);
 }
 
-fn body(bytes: &[u8]) {
+fn check_body(bytes: &[u8]) {
     let Ok(body) = GossipBody::decode(bytes) else {
         return;
     };
@@ -69,7 +69,7 @@ fn check_update(update: &UpdateRef<'_>) {
 /// Reads a frame, and everything inside it that is decoded later. The length in the header is
 /// corrected, because random bytes rarely have the right one.
 pub fn frame(bytes: &[u8]) {
-    let _ = CorrelationId::of_beginning(bytes);
+    let _ = CorrelationId::from_prefix(bytes);
     let Some((header, payload)) = bytes.split_first_chunk::<FRAME_HEADER_LEN>() else {
         return;
     };
@@ -94,41 +94,46 @@ pub fn frame(bytes: &[u8]) {
     let header = FrameHeader::decode(header).expect("an encoded header");
     assert_eq!(header.len, payload.len());
     assert_eq!(Frame::decode(header, payload).as_ref(), Ok(&frame));
-    contents(&frame);
+    check_frame_contents(&frame);
 }
 
-fn contents(frame: &Frame) {
+fn check_frame_contents(frame: &Frame) {
     match frame {
-        Frame::Body(bytes) => body(bytes),
+        Frame::Body(bytes) => check_body(bytes),
         Frame::Hello { hello, .. } => {
             if let Ok(hello) = Hello::decode(hello) {
                 let _ = hello.correlation();
                 assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
             }
         }
-        Frame::Introduction(introduction) => introduced(introduction),
-        Frame::Introductions { entries, .. } => entries.iter().for_each(introduced),
-        Frame::JoinRequest { record, .. } | Frame::Rehearse { record, .. } => record_of(record),
+        Frame::Identity(identity) => check_identity(identity),
+        Frame::Identities { entries, .. } => entries.iter().for_each(check_identity),
+        Frame::JoinRequest { record, .. } | Frame::DryRunJoin { record, .. } => {
+            check_record(record)
+        }
         Frame::Metadata { entries, .. } => {
-            for sealed in entries {
-                if let Ok(metadata) = sealed.open() {
-                    assert_eq!(SealedMetadata::new([0; 32], &metadata).open(), Ok(metadata));
+            for salted in entries {
+                if let Ok(metadata) = salted.decode() {
+                    assert_eq!(
+                        SaltedMetadata::new([0; 32], &metadata).decode(),
+                        Ok(metadata)
+                    );
                 }
             }
         }
-        Frame::Page { entries, .. } => entries.iter().for_each(|entry| record_of(&entry.record)),
+        Frame::Page { entries, .. } => entries.iter().for_each(|entry| check_record(&entry.record)),
         _ => {}
     }
 }
 
-fn introduced(introduction: &Introduction) {
-    let _ = introduction.hash();
-    if let Ok(fields) = IntroductionFields::decode(&introduction.fields) {
-        assert_eq!(IntroductionFields::decode(&fields.encode()), Ok(fields));
+fn check_identity(identity: &SignedIdentity) {
+    let _ = identity.hash();
+    if let Ok(claims) = IdentityClaims::decode(&identity.claims) {
+        assert_eq!(IdentityClaims::decode(&claims.encode()), Ok(claims));
     }
 }
 
-fn record_of(bytes: &[u8]) {
+fn check_record(bytes: &[u8]) {
     if let Ok((update, _)) = decode_update(bytes) {
         check_update(&update);
     }
@@ -138,15 +143,15 @@ fn record_of(bytes: &[u8]) {
 #[must_use]
 pub fn datagram_seeds() -> Vec<Vec<u8>> {
     let groups = [
-        DatagramGroup::Plain(42),
-        DatagramGroup::Tagged {
+        DatagramScope::Plain(42),
+        DatagramScope::Tagged {
             key: KeyId(1),
             newest: KeyId(2),
         },
     ];
-    let seeds = groups.map(|group| {
+    let seeds = groups.map(|scope| {
         let header = DatagramHeader {
-            group,
+            scope,
             sender: "1",
             generation: Generation::new(1_700_000_000_000),
             recipient: "gateway",
@@ -154,8 +159,8 @@ pub fn datagram_seeds() -> Vec<Vec<u8>> {
         };
         let mut bytes = Vec::new();
         datagram::encode_header(&header, &mut bytes);
-        bytes.extend(some_body());
-        if let DatagramGroup::Tagged { .. } = group {
+        bytes.extend(sample_body());
+        if let DatagramScope::Tagged { .. } = scope {
             bytes.extend([7; TAG_LEN]);
         }
         bytes
@@ -175,14 +180,14 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         tls: true,
         id: id.clone(),
         generation: Generation::new(1_700_000_000_000),
-        introduction: Some(IntroductionHash([4; 32])),
+        identity: Some(IdentityHash([4; 32])),
         key_ids: vec![5, 6],
         nonce: [7; 32],
         echo: Some([8; 32]),
-        purpose: Purpose::DialBack(join),
-        lineage: None,
+        purpose: LinkPurpose::DialBack(join),
+        origin: None,
     };
-    let fields = IntroductionFields {
+    let claims = IdentityClaims {
         cluster: "zeebe-cluster".to_owned(),
         cluster_id: None,
         id: id.clone(),
@@ -194,8 +199,8 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         leaf: [6; 32],
         quic: Some(26_503),
     };
-    let introduction = Introduction {
-        fields: fields.encode(),
+    let identity = SignedIdentity {
+        claims: claims.encode(),
         chain: vec![vec![0x30, 0], vec![0x30, 0]],
         scheme: 0x0403,
         signature: vec![1; 8],
@@ -205,7 +210,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
     let encoded = encode_record(&record(), &[9; SIGNATURE_LEN]);
     let page = PageEntry {
         record: encoded.clone(),
-        verdict: Some(WireVerdict::Suspect),
+        accusation: Some(WireAccusationKind::Suspect),
     };
     let digest = DigestEntry {
         id: 1,
@@ -213,45 +218,48 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         incarnation: 3,
     };
     let frames = [
-        Frame::Body(some_body()),
+        Frame::Body(sample_body()),
         Frame::Digest {
             entries: vec![digest; 2],
             last: true,
         },
-        Frame::Examined {
+        Frame::PeerCheckReport {
             request: 1,
-            fault: Some(Fault::new(Code::CertificateExpired, "expired".to_owned())),
-            findings: vec![Finding {
+            failure: Some(PeerCheckFailure::new(
+                RefusalCode::CertificateExpired,
+                "expired".to_owned(),
+            )),
+            checks: vec![PeerCheck {
                 id: id.to_string(),
-                fault: None,
+                failure: None,
             }],
         },
         Frame::Hello {
             hello: hello.encode(),
             proof: vec![1; SIGNATURE_LEN],
         },
-        Frame::Introduction(introduction.clone()),
-        Frame::Introductions {
-            entries: vec![introduction],
+        Frame::Identity(identity.clone()),
+        Frame::Identities {
+            entries: vec![identity],
             last: false,
         },
         Frame::JoinAccept {
             join,
             ring: WireKeyring::default(),
             token: Some([1; 32]),
-            lineage: Lineage([5; 16]),
+            origin: ClusterOrigin([5; 16]),
         },
         Frame::JoinRequest {
             join,
             record: encoded,
             token: None,
         },
-        Frame::JudgeChain {
+        Frame::VerifyChain {
             request: 1,
             chain: vec![vec![0x30, 0]],
         },
         Frame::Metadata {
-            entries: vec![SealedMetadata::new([1; 32], &metadata)],
+            entries: vec![SaltedMetadata::new([1; 32], &metadata)],
             last: true,
         },
         Frame::Page {
@@ -259,13 +267,13 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             last: true,
         },
         Frame::Refused {
-            code: Code::Busy,
+            code: RefusalCode::Busy,
             after_ms: 100,
         },
         Frame::Sync {
             key_ids: vec![1, 2],
             view: 3,
-            lineage: Lineage([5; 16]),
+            origin: ClusterOrigin([5; 16]),
         },
     ];
     frames
@@ -279,20 +287,20 @@ fn record() -> MemberRecord {
         id: MemberId::new("gateway-1").expect("an id"),
         generation: Generation::new(1_700_000_000_000),
         incarnation: Incarnation::new(3),
-        participation: Participation::Active,
+        lifecycle: Lifecycle::Active,
         addr: ([10, 0, 0, 7], 26_502).into(),
         udp: true,
         role: Role::Gateway,
         protocols: ProtocolRange::CURRENT,
-        metadata: MetadataStamp {
+        metadata: MetadataVersion {
             version: 9,
-            commitment: Some(MetadataTag([7; 16])),
+            digest: Some(MetadataDigest([7; 16])),
         },
-        introduction: None,
+        identity: None,
     }
 }
 
-fn some_body() -> Vec<u8> {
+fn sample_body() -> Vec<u8> {
     let mut bytes = Vec::new();
     encode_message(
         &GossipMessage::PingReq {
@@ -302,7 +310,7 @@ fn some_body() -> Vec<u8> {
         &mut bytes,
     );
     bytes.extend(encode_record(&record(), &[9; SIGNATURE_LEN]));
-    for verdict in [
+    for kind in [
         AccusationKind::Suspect,
         AccusationKind::Dead,
         AccusationKind::Forgotten,
@@ -311,7 +319,7 @@ fn some_body() -> Vec<u8> {
             id: "1",
             generation: Generation::new(8),
             incarnation: Incarnation::new(300),
-            verdict,
+            kind,
             accuser: "2",
         }));
     }

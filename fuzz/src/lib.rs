@@ -6,7 +6,7 @@
 //!
 //! | target | reads | besides "no panic" |
 //! |---|---|---|
-//! | `answers` | the event stream of a management port | the result does not depend on where the bytes are cut |
+//! | `event_stream` | the event stream of a management port | the result does not depend on where the bytes are cut |
 //! | `certificates` | certificate chains, as in a handshake | only the node's own key is ever trusted |
 //! | `datagrams` | datagrams, their bodies and updates | a header encodes to the same bytes, and both readers of updates agree |
 //! | `frames` | frames of members and joiners, and what they contain | what was decoded survives a round trip |
@@ -33,13 +33,13 @@ pub struct Target {
 
 /// All targets.
 pub const TARGETS: [Target; 7] = [
-    target("answers", answers::answers, answers::seeds),
+    target("answers", answers::event_stream, answers::seeds),
     target("certificates", certificates::chain, certificates::seeds),
     target("datagrams", gossip::datagram, gossip::datagram_seeds),
     target("frames", gossip::frame, gossip::frame_seeds),
     target("messages", messages::connection, messages::seeds),
     target("pem", certificates::pem, certificates::pem_seeds),
-    target("strangers", strangers::talk, strangers::seeds),
+    target("strangers", strangers::drive_node, strangers::seeds),
 ];
 
 const fn target(name: &'static str, run: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>>) -> Target {

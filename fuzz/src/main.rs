@@ -27,8 +27,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     for target in TARGETS {
         let folder = corpus.join(target.name);
         fs::create_dir_all(&folder)?;
-        for (number, seed) in (target.seeds)().iter().enumerate() {
-            fs::write(folder.join(format!("seed-{number}")), seed)?;
+        for (index, seed) in (target.seeds)().iter().enumerate() {
+            fs::write(folder.join(format!("seed-{index}")), seed)?;
         }
         let mut files = Vec::new();
         for entry in fs::read_dir(&folder)? {
@@ -46,7 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         #[expect(clippy::disallowed_methods, reason = "the time is real")]
         let start = Instant::now();
         while start.elapsed() < Duration::from_secs(seconds) {
-            let input = change(&mut rng, &inputs);
+            let input = mutate(&mut rng, &inputs);
             if panic::catch_unwind(|| (target.run)(&input)).is_err() {
                 let file = folder.join(format!("broken-{seed}-{count}"));
                 fs::write(&file, input)?;
@@ -65,7 +65,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Returns a copy of one input with other bytes at some places, and perhaps with a part of another
 /// input at its end.
-fn change(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
+fn mutate(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
     let mut pick = || inputs.choose(rng).cloned().unwrap_or_default();
     let (mut input, other) = (pick(), pick());
     if rng.random_bool(0.3) {
@@ -73,8 +73,8 @@ fn change(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
         input.extend(&other[rng.random_range(0..=other.len())..]);
     }
     for _ in 0..rng.random_range(0..8) {
-        if let Some(place) = input.len().checked_sub(1) {
-            input[rng.random_range(0..=place)] = rng.random();
+        if let Some(last_index) = input.len().checked_sub(1) {
+            input[rng.random_range(0..=last_index)] = rng.random();
         }
     }
     input

@@ -2,23 +2,28 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use phalanx_gossip::wire::hello::Side;
-use phalanx_messages::wire::{Encoding, Failure, Frame, HEADER_LEN, Header, RequestHead};
-use phalanx_messages::{Compression, Event, Message, Outgoing, Read, Session, SessionOptions};
+use phalanx_messages::wire::{
+    HEADER_LEN, PayloadEncoding, RemoteFailure, RequestHead, SessionFrame, SessionFrameHeader,
+};
+use phalanx_messages::{
+    Compression, EncodedPayload, MessageSession, ReadOutcome, SendBuffer, SessionEvent,
+    SessionOptions,
+};
 use phalanx_time::Timestamp;
 
 /// Gives the bytes of a peer to a connection, and answers the calls and streams of the peer.
 pub fn connection(bytes: &[u8]) {
-    frames(bytes);
+    check_frames(bytes);
     let options = options();
     let now = Timestamp::default();
-    let mut session = Session::new(now, Side::Listener, options);
-    let mut out = Outgoing::default();
+    let mut session = MessageSession::new(now, Side::Listener, options);
+    let mut out = SendBuffer::default();
     let mut buffer = BytesMut::new();
-    for piece in bytes.chunks(1_000) {
-        buffer.put_slice(piece);
+    for chunk in bytes.chunks(1_000) {
+        buffer.put_slice(chunk);
         session.handle_bytes(now, &mut buffer);
         while let Some(event) = session.poll_event() {
-            answer(&mut session, now, event);
+            handle_event(&mut session, now, event);
         }
         session.poll_transmit(now, &mut out, 1 << 20);
         assert!(session.calls() <= options.calls_max as usize);
@@ -39,23 +44,23 @@ fn options() -> SessionOptions {
     }
 }
 
-fn answer(session: &mut Session, now: Timestamp, event: Event) {
+fn handle_event(session: &mut MessageSession, now: Timestamp, event: SessionEvent) {
     match event {
-        Event::Called(called) => {
-            let len = called.message.len();
-            let decoded = called.message.decode();
-            session.release(now, called.id);
-            let answer = match decoded {
+        SessionEvent::CallReceived(call) => {
+            let len = call.message.len();
+            let decoded = call.message.decode();
+            session.release(now, call.id);
+            let reply = match decoded {
                 Ok(payload) => {
                     assert_eq!(payload.len(), len);
-                    Ok(Message::plain(payload))
+                    Ok(EncodedPayload::plain(payload))
                 }
-                Err(_) => Err(Failure::HandlerFailed("unreadable".to_owned())),
+                Err(_) => Err(RemoteFailure::HandlerFailed("unreadable".to_owned())),
             };
-            session.answer(now, called.id, answer);
+            session.respond(now, call.id, reply);
         }
-        Event::Readable(id) => while let Ok(Read::Bytes(_)) = session.read(id) {},
-        Event::StreamOffered { id, .. } => {
+        SessionEvent::Readable(id) => while let Ok(ReadOutcome::Bytes(_)) = session.read(id) {},
+        SessionEvent::IncomingStream { id, .. } => {
             session.accept_stream(id);
         }
         _ => {}
@@ -63,26 +68,26 @@ fn answer(session: &mut Session, now: Timestamp, event: Event) {
 }
 
 /// Reads the frames without a connection.
-fn frames(mut bytes: &[u8]) {
-    while let Ok(Some(header)) = Header::decode(bytes) {
+fn check_frames(mut bytes: &[u8]) {
+    while let Ok(Some(header)) = SessionFrameHeader::decode(bytes) {
         let Some(payload) = bytes.get(HEADER_LEN..HEADER_LEN + header.len) else {
             return;
         };
         bytes = &bytes[HEADER_LEN + header.len..];
-        let Ok(frame) = Frame::decode(header.kind, Bytes::copy_from_slice(payload)) else {
+        let Ok(frame) = SessionFrame::decode(header.kind, Bytes::copy_from_slice(payload)) else {
             return;
         };
         let encoded = encode(header.id, &frame);
-        let again = Header::decode(&encoded)
+        let again = SessionFrameHeader::decode(&encoded)
             .expect("a header")
             .expect("all of it");
         assert_eq!((again.kind, again.id), (header.kind, header.id));
         let payload = Bytes::from(encoded).slice(HEADER_LEN..);
-        assert_eq!(Frame::decode(again.kind, payload), Ok(frame));
+        assert_eq!(SessionFrame::decode(again.kind, payload), Ok(frame));
     }
 }
 
-fn encode(id: u64, frame: &Frame) -> Vec<u8> {
+fn encode(id: u64, frame: &SessionFrame) -> Vec<u8> {
     let mut out = BytesMut::new();
     frame.encode_head(id, &mut out);
     out.extend_from_slice(frame.data().map_or(&[], |data| data));
@@ -94,7 +99,7 @@ fn encode(id: u64, frame: &Frame) -> Vec<u8> {
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let settings = options().settings();
-    let packed = Message::compressed(
+    let compressed = EncodedPayload::compressed(
         vec![7; 5_000].into(),
         Compression::Gzip,
         settings.compressions,
@@ -103,26 +108,26 @@ pub fn seeds() -> Vec<Vec<u8>> {
         subject: "subject".into(),
         wants_reply: true,
         remaining_ms: 1_000,
-        encoding: Encoding::Gzip,
+        encoding: PayloadEncoding::Gzip,
         len: 5_000,
-        wire_len: u32::try_from(packed.bytes.len()).expect("a short message"),
+        wire_len: u32::try_from(compressed.bytes.len()).expect("a short message"),
     };
     let plain = RequestHead {
-        encoding: Encoding::Plain,
+        encoding: PayloadEncoding::Plain,
         len: 4,
         wire_len: 4,
         ..head.clone()
     };
     let frames = [
-        (0, Frame::Settings(settings)),
-        (2, Frame::Request(head, packed.bytes)),
-        (4, Frame::Request(plain, "ca".into())),
-        (4, Frame::RequestMore("ll".into())),
-        (6, Frame::Open("stream".into())),
-        (6, Frame::Data("bytes".into())),
-        (6, Frame::Fin),
-        (0, Frame::Ping(1)),
-        (0, Frame::Drain),
+        (0, SessionFrame::Settings(settings)),
+        (2, SessionFrame::Request(head, compressed.bytes)),
+        (4, SessionFrame::Request(plain, "ca".into())),
+        (4, SessionFrame::RequestMore("ll".into())),
+        (6, SessionFrame::Open("stream".into())),
+        (6, SessionFrame::Data("bytes".into())),
+        (6, SessionFrame::Fin),
+        (0, SessionFrame::Ping(1)),
+        (0, SessionFrame::Shutdown),
     ];
     vec![
         frames

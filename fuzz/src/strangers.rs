@@ -19,24 +19,26 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use phalanx_gossip::member::{MemberId, Metadata, Role};
-use phalanx_gossip::swim::{Params, PortState};
+use phalanx_gossip::swim::{PortState, SwimConfig};
 use phalanx_gossip::wire::frame::{
     FRAME_HEADER_LEN, FRAME_MAGIC, FRAME_VERSION, Frame, FrameHeader,
 };
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::admission::{DialBack, LinkChange, LinkId, OpenedLink};
-use phalanx_protocol::membership::{ExpiredMember, LocalMember, Membership, Options, Output};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
+use phalanx_protocol::membership::{
+    CertExpiryPolicy, LocalMember, Membership, MembershipOptions, Output,
+};
 use phalanx_protocol::seal::Seed;
 use phalanx_time::Timestamp;
 
 /// Gives all steps in the bytes to one node.
-pub fn talk(mut bytes: &[u8]) {
-    let mut host = Host::new(0);
+pub fn drive_node(mut bytes: &[u8]) {
+    let mut host = FuzzNode::new(0);
     host.core.join(host.now, &[]);
     host.outputs();
-    while let Some(step) = Step::read(&mut bytes) {
-        host.take(&step);
+    while let Some(step) = FuzzStep::read(&mut bytes) {
+        host.apply(&step);
         let outputs = host.outputs();
         assert!(
             outputs.len() <= OUTPUTS_MAX,
@@ -46,7 +48,7 @@ pub fn talk(mut bytes: &[u8]) {
     }
     // The node must work after any input.
     for _ in 0..100 {
-        host.take(&Step::Time(1_000));
+        host.apply(&FuzzStep::Time(1_000));
         host.outputs();
     }
 }
@@ -57,24 +59,28 @@ const OUTPUTS_MAX: usize = 10_000;
 
 /// An input of a node.
 #[derive(Clone, Debug)]
-enum Step {
+enum FuzzStep {
     Datagram(Vec<u8>),
     Opened(u8),
     Frame(u8, u8, Vec<u8>),
-    Gone(u8),
+    Closed(u8),
     Time(u16),
     Port(u8, bool),
 }
 
-impl Step {
+impl FuzzStep {
     fn read(bytes: &mut &[u8]) -> Option<Self> {
-        Some(match byte(bytes)? % 6 {
-            0 => Self::Datagram(counted(bytes)?),
-            1 => Self::Opened(byte(bytes)?),
-            2 => Self::Frame(byte(bytes)?, byte(bytes)?, counted(bytes)?),
-            3 => Self::Gone(byte(bytes)?),
-            4 => Self::Time(u16::from_be_bytes([byte(bytes)?, byte(bytes)?])),
-            _ => Self::Port(byte(bytes)?, byte(bytes)? != 0),
+        Some(match read_byte(bytes)? % 6 {
+            0 => Self::Datagram(read_length_prefixed(bytes)?),
+            1 => Self::Opened(read_byte(bytes)?),
+            2 => Self::Frame(
+                read_byte(bytes)?,
+                read_byte(bytes)?,
+                read_length_prefixed(bytes)?,
+            ),
+            3 => Self::Closed(read_byte(bytes)?),
+            4 => Self::Time(u16::from_be_bytes([read_byte(bytes)?, read_byte(bytes)?])),
+            _ => Self::Port(read_byte(bytes)?, read_byte(bytes)? != 0),
         })
     }
 
@@ -89,7 +95,7 @@ impl Step {
                 payload
             }
             Self::Opened(link) => return out.extend([1, *link]),
-            Self::Gone(link) => return out.extend([3, *link]),
+            Self::Closed(link) => return out.extend([3, *link]),
             Self::Time(millis) => {
                 out.push(4);
                 return out.extend(millis.to_be_bytes());
@@ -105,33 +111,33 @@ impl Step {
     }
 }
 
-fn byte(bytes: &mut &[u8]) -> Option<u8> {
+fn read_byte(bytes: &mut &[u8]) -> Option<u8> {
     let (first, rest) = bytes.split_first()?;
     *bytes = rest;
     Some(*first)
 }
 
 /// Returns as many bytes as the first two bytes say, or all bytes if there are fewer.
-fn counted(bytes: &mut &[u8]) -> Option<Vec<u8>> {
-    let len = u16::from_be_bytes([byte(bytes)?, byte(bytes)?]);
-    let (counted, rest) = bytes.split_at(usize::from(len).min(bytes.len()));
+fn read_length_prefixed(bytes: &mut &[u8]) -> Option<Vec<u8>> {
+    let len = u16::from_be_bytes([read_byte(bytes)?, read_byte(bytes)?]);
+    let (payload, rest) = bytes.split_at(usize::from(len).min(bytes.len()));
     *bytes = rest;
-    Some(counted.to_vec())
+    Some(payload.to_vec())
 }
 
 /// A node that is driven according to its contract.
-struct Host {
+struct FuzzNode {
     now: Timestamp,
     wakeup: Option<Timestamp>,
     core: Membership,
-    dialling: BTreeMap<LinkId, SocketAddr>,
+    dialing: BTreeMap<LinkId, SocketAddr>,
     open: BTreeSet<LinkId>,
-    over: BTreeSet<LinkId>,
+    used_links: BTreeSet<LinkId>,
 }
 
-impl Host {
+impl FuzzNode {
     fn new(number: u8) -> Self {
-        let options = Options {
+        let options = MembershipOptions {
             local: LocalMember {
                 id: MemberId::new(&number.to_string()).expect("an id"),
                 role: Role::Broker,
@@ -144,15 +150,15 @@ impl Host {
             cluster: "fuzz".to_owned(),
             cluster_id: None,
             certificate: None,
-            params: Params::lan(),
+            params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(15),
-            dial_back: DialBack::Any,
+            dial_back: DialBackPolicy::Any,
             key_rotation: None,
             join_retry_refused: false,
-            ready_apart: false,
+            ready_on_tls_mismatch: false,
             ready_members: 1,
             token: None,
-            expired_member: ExpiredMember::Keep,
+            expired_member: CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
         };
@@ -161,22 +167,22 @@ impl Host {
             now,
             wakeup: None,
             core: Membership::new(now, options, Seed::new([number; 32])),
-            dialling: BTreeMap::new(),
+            dialing: BTreeMap::new(),
             open: BTreeSet::new(),
-            over: BTreeSet::new(),
+            used_links: BTreeSet::new(),
         }
     }
 
-    fn take(&mut self, step: &Step) {
+    fn apply(&mut self, step: &FuzzStep) {
         let (core, now) = (&mut self.core, self.now);
         match step {
             // The sender is always the other node, whatever the datagram contains.
-            Step::Datagram(payload) => drop(core.handle_datagram(now, addr(1), payload)),
-            Step::Opened(number) => {
+            FuzzStep::Datagram(payload) => drop(core.handle_datagram(now, addr(1), payload)),
+            FuzzStep::Opened(number) => {
                 let link = LinkId(u64::from(*number));
-                let (side, peer) = match self.dialling.remove(&link) {
+                let (side, peer) = match self.dialing.remove(&link) {
                     Some(peer) => (Side::Dialer, peer),
-                    None if link.is_dialed() || !self.over.insert(link) => return,
+                    None if link.is_dialed() || !self.used_links.insert(link) => return,
                     None => (Side::Listener, addr(1)),
                 };
                 self.open.insert(link);
@@ -188,30 +194,34 @@ impl Host {
                 };
                 core.handle_link(now, link, LinkChange::Opened(opened));
             }
-            Step::Frame(link, kind, payload) => {
+            FuzzStep::Frame(link, kind, payload) => {
                 let link = LinkId(u64::from(*link));
                 if let Some(frame) = frame(*kind, payload).filter(|_| self.open.contains(&link))
                     && core.handle_frame(now, link, frame).is_err()
                 {
                     self.open.remove(&link);
-                    core.handle_link(now, link, LinkChange::Closed(Code::ProtocolViolation));
+                    core.handle_link(
+                        now,
+                        link,
+                        LinkChange::Closed(RefusalCode::ProtocolViolation),
+                    );
                 }
             }
-            Step::Gone(link) => {
+            FuzzStep::Closed(link) => {
                 let link = LinkId(u64::from(*link));
-                if self.dialling.remove(&link).is_some() {
-                    core.handle_link(now, link, LinkChange::Failed(Code::Unreachable));
+                if self.dialing.remove(&link).is_some() {
+                    core.handle_link(now, link, LinkChange::Failed(RefusalCode::Unreachable));
                 } else if self.open.remove(&link) {
-                    core.handle_link(now, link, LinkChange::Closed(Code::Unreachable));
+                    core.handle_link(now, link, LinkChange::Closed(RefusalCode::Unreachable));
                 }
             }
-            Step::Time(millis) => {
+            FuzzStep::Time(millis) => {
                 self.now = now + Duration::from_millis(u64::from(*millis));
                 if self.wakeup.is_some_and(|at| at <= self.now) {
                     core.handle_timeout(self.now);
                 }
             }
-            Step::Port(check, is_closed) => {
+            FuzzStep::Port(check, is_closed) => {
                 let state = match is_closed {
                     true => PortState::Refused,
                     false => PortState::Open,
@@ -233,10 +243,10 @@ impl Host {
                 output => {
                     match &output {
                         Output::Open { link, addr, .. } => {
-                            self.dialling.insert(*link, *addr);
+                            self.dialing.insert(*link, *addr);
                         }
                         Output::Close(link) | Output::HandOver { link, .. } => {
-                            self.dialling.remove(link);
+                            self.dialing.remove(link);
                             self.open.remove(link);
                         }
                         _ => {}
@@ -262,9 +272,9 @@ fn frame(kind: u8, payload: &[u8]) -> Option<Frame> {
 /// Returns the record of a node that another one joins, probes for some seconds, and leaves.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
-    let mut hosts = [Host::new(0), Host::new(1)];
+    let mut hosts = [FuzzNode::new(0), FuzzNode::new(1)];
     // The other end of each connection.
-    let mut far = BTreeMap::new();
+    let mut remote_ends = BTreeMap::new();
     let mut accepted = [0, 0];
     let mut record = Vec::new();
     let mut steps = VecDeque::new();
@@ -277,14 +287,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
             let now = hosts[1].now;
             hosts[1].core.leave(now, now + Duration::from_secs(2));
         }
-        steps.extend([(0, Step::Time(50)), (1, Step::Time(50))]);
+        steps.extend([(0, FuzzStep::Time(50)), (1, FuzzStep::Time(50))]);
         while let Some((host, step)) = steps.pop_front() {
             if host == 0 {
                 step.write(&mut record);
             }
-            hosts[host].take(&step);
+            hosts[host].apply(&step);
             for host in 0..2 {
-                let there = 1 - host;
+                let other = 1 - host;
                 for output in hosts[host].outputs() {
                     match output {
                         Output::Resolve(contact) => {
@@ -292,28 +302,31 @@ pub fn seeds() -> Vec<Vec<u8>> {
                             hosts[host].core.handle_resolved(now, &contact, &[addr(0)]);
                         }
                         Output::Transmit { payload, .. } => {
-                            steps.push_back((there, Step::Datagram(payload)));
+                            steps.push_back((other, FuzzStep::Datagram(payload)));
                         }
                         Output::Open { link, .. } => {
-                            let end = LinkId::accepted(accepted[there]);
-                            accepted[there] += 1;
-                            far.insert((host, link), end);
-                            far.insert((there, end), link);
-                            steps.push_back((there, Step::Opened(number(end))));
-                            steps.push_back((host, Step::Opened(number(link))));
+                            let end = LinkId::accepted(accepted[other]);
+                            accepted[other] += 1;
+                            remote_ends.insert((host, link), end);
+                            remote_ends.insert((other, end), link);
+                            steps.push_back((other, FuzzStep::Opened(link_number(end))));
+                            steps.push_back((host, FuzzStep::Opened(link_number(link))));
                         }
                         Output::Send(link, frame) => {
                             let encoded = frame.encode().expect("the frame fits");
                             let payload = encoded[FRAME_HEADER_LEN..].to_vec();
-                            let end = number(far[&(host, link)]);
-                            steps.push_back((there, Step::Frame(end, encoded[3], payload)));
+                            let end = link_number(remote_ends[&(host, link)]);
+                            steps.push_back((other, FuzzStep::Frame(end, encoded[3], payload)));
                         }
                         Output::Close(link) => {
-                            steps.push_back((there, Step::Gone(number(far[&(host, link)]))));
+                            steps.push_back((
+                                other,
+                                FuzzStep::Closed(link_number(remote_ends[&(host, link)])),
+                            ));
                         }
                         Output::CheckPort { check, .. } => {
                             let check = u8::try_from(check).expect("few checks");
-                            steps.push_back((host, Step::Port(check, false)));
+                            steps.push_back((host, FuzzStep::Port(check, false)));
                         }
                         _ => {}
                     }
@@ -326,6 +339,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
     vec![record]
 }
 
-fn number(link: LinkId) -> u8 {
+fn link_number(link: LinkId) -> u8 {
     u8::try_from(link.0).expect("few connections")
 }

@@ -1,4 +1,4 @@
-//! [`Guard`]: decides which requests are answered.
+//! [`Authorizer`]: decides which requests are answered.
 //! | path | allowed clients |
 //! |---|---|
 //! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the answer is only a status |
@@ -23,12 +23,12 @@ use std::sync::{PoisonError, RwLock};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use phalanx_config::Management;
+use phalanx_config::AdminConfig;
 use phalanx_protocol::seal::JoinToken;
-use phalanx_trust::ClientFault;
+use phalanx_trust::ClientHandshakeFailure;
 
 /// The paths that are always answered.
-const PROBES: [&str; 7] = [
+const PROBE_PATHS: [&str; 7] = [
     "/startup",
     "/ready",
     "/health",
@@ -38,22 +38,22 @@ const PROBES: [&str; 7] = [
     "/actuator/health/startup",
 ];
 /// The dashboard.
-const PAGE: &str = "/";
+const DASHBOARD_PATH: &str = "/";
 /// The paths that are always answered if the configuration allows it.
-const METRICS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
+const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
 
 /// Decides which requests are answered.
 #[derive(Debug)]
-pub(super) struct Guard {
+pub(super) struct Authorizer {
     token: RwLock<Option<JoinToken>>,
-    policy: Policy,
+    policy: AccessPolicy,
     hosts: BTreeSet<String>,
     scheme: &'static str,
 }
 
 /// The requests that need neither a token nor a certificate. The default allows none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Policy {
+pub(super) struct AccessPolicy {
     /// All clients may read metrics, with any host name.
     metrics_public: bool,
     /// Metrics need no credentials, but `Host` and `Origin` are validated.
@@ -62,20 +62,20 @@ pub(super) struct Policy {
     anonymous_api: bool,
 }
 
-impl Policy {
+impl AccessPolicy {
     /// Returns the policy for the addresses on which the management port and the port for metrics
     /// listen. The address of a client does not count, because a proxy can connect from loopback.
     pub(super) fn new(
-        options: &Management,
+        config: &AdminConfig,
         api_addr: Option<SocketAddr>,
         metrics_addr: Option<SocketAddr>,
     ) -> Self {
         let is_loopback = |addr: SocketAddr| addr.ip().to_canonical().is_loopback();
-        let anonymous_api = options.token.is_none() && api_addr.is_none_or(is_loopback);
+        let anonymous_api = config.token.is_none() && api_addr.is_none_or(is_loopback);
         Self {
-            metrics_public: options.metrics_public,
+            metrics_public: config.metrics_public,
             anonymous_metrics: anonymous_api
-                && !options.has_client_ca()
+                && !config.has_client_ca()
                 && metrics_addr.is_none_or(is_loopback),
             anonymous_api,
         }
@@ -84,7 +84,7 @@ impl Policy {
 
 /// The client, as far as the connection shows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Client {
+pub(super) struct ClientInfo {
     /// True if it has a certificate of a CA in `management.server.ssl.trustCertificate`.
     pub(super) has_certificate: bool,
     /// Its address.
@@ -93,7 +93,7 @@ pub(super) struct Client {
 
 /// The reason why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Denied {
+pub(super) enum DenyReason {
     /// It names an unknown host.
     ForeignHost,
     /// It comes from a page of another origin.
@@ -102,12 +102,12 @@ pub(super) enum Denied {
     NoToken,
 }
 
-impl Guard {
+impl Authorizer {
     /// Creates a guard. `hosts` are the known host names, in addition to IP addresses and
     /// `localhost`.
     pub(super) fn new(
         token: Option<JoinToken>,
-        policy: Policy,
+        policy: AccessPolicy,
         hosts: impl IntoIterator<Item = String>,
         is_tls: bool,
     ) -> Self {
@@ -127,52 +127,55 @@ impl Guard {
     }
 
     /// Decides whether a request is answered.
-    pub(super) fn judge(
+    pub(super) fn authorize(
         &self,
-        client: Client,
+        client: ClientInfo,
         (method, uri): (&Method, &Uri),
         headers: &HeaderMap,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), DenyReason> {
         let path = uri.path();
-        let is_reading = *method == Method::GET || *method == Method::HEAD;
-        if PROBES.contains(&path) && is_reading {
+        let is_read = *method == Method::GET || *method == Method::HEAD;
+        if PROBE_PATHS.contains(&path) && is_read {
             return Ok(());
         }
         let token = self.token.read().unwrap_or_else(PoisonError::into_inner);
-        let has_token = token.as_ref().is_some_and(|token| is_shown(token, headers));
+        let has_token = token
+            .as_ref()
+            .is_some_and(|token| has_bearer_token(token, headers));
         drop(token);
-        if METRICS.contains(&path) && is_reading {
+        if METRICS_PATHS.contains(&path) && is_read {
             if self.policy.metrics_public || client.has_certificate || has_token {
                 return Ok(());
             }
             if !self.policy.anonymous_metrics {
-                return Err(Denied::NoToken);
+                return Err(DenyReason::NoToken);
             }
         }
         let authority = authority(uri, headers)?;
         let host = authority.as_ref().map(Authority::host);
-        if host.is_some_and(|host| !self.is_ours(host)) {
-            return Err(Denied::ForeignHost);
+        if host.is_some_and(|host| !self.is_known_host(host)) {
+            return Err(DenyReason::ForeignHost);
         }
         let mut origins = headers.get_all(ORIGIN).iter();
         // Browsers send this header also in requests without an origin, such as those for pictures.
         let site = headers.get("sec-fetch-site");
         let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
         let mode = headers.get("sec-fetch-mode");
-        let is_visit = is_reading && path == PAGE && mode.is_some_and(|mode| mode == "navigate");
-        if origins.any(|origin| !self.is_own(origin.as_bytes(), authority.as_ref()))
-            || (is_foreign && !is_visit)
+        let is_navigation =
+            is_read && path == DASHBOARD_PATH && mode.is_some_and(|mode| mode == "navigate");
+        if origins.any(|origin| !self.is_same_origin(origin.as_bytes(), authority.as_ref()))
+            || (is_foreign && !is_navigation)
         {
-            return Err(Denied::ForeignOrigin);
+            return Err(DenyReason::ForeignOrigin);
         }
-        if has_token || self.policy.anonymous_api || (path == PAGE && is_reading) {
+        if has_token || self.policy.anonymous_api || (path == DASHBOARD_PATH && is_read) {
             Ok(())
         } else {
-            Err(Denied::NoToken)
+            Err(DenyReason::NoToken)
         }
     }
 
-    fn is_ours(&self, host: &str) -> bool {
+    fn is_known_host(&self, host: &str) -> bool {
         let host = host
             .trim_matches(['[', ']'])
             .trim_end_matches('.')
@@ -186,7 +189,7 @@ impl Guard {
     }
 
     /// Returns whether an origin belongs to a page of this server.
-    fn is_own(&self, origin: &[u8], authority: Option<&Authority>) -> bool {
+    fn is_same_origin(&self, origin: &[u8], authority: Option<&Authority>) -> bool {
         authority.is_some_and(|authority| {
             format!("{}://{authority}", self.scheme)
                 .as_bytes()
@@ -197,43 +200,43 @@ impl Guard {
 
 /// Returns whether the request has the token. It compares proofs instead of tokens, so that the
 /// time does not depend on the token.
-fn is_shown(token: &JoinToken, headers: &HeaderMap) -> bool {
-    let shown = headers.get(AUTHORIZATION);
-    let shown = shown.and_then(|value| value.to_str().ok()?.split_once(' '));
-    shown.is_some_and(|(scheme, shown)| {
-        let shown = JoinToken::new(shown);
+fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
+    let presented = headers.get(AUTHORIZATION);
+    let presented = presented.and_then(|value| value.to_str().ok()?.split_once(' '));
+    presented.is_some_and(|(scheme, presented)| {
+        let presented = JoinToken::new(presented);
         scheme.eq_ignore_ascii_case("bearer")
-            && shown.is_ok_and(|shown| token.verify(b"", &shown.prove(b"")))
+            && presented.is_ok_and(|presented| token.verify(b"", &presented.prove(b"")))
     })
 }
 
-impl Denied {
+impl DenyReason {
     pub(super) const ALL: [Self; 3] = [Self::ForeignHost, Self::ForeignOrigin, Self::NoToken];
 
     /// Returns the status of the answer, the label of the metric, and the mistake of the client.
-    pub(super) const fn explain(self) -> (StatusCode, &'static str, ClientFault) {
+    pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
         match self {
             Self::ForeignHost => (
                 StatusCode::MISDIRECTED_REQUEST,
                 "foreign_host",
-                ClientFault {
-                    what: "the host name does not belong to this server",
+                ClientHandshakeFailure {
+                    cause: "the host name does not belong to this server",
                     remedy: "use its IP address, or a name in its certificate",
                 },
             ),
             Self::ForeignOrigin => (
                 StatusCode::FORBIDDEN,
                 "foreign_origin",
-                ClientFault {
-                    what: "the request comes from a page of another origin",
+                ClientHandshakeFailure {
+                    cause: "the request comes from a page of another origin",
                     remedy: "open the dashboard of this server",
                 },
             ),
             Self::NoToken => (
                 StatusCode::UNAUTHORIZED,
                 "no_token",
-                ClientFault {
-                    what: "the request has no token, or a wrong one",
+                ClientHandshakeFailure {
+                    cause: "the request has no token, or a wrong one",
                     remedy: "send management.server.token as a bearer token; for metrics, a client certificate of a CA in \
                              management.server.ssl.trustCertificate or metricsPublic will do",
                 },
@@ -243,22 +246,22 @@ impl Denied {
 }
 
 /// Returns the host in the request, or `None` if there is none. Browsers always send one.
-fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, Denied> {
-    let mut named = headers.get_all(HOST).iter();
+fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyReason> {
+    let mut hosts = headers.get_all(HOST).iter();
     let read = |host: &HeaderValue| Authority::try_from(host.as_bytes());
-    let first = named.next().map(read).transpose();
-    match (first, named.next()) {
+    let first = hosts.next().map(read).transpose();
+    match (first, hosts.next()) {
         (Ok(host), None) => Ok(uri.authority().cloned().or(host)),
-        _ => Err(Denied::ForeignHost),
+        _ => Err(DenyReason::ForeignHost),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use axum::http::HeaderName;
-    use phalanx_config::{ClientCertificates, ManagementTls};
+    use phalanx_config::{AdminTlsConfig, ClientCertConfig};
     use phalanx_node::TokenSource;
-    use phalanx_trust::TrustOptions;
+    use phalanx_trust::TlsConfig;
 
     use super::*;
 
@@ -312,18 +315,18 @@ mod tests {
         open | GET /members | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-site | ForeignOrigin
         open | GET / | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | Ok";
 
-    fn options(has_token: bool, has_client_ca: bool, metrics_public: bool) -> Management {
-        Management {
-            token: has_token.then(|| TokenSource::Given(TOKEN.into())),
+    fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
+        AdminConfig {
+            token: has_token.then(|| TokenSource::Inline(TOKEN.into())),
             metrics_public,
-            tls: Some(ManagementTls {
-                trust: TrustOptions::default(),
-                clients: has_client_ca.then(|| ClientCertificates {
+            tls: Some(AdminTlsConfig {
+                trust: TlsConfig::default(),
+                clients: has_client_ca.then(|| ClientCertConfig {
                     authorities: "scrapers.pem".into(),
                     is_required: false,
                 }),
             }),
-            ..Management::default()
+            ..AdminConfig::default()
         }
     }
 
@@ -338,20 +341,22 @@ mod tests {
             for bits in 0..32 {
                 let [has_token, has_ca, is_public, sends_token, has_certificate] =
                     [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
-                let policy = Policy::new(&options(has_token, has_ca, is_public), api, metrics);
+                let policy =
+                    AccessPolicy::new(&admin_config(has_token, has_ca, is_public), api, metrics);
                 let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
-                let guard = Guard::new(token, policy, [], true);
+                let authorizer = Authorizer::new(token, policy, [], true);
                 let mut headers = HeaderMap::new();
                 if sends_token {
                     headers.insert(AUTHORIZATION, format!("Bearer {TOKEN}").parse().unwrap());
                 }
-                let client = Client {
+                let client = ClientInfo {
                     has_certificate,
                     addr: Some([127, 0, 0, 1].into()),
                 };
                 let verify = |method: Method, path: &str, is_allowed: bool| {
-                    let result = guard.judge(client, (&method, &path.parse().unwrap()), &headers);
-                    let expected = is_allowed.then_some(()).ok_or(Denied::NoToken);
+                    let result =
+                        authorizer.authorize(client, (&method, &path.parse().unwrap()), &headers);
+                    let expected = is_allowed.then_some(()).ok_or(DenyReason::NoToken);
                     assert_eq!(result, expected, "{path} {api:?} {metrics:?} {bits:05b}");
                 };
                 let is_authenticated = has_token && sends_token;
@@ -360,7 +365,7 @@ mod tests {
                     || has_certificate
                     || is_public
                     || (is_open && !has_ca && !is_remote(metrics));
-                for path in METRICS {
+                for path in METRICS_PATHS {
                     verify(Method::GET, path, may_scrape);
                     verify(Method::HEAD, path, may_scrape);
                 }
@@ -372,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn only_clients_that_may_ask_are_answered() {
+    fn authorizer_checks_token_host_and_origin() {
         for row in ROWS.trim().lines().map(str::trim) {
             let columns: Vec<_> = row.split(" | ").collect();
             let [server, request, headers, expected] = columns[..] else {
@@ -380,22 +385,26 @@ mod tests {
             };
             let has_token = ["token", "public"].contains(&server);
             let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
-            let policy = Policy::new(&options(has_token, false, server == "public"), None, None);
+            let policy = AccessPolicy::new(
+                &admin_config(has_token, false, server == "public"),
+                None,
+                None,
+            );
             let names = ["node-1".to_owned(), "*.phalanx.svc".to_owned()];
             let is_named = server == "named";
             let names = names.into_iter().filter(|_| is_named);
-            let guard = Guard::new(token, policy, names, is_named);
-            let mut shown = HeaderMap::new();
+            let authorizer = Authorizer::new(token, policy, names, is_named);
+            let mut header_map = HeaderMap::new();
             for (name, value) in headers.split("; ").filter_map(|it| it.split_once(": ")) {
                 let value = value.replace("TOKEN", TOKEN);
                 let name = HeaderName::try_from(name).unwrap();
-                shown.append(name, value.parse().unwrap());
+                header_map.append(name, value.parse().unwrap());
             }
             let (method, uri) = request.split_once(' ').unwrap();
             let request = (&method.parse().unwrap(), &uri.parse().unwrap());
-            let verdict = guard.judge(Client::default(), request, &shown);
-            let verdict = verdict.map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
-            assert_eq!(verdict, expected, "{row}");
+            let result = authorizer.authorize(ClientInfo::default(), request, &header_map);
+            let result = result.map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
+            assert_eq!(result, expected, "{row}");
         }
     }
 }

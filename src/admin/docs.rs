@@ -7,20 +7,26 @@ use schemars::generate::SchemaSettings;
 use serde_json::Value as Json;
 
 use super::api;
-use super::hold::hold;
+use super::hold::assert_doc_table;
 use super::view::*;
 use phalanx_gossip::event::Event;
 
 /// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates the document.
 #[test]
-fn the_openapi_document_has_the_paths_and_types_of_the_code() {
-    type Answers = (
+fn openapi_document_matches_routes_and_types() {
+    type Responses = (
         (CertificatesView, ConnectionView, ErrorView, EventView),
-        (EventsView, ExaminedView, KeysView, MemberView, MetadataView),
-        (MissedView, RefusalView, ReloadView, SettingView),
-        (SnapshotView, TopologyView, UntrustedView),
+        (
+            RecentEventsView,
+            PeerCheckView,
+            GossipKeysView,
+            MemberView,
+            MetadataView,
+        ),
+        (LaggedView, RefusalView, ReloadView, SettingView),
+        (SnapshotView, TopologyView, UntrustedMemberView),
     );
-    let found: Json = serde_json::from_str(api::DOCUMENT).unwrap();
+    let found: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
     let mut paths = api::routes().map(|(path, _)| path);
     paths.sort_unstable();
     assert!(found["paths"].as_object().unwrap().keys().eq(paths));
@@ -28,7 +34,7 @@ fn the_openapi_document_has_the_paths_and_types_of_the_code() {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
     let mut types = settings.into_generator();
-    types.subschema_for::<Answers>();
+    types.subschema_for::<Responses>();
     let mut expected = found.clone();
     expected["components"]["schemas"] = types.take_definitions(true).into();
     expected["info"]["version"] = env!("CARGO_PKG_VERSION").into();
@@ -46,8 +52,8 @@ fn the_openapi_document_has_the_paths_and_types_of_the_code() {
 }
 
 #[test]
-fn the_page_of_the_management_port_has_every_path() {
-    let document: Json = serde_json::from_str(api::DOCUMENT).unwrap();
+fn http_reference_lists_every_route() {
+    let document: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
     let mut table = String::from("\n| path | answers |\n|---|---|\n");
     for (path, operations) in document["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {
@@ -59,14 +65,14 @@ fn the_page_of_the_management_port_has_every_path() {
             writeln!(table, "| `{method}{path}` | {summary} |").unwrap();
         }
     }
-    hold("docs/reference/http.md", "paths", &(table + "\n"));
+    assert_doc_table("docs/reference/http.md", "paths", &(table + "\n"));
 }
 
 #[test]
-fn the_page_of_events_has_every_event() {
+fn events_reference_lists_every_event() {
     let mut table = String::from("\n| event | meaning |\n|---|---|\n");
     for (name, meaning) in Event::ALL {
         writeln!(table, "| `{name}` | {meaning} |").unwrap();
     }
-    hold("docs/reference/events.md", "events", &(table + "\n"));
+    assert_doc_table("docs/reference/events.md", "events", &(table + "\n"));
 }

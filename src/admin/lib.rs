@@ -51,24 +51,25 @@ use tokio::net::{TcpListener, lookup_host};
 use tokio::time::timeout;
 
 pub use view::{
-    CertificatesView, ClusterView, ConnectionView, DoubtView, ErrorView, EventView, EventsView,
-    ExaminedView, FormerView, KeysView, LinkView, MemberCertificateView, MemberView, MetadataView,
-    MissedView, NextCertificateView, PairView, RefusalView, ReloadView, SettingView, SnapshotView,
-    SourceView, SuspicionView, TlsView, TopologyView, UntrustedView, VotersView,
+    CertificatesView, ClusterView, ConnectionView, DistrustView, ErrorView, EventView,
+    GossipKeysView, LaggedView, LinkView, MemberCertificateView, MemberView, MetadataView,
+    NextCertificateView, PeerCheckView, PreviousAnchorView, ProbeStatsView, QuorumView,
+    RecentEventsView, RefusalView, ReloadView, SettingSourceView, SettingView, SnapshotView,
+    SuspicionView, TlsSessionView, TopologyView, UntrustedMemberView,
 };
 
 pub use metrics::LOG_LINES_LOST;
 
-use access::{Guard, Policy};
-use context::Context;
-use phalanx_config::{Configuration, Management};
+use access::{AccessPolicy, Authorizer};
+use context::AdminState;
+use phalanx_config::{AdminConfig, ReloadableConfig};
 use phalanx_node::{EventStream, Node, TokenLoadError, TokenSource};
 use phalanx_protocol::seal::JoinToken;
-use phalanx_trust::{LoadError, Material};
-use tls::Certificate;
+use phalanx_trust::{CertLoadError, CertSource};
+use tls::AdminCertificate;
 
 /// The name of the token in the log.
-const TOKEN: &str = "the token of the management server";
+const TOKEN_DESCRIPTION: &str = "the token of the management server";
 /// The longest time for resolving the name of the address.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -111,13 +112,13 @@ impl AdminError {
 
 phalanx_time::debug_as_text! { AdminError, remedy; }
 
-impl From<LoadError> for AdminError {
-    fn from(error: LoadError) -> Self {
-        let setting = match error.material {
-            Material::KeyStore => "management.server.ssl.keyStore",
-            Material::Passphrase => "management.server.ssl.certificatePrivateKeyPassword",
-            Material::PrivateKey => "management.server.ssl.certificatePrivateKey",
-            Material::TrustedCertificates => "management.server.ssl.trustCertificate",
+impl From<CertLoadError> for AdminError {
+    fn from(error: CertLoadError) -> Self {
+        let setting = match error.cert_source {
+            CertSource::KeyStore => "management.server.ssl.keyStore",
+            CertSource::Passphrase => "management.server.ssl.certificatePrivateKeyPassword",
+            CertSource::PrivateKey => "management.server.ssl.certificatePrivateKey",
+            CertSource::TrustedCertificates => "management.server.ssl.trustCertificate",
             _ => "management.server.ssl.certificate",
         };
         let problem = "the certificate of the management port";
@@ -146,54 +147,60 @@ impl From<TokenLoadError> for AdminError {
 
 /// The management port, which is open, but does not answer yet.
 #[derive(Debug)]
-pub struct Admin {
+pub struct AdminServer {
     /// The port for everything, and the port for metrics only.
     listeners: [Option<(TcpListener, SocketAddr)>; 2],
-    guard: Guard,
+    authorizer: Authorizer,
     /// The source of the token, and the token.
     token: Option<(TokenSource, JoinToken)>,
-    certificate: Option<Certificate>,
+    certificate: Option<AdminCertificate>,
     /// The prefix that is allowed before all paths.
     base_path: Option<String>,
 }
 
-impl Admin {
+impl AdminServer {
     /// Opens the management port. Do this before you start a node, because the port may be taken.
     ///
     /// # Errors
     ///
     /// [`AdminError`]. No port stays open.
-    pub async fn bind(options: &Management) -> Result<Self, AdminError> {
-        let all = options.port.map(|port| (options.address.as_str(), port));
+    pub async fn bind(config: &AdminConfig) -> Result<Self, AdminError> {
+        let api = config.port.map(|port| (config.address.as_str(), port));
         let settings = ["management.server.address", "management.server.port"];
-        let all = listen(all, settings, |ip| options.missing_guard(ip)).await?;
-        let metrics = options.metrics.as_ref();
+        let api = listen(api, settings, |ip| config.missing_auth(ip)).await?;
+        let metrics = config.metrics.as_ref();
         let metrics = metrics.map(|metrics| (metrics.address.as_str(), metrics.port));
         let settings = [
             "management.server.metrics.address",
             "management.server.metrics.port",
         ];
-        let metrics = listen(metrics, settings, |ip| options.missing_metrics_guard(ip)).await?;
-        let certificate = options.tls.as_ref().map(Certificate::load).transpose()?;
-        let token = options.token.as_ref();
-        let token = token.map(|token| token.load(TOKEN)).transpose()?;
+        let metrics = listen(metrics, settings, |ip| config.missing_metrics_auth(ip)).await?;
+        let certificate = config
+            .tls
+            .as_ref()
+            .map(AdminCertificate::load)
+            .transpose()?;
+        let token = config.token.as_ref();
+        let token = token
+            .map(|token| token.load(TOKEN_DESCRIPTION))
+            .transpose()?;
         let [api_addr, metrics_addr] =
-            [&all, &metrics].map(|listener| listener.as_ref().map(|(_, addr)| *addr));
-        let policy = Policy::new(options, api_addr, metrics_addr);
-        let guard = guard(options, policy, certificate.as_ref(), token.clone());
+            [&api, &metrics].map(|listener| listener.as_ref().map(|(_, addr)| *addr));
+        let policy = AccessPolicy::new(config, api_addr, metrics_addr);
+        let guard = build_authorizer(config, policy, certificate.as_ref(), token.clone());
         let is_remote = |(_, addr): &(_, SocketAddr)| !addr.ip().to_canonical().is_loopback();
-        if certificate.is_none() && all.as_ref().is_some_and(is_remote) {
+        if certificate.is_none() && api.as_ref().is_some_and(is_remote) {
             tracing::warn!(
                 "the management port has no certificate, so others can read its token and answers on the network. Set \
                  management.server.ssl.certificate, or set management.server.address to 127.0.0.1"
             );
         }
         Ok(Self {
-            listeners: [all, metrics],
-            guard,
-            token: options.token.clone().zip(token),
+            listeners: [api, metrics],
+            authorizer: guard,
+            token: config.token.clone().zip(token),
             certificate,
-            base_path: options.base_path.clone(),
+            base_path: config.base_path.clone(),
         })
     }
 
@@ -211,11 +218,16 @@ impl Admin {
         Some(*addr)
     }
 
-    /// Answers requests about `node` until the returned future is dropped. [`Node::start_watched`]
+    /// Answers requests about `node` until the returned future is dropped. [`Node::start_with_events`]
     /// returns the `events`. For a node that was configured in code, use
-    /// [`Configuration::default`]. `examples/dashboard.rs` is a whole program.
-    pub async fn serve(self, node: Node, events: EventStream, configuration: Arc<Configuration>) {
-        let context = Arc::new(Context::new(node, configuration));
+    /// [`ReloadableConfig::default`]. `examples/dashboard.rs` is a whole program.
+    pub async fn serve(
+        self,
+        node: Node,
+        events: EventStream,
+        configuration: Arc<ReloadableConfig>,
+    ) {
+        let context = Arc::new(AdminState::new(node, configuration));
         if let Err(error) = server::serve(self, context, events).await {
             tracing::error!(%error, "cannot start the thread of the management port");
         }
@@ -223,28 +235,28 @@ impl Admin {
 }
 
 /// Returns the rules for clients: the token, and the allowed host names.
-fn guard(
-    options: &Management,
-    policy: Policy,
-    certificate: Option<&Certificate>,
+fn build_authorizer(
+    config: &AdminConfig,
+    policy: AccessPolicy,
+    certificate: Option<&AdminCertificate>,
     token: Option<JoinToken>,
-) -> Guard {
+) -> Authorizer {
     let names = certificate.map(|certificate| certificate.hosts.clone());
     let hosts = names
         .unwrap_or_default()
         .into_iter()
-        .chain([options.address.clone()]);
-    Guard::new(token, policy, hosts, certificate.is_some())
+        .chain([config.address.clone()]);
+    Authorizer::new(token, policy, hosts, certificate.is_some())
 }
 
 /// Opens a port if it is wanted, unless other machines could reach it without a token. The settings
 /// are those of its host and its number.
 async fn listen(
-    wanted: Option<(&str, u16)>,
+    endpoint: Option<(&str, u16)>,
     [host_setting, port_setting]: [&'static str; 2],
-    missing_guard: impl Fn(IpAddr) -> Option<&'static str>,
+    missing_auth: impl Fn(IpAddr) -> Option<&'static str>,
 ) -> Result<Option<(TcpListener, SocketAddr)>, AdminError> {
-    let Some((host, port)) = wanted else {
+    let Some((host, port)) = endpoint else {
         return Ok(None);
     };
     let addr = resolve(host, port).await.map_err(|error| {
@@ -252,7 +264,7 @@ async fn listen(
         let remedy = "use an IP address, or correct the DNS";
         AdminError::new(host_setting, problem, remedy, Some(error.into()))
     })?;
-    if let Some(missing) = missing_guard(addr.ip()) {
+    if let Some(missing) = missing_auth(addr.ip()) {
         let variable = missing.replace('.', "_").to_uppercase();
         let problem = format!(
             "other machines can reach {addr} ({host:?}), so {missing} ({variable}) is required"

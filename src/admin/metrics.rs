@@ -2,52 +2,55 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::access::Denied;
-use super::context::{Context, Faults};
-use phalanx_node::metrics::{Kind, Row, text as exposition};
+use super::access::DenyReason;
+use super::context::{AdminState, RejectionCounts};
+use phalanx_node::metrics::{MetricDefinition, MetricKind, text as exposition};
 
 /// The number of lost lines of this process's log. The writer of the log counts them.
 pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
 /// The metrics of the management port, in the order of the page.
-const METRICS: &[Row<Context>] = &[
-    Row {
+const METRICS: &[MetricDefinition<AdminState>] = &[
+    MetricDefinition {
         name: "phalanx_cluster_size",
         labels: &[],
         help: "Expected number of brokers (clusterSize). Brokers only.",
-        read: Kind::Gauge(|context, put| {
-            if let Some(size) = context.configuration.settings().cluster_size() {
+        read: MetricKind::Gauge(|context, put| {
+            if let Some(size) = context.config.settings().cluster_size() {
                 put(&[], f64::from(size));
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_log_lines_lost_total",
         labels: &[],
         help: "Lost lines of the log, because its output is full, closed or blocked.",
-        read: Kind::Counter(|_, put| put(&[], LOG_LINES_LOST.load(Ordering::Relaxed) as f64)),
+        read: MetricKind::Counter(|_, put| put(&[], LOG_LINES_LOST.load(Ordering::Relaxed) as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_management_denied_total",
         labels: &["reason"],
         help: "Refused requests to the management port.",
-        read: Kind::Counter(|context, put| {
-            for (_, reason, fault) in Denied::ALL.map(Denied::explain) {
-                put(&[reason], context.faults.times(fault.what) as f64);
+        read: MetricKind::Counter(|context, put| {
+            for (_, reason, fault) in DenyReason::ALL.map(DenyReason::details) {
+                put(&[reason], context.rejections.count_of(fault.cause) as f64);
             }
-            put(&[Faults::BUSY], context.faults.times(Faults::BUSY) as f64);
+            put(
+                &[RejectionCounts::BUSY],
+                context.rejections.count_of(RejectionCounts::BUSY) as f64,
+            );
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_management_streams",
         labels: &[],
         help: "Open streams of events.",
-        read: Kind::Gauge(|context, put| put(&[], context.streams_open() as f64)),
+        read: MetricKind::Gauge(|context, put| put(&[], context.streams_open() as f64)),
     },
 ];
 
 /// Returns all metrics that have a value now, in the text format of Prometheus.
-pub(super) fn text(context: &Context) -> String {
+pub(super) fn text(context: &AdminState) -> String {
     let own = METRICS.iter().flat_map(|row| row.metrics(context));
     exposition(context.node.metrics().chain(own))
 }
@@ -57,23 +60,23 @@ mod tests {
     use std::fmt::Write;
 
     use super::*;
-    use crate::hold::hold;
+    use crate::hold::assert_doc_table;
     use phalanx_node::metrics::METRICS as OF_NODES;
 
     /// After a change of the table, `UPDATE_DOCS=1 cargo test the_page_of_metrics` updates the
     /// page.
     #[test]
-    fn the_page_of_metrics_has_every_metric() {
-        hold("docs/METRICS.md", "metrics", &table());
+    fn metrics_docs_list_every_metric() {
+        assert_doc_table("docs/METRICS.md", "metrics", &table());
     }
 
     #[test]
-    fn names_are_as_prometheus_has_them() {
-        fn check<R>(rows: &[Row<R>]) {
+    fn metric_names_follow_prometheus_conventions() {
+        fn check<R>(rows: &[MetricDefinition<R>]) {
             for row in rows {
                 assert!(row.name.starts_with("phalanx_"), "{}", row.name);
                 assert!(row.help.ends_with('.'), "{}: {}", row.name, row.help);
-                let is_counter = matches!(row.read, Kind::Counter(_));
+                let is_counter = matches!(row.read, MetricKind::Counter(_));
                 assert_eq!(row.name.ends_with("_total"), is_counter, "{}", row.name);
             }
         }
@@ -88,8 +91,8 @@ mod tests {
         text + "\n"
     }
 
-    fn add<R>(text: &mut String, rows: &[Row<R>]) {
-        for Row {
+    fn add<R>(text: &mut String, rows: &[MetricDefinition<R>]) {
+        for MetricDefinition {
             name,
             labels,
             help,
@@ -97,9 +100,9 @@ mod tests {
         } in rows
         {
             let kind = match read {
-                Kind::Counter(_) => "counter",
-                Kind::Gauge(_) => "gauge",
-                Kind::Histogram(_) => "histogram",
+                MetricKind::Counter(_) => "counter",
+                MetricKind::Gauge(_) => "gauge",
+                MetricKind::Histogram(_) => "histogram",
             };
             let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
             writeln!(

@@ -24,14 +24,14 @@ use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 
-use super::access::Client;
-use super::context::{Context, Faults};
-use super::tls::{Certificate, LOOK_INTERVAL};
-use super::{Admin, TOKEN, api};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_node::transport::room::{Room, SILENCE_MAX};
-use phalanx_node::{EventStream, Operator};
-use phalanx_trust::ClientFault;
+use super::access::ClientInfo;
+use super::context::{AdminState, RejectionCounts};
+use super::tls::{AdminCertificate, POLL_INTERVAL};
+use super::{AdminServer, TOKEN_DESCRIPTION, api};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::room::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
+use phalanx_node::{AdminHandle, EventStream};
+use phalanx_trust::ClientHandshakeFailure;
 
 /// The most open connections. A further one closes another connection of the client that has the
 /// most. Therefore no client can keep the server from answering health checks.
@@ -47,30 +47,30 @@ const HEAD_LEN_MAX: usize = 16 * 1024;
 /// The first byte of every TLS connection (RFC 8446 §5.1).
 const TLS_HANDSHAKE: u8 = 0x16;
 /// The pause after the system could not accept a connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves in another thread until the returned future is dropped. `events` has all events since the
 /// start of the node.
 pub(super) async fn serve(
-    admin: Admin,
-    context: Arc<Context>,
+    admin: AdminServer,
+    context: Arc<AdminState>,
     events: EventStream,
 ) -> io::Result<()> {
-    let Admin {
+    let AdminServer {
         listeners,
-        guard,
+        authorizer,
         token,
         certificate,
         base_path,
     } = admin;
-    let guard = Arc::new(guard);
-    let mut doors = Vec::new();
+    let authorizer = Arc::new(authorizer);
+    let mut ports = Vec::new();
     let routers = [api::router, api::metrics_router];
     for (listener, router) in listeners.into_iter().zip(routers) {
         let Some((listener, _)) = listener else {
             continue;
         };
-        let router = router(Arc::clone(&context), Arc::clone(&guard));
+        let router = router(Arc::clone(&context), Arc::clone(&authorizer));
         let router = match &base_path {
             Some(path) => Router::new()
                 .nest(path, router.clone())
@@ -78,7 +78,7 @@ pub(super) async fn serve(
             None => router,
         };
         // The socket belongs to the event queue of the other thread, so it is registered again.
-        doors.push((listener.into_std()?, router));
+        ports.push((listener.into_std()?, router));
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (alive, ended) = watch::channel(());
@@ -86,16 +86,21 @@ pub(super) async fn serve(
     thread.spawn(move || {
         runtime.block_on(async {
             let mut ended = ended;
-            let tls = certificate.as_ref().map(Certificate::current);
+            let tls = certificate.as_ref().map(AdminCertificate::current);
             let mut tasks = JoinSet::new();
-            for (listener, router) in doors {
+            for (listener, router) in ports {
                 tasks.spawn(accept(listener, router, tls.clone(), Arc::clone(&context)));
             }
-            if let Some((source, held)) = token {
-                let when = (LOOK_INTERVAL, Operator::new(&context.node).reload_asked());
+            if let Some((source, current)) = token {
+                let triggers = (
+                    POLL_INTERVAL,
+                    AdminHandle::new(&context.node).reload_signal(),
+                );
                 tasks.spawn(async move {
-                    let put = |token| guard.set_token(token);
-                    source.follow((TOKEN, held), when, put).await;
+                    let set_token = |token| authorizer.set_token(token);
+                    source
+                        .watch((TOKEN_DESCRIPTION, current), triggers, set_token)
+                        .await;
                     Ok(())
                 });
             }
@@ -107,7 +112,7 @@ pub(super) async fn serve(
             }
             tokio::select! {
                 _ = ended.changed() => {}
-                () = context.timeline.follow(events) => {
+                () = context.event_log.record_from(events) => {
                     // The node has ended, but requests about its last state are still answered.
                     let _ = ended.changed().await;
                 }
@@ -124,33 +129,33 @@ async fn accept(
     listener: std::net::TcpListener,
     router: Router,
     tls: Option<watch::Receiver<Arc<ServerConfig>>>,
-    context: Arc<Context>,
+    context: Arc<AdminState>,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
-    let room = Room::new(CONNECTIONS_MAX);
+    let connections = PendingHandshakes::new(CONNECTIONS_MAX);
     let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
             Some(_) = tasks.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) => {
-                    let place = room.enter(from.ip());
+                    let permit = connections.acquire(from.ip());
                     let tls = tls.as_ref().map(|tls| tls.borrow().clone());
                     let (router, context) = (router.clone(), Arc::clone(&context));
                     tasks.spawn(async move {
-                        let attend = async |stream| {
-                            if let Err(fault) = attend(stream, from.ip(), tls, router).await {
-                                context.faults.complain(fault, Some(from.ip()));
+                        let handler = async |stream| {
+                            if let Err(fault) = serve_connection(stream, from.ip(), tls, router).await {
+                                context.rejections.log_rejection(fault, Some(from.ip()));
                             }
                         };
-                        if let Err(Code::Busy) = place.answer(stream, SILENCE_MAX, attend).await {
-                            context.faults.count(Faults::BUSY);
+                        if let Err(RefusalCode::Busy) = permit.run_handshake(stream, FIRST_BYTE_TIMEOUT, handler).await {
+                            context.rejections.increment(RejectionCounts::BUSY);
                         }
                     });
                 }
                 Err(error) => {
                     tracing::debug!(%error, "the management port cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
         }
@@ -159,29 +164,29 @@ async fn accept(
 
 /// Serves a connection until it ends. Returns the client's mistake if the client gets no answer,
 /// and an operator can correct the mistake.
-async fn attend(
+async fn serve_connection(
     stream: TcpStream,
     from: IpAddr,
     tls: Option<Arc<ServerConfig>>,
     router: Router,
-) -> Result<(), ClientFault> {
+) -> Result<(), ClientHandshakeFailure> {
     let _ = stream.set_nodelay(true);
     let mut first = [0];
     if tls.is_none() && stream.peek(&mut first).await.is_ok() && first == [TLS_HANDSHAKE] {
-        return Err(ClientFault {
-            what: "the client uses TLS, but this port has plain HTTP",
+        return Err(ClientHandshakeFailure {
+            cause: "the client uses TLS, but this port has plain HTTP",
             remedy: "use http://, or set management.server.ssl.certificate",
         });
     }
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(WRITE_TIMEOUT));
     let stream = Box::pin(stream);
-    let mut client = Client {
+    let mut client = ClientInfo {
         has_certificate: false,
         addr: Some(from),
     };
     let Some(config) = tls else {
-        answer(stream, router.layer(Extension(client))).await;
+        serve_http(stream, router.layer(Extension(client))).await;
         return Ok(());
     };
     let handshake = TlsAcceptor::from(config).accept(stream);
@@ -189,15 +194,15 @@ async fn attend(
         Ok(Ok(stream)) => {
             // A wrong certificate would have ended the handshake.
             client.has_certificate = stream.get_ref().1.peer_certificates().is_some();
-            answer(stream, router.layer(Extension(client))).await;
+            serve_http(stream, router.layer(Extension(client))).await;
             Ok(())
         }
-        Ok(Err(error)) => ClientFault::of(&error).map_or(Ok(()), Err),
+        Ok(Err(error)) => ClientHandshakeFailure::from_io_error(&error).map_or(Ok(()), Err),
         Err(_) => Ok(()),
     }
 }
 
-async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, router: Router) {
+async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, router: Router) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
@@ -209,44 +214,44 @@ async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ro
 
 #[cfg(test)]
 mod tests {
-    use phalanx_config::{Configuration, Management};
+    use phalanx_config::{AdminConfig, ReloadableConfig};
     use phalanx_node::Node;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpSocket;
     use tokio::task::JoinSet;
 
     use super::*;
-    use crate::Admin;
+    use crate::AdminServer;
 
     /// The client opens its connections again at once. The probes come from another address, like
     /// those of a kubelet.
     #[tokio::test]
-    async fn silent_connections_leave_no_probe_unanswered() {
-        let options = Management {
+    async fn idle_connections_do_not_block_health_checks() {
+        let options = AdminConfig {
             port: Some(0),
-            ..Management::default()
+            ..AdminConfig::default()
         };
-        let admin = Admin::bind(&options).await.unwrap();
+        let admin = AdminServer::bind(&options).await.unwrap();
         let addr = admin.addr().unwrap();
         let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
         let config = builder.config().unwrap();
-        let (node, events) = Node::start_watched(config).await.unwrap();
+        let (node, events) = Node::start_with_events(config).await.unwrap();
         let watched = node.clone();
-        let server = tokio::spawn(admin.serve(watched, events, Arc::<Configuration>::default()));
+        let server = tokio::spawn(admin.serve(watched, events, Arc::<ReloadableConfig>::default()));
         let mut clients = JoinSet::new();
         for _ in 0..CONNECTIONS_MAX + 100 {
-            let mut silent = TcpStream::connect(addr).await.unwrap();
+            let mut idle = TcpStream::connect(addr).await.unwrap();
             clients.spawn(async move {
                 loop {
-                    let _ = silent.read(&mut [0]).await;
-                    silent = TcpStream::connect(addr).await.unwrap();
+                    let _ = idle.read(&mut [0]).await;
+                    idle = TcpStream::connect(addr).await.unwrap();
                 }
             });
         }
         for _ in 0..20 {
             // Kubernetes waits for a second by default.
-            let answered = timeout(Duration::from_secs(1), is_healthy(addr));
-            assert!(answered.await.expect("an answer in time").unwrap());
+            let response = timeout(Duration::from_secs(1), is_healthy(addr));
+            assert!(response.await.expect("an answer in time").unwrap());
         }
         drop(clients);
         node.abort().await;
@@ -258,8 +263,8 @@ mod tests {
         socket.bind(([127, 0, 0, 2], 0).into())?;
         let mut probe = socket.connect(addr).await?;
         probe.write_all(b"GET /health HTTP/1.0\r\n\r\n").await?;
-        let mut answer = String::new();
-        probe.read_to_string(&mut answer).await?;
-        Ok(answer.starts_with("HTTP/1.0 2"))
+        let mut response = String::new();
+        probe.read_to_string(&mut response).await?;
+        Ok(response.starts_with("HTTP/1.0 2"))
     }
 }

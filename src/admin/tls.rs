@@ -11,48 +11,48 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use phalanx_config::{ClientCertificates, ManagementTls};
+use phalanx_config::{AdminTlsConfig, ClientCertConfig};
 use phalanx_node::wall_clock;
-use phalanx_time::Chain;
-use phalanx_trust::{CertificateFacts, LoadError, Trust, TrustOptions, client_verifier};
+use phalanx_time::ErrorChain;
+use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext, client_verifier};
 
 /// The interval at which the files are checked for changes.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The present certificate.
 #[derive(Debug)]
-pub(super) struct Certificate {
-    options: TrustOptions,
-    clients: Option<ClientCertificates>,
-    contents: [u8; 32],
+pub(super) struct AdminCertificate {
+    options: TlsConfig,
+    clients: Option<ClientCertConfig>,
+    files_hash: [u8; 32],
     /// Its DNS names, IP addresses and common name.
     pub(super) hosts: Vec<String>,
     current: watch::Sender<Arc<ServerConfig>>,
 }
 
-impl Certificate {
+impl AdminCertificate {
     /// Reads the files.
     ///
     /// # Errors
     ///
-    /// [`LoadError`], as for the cluster's certificate.
-    pub(super) fn load(tls: &ManagementTls) -> Result<Self, LoadError> {
+    /// [`CertLoadError`], as for the cluster's certificate.
+    pub(super) fn load(tls: &AdminTlsConfig) -> Result<Self, CertLoadError> {
         let options = tls.trust.clone();
         let now = wall_clock();
         let clients = tls.clients.clone();
-        let (trust, warnings) = Trust::load(&options, now)?;
-        let serving = serving(&trust, clients.as_ref())?;
+        let (trust, warnings) = TlsContext::load(&options, now)?;
+        let server_config = build_server_config(&trust, clients.as_ref())?;
         for warning in warnings.iter().filter(|warning| !warning.is_about_peers()) {
             tracing::warn!("management port: {warning}");
         }
-        let facts = trust
+        let info = trust
             .chain()
             .first()
-            .and_then(|leaf| CertificateFacts::of(leaf));
+            .and_then(|leaf| CertificateInfo::of(leaf));
         Ok(Self {
-            hosts: facts.map(names).unwrap_or_default(),
-            contents: contents(&options, clients.as_ref()),
-            current: watch::Sender::new(serving),
+            hosts: info.map(host_names).unwrap_or_default(),
+            files_hash: hash_files(&options, clients.as_ref()),
+            current: watch::Sender::new(server_config),
             options,
             clients,
         })
@@ -68,24 +68,28 @@ impl Certificate {
     pub(super) async fn watch(mut self) {
         let mut last_error = String::new();
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let (options, clients) = (self.options.clone(), self.clients.clone());
             // A blocked disk must not delay the answers to health checks.
-            let looked = spawn_blocking(move || contents(&options, clients.as_ref())).await;
-            let Some(contents) = looked.ok().filter(|contents| self.contents != *contents) else {
+            let hashed = spawn_blocking(move || hash_files(&options, clients.as_ref())).await;
+            let Some(files_hash) = hashed
+                .ok()
+                .filter(|files_hash| self.files_hash != *files_hash)
+            else {
                 continue;
             };
-            let loaded = Trust::load(&self.options, wall_clock())
-                .and_then(|(trust, _)| Ok((serving(&trust, self.clients.as_ref())?, trust)));
+            let loaded = TlsContext::load(&self.options, wall_clock()).and_then(|(trust, _)| {
+                Ok((build_server_config(&trust, self.clients.as_ref())?, trust))
+            });
             match loaded {
-                Ok((serving, trust)) => {
-                    self.contents = contents;
+                Ok((server_config, trust)) => {
+                    self.files_hash = files_hash;
                     last_error.clear();
-                    self.current.send_replace(serving);
+                    self.current.send_replace(server_config);
                     tracing::info!(subject = %trust.subject(), "the management port uses a new certificate");
                 }
                 Err(error) => {
-                    let error = Chain(&error).to_string();
+                    let error = ErrorChain(&error).to_string();
                     // Wrong files are read again each time, because they may become right without a
                     // change.
                     if error != last_error {
@@ -99,25 +103,25 @@ impl Certificate {
 }
 
 /// Returns the names that clients may use for the server. Some clients know only the common name.
-fn names(facts: CertificateFacts) -> Vec<String> {
-    let mut names = facts.hosts;
-    names.extend(facts.common_name);
+fn host_names(info: CertificateInfo) -> Vec<String> {
+    let mut names = info.hosts;
+    names.extend(info.common_name);
     names
 }
 
 /// Returns settings for HTTP over TLS 1.3, without resumption.
-fn serving(
-    trust: &Trust,
-    clients: Option<&ClientCertificates>,
-) -> Result<Arc<ServerConfig>, LoadError> {
+fn build_server_config(
+    trust: &TlsContext,
+    clients: Option<&ClientCertConfig>,
+) -> Result<Arc<ServerConfig>, CertLoadError> {
     let verifier =
         clients.map(|clients| client_verifier(&clients.authorities, clients.is_required));
-    Ok(trust.serving(b"http/1.1", verifier.transpose()?))
+    Ok(trust.https_server_config(b"http/1.1", verifier.transpose()?))
 }
 
 /// Returns a hash of the files, which shows changes.
-fn contents(options: &TrustOptions, clients: Option<&ClientCertificates>) -> [u8; 32] {
-    let options = TrustOptions {
+fn hash_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> [u8; 32] {
+    let options = TlsConfig {
         trusted_certificates: clients.map(|clients| clients.authorities.clone()),
         ..options.clone()
     };

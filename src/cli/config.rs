@@ -5,54 +5,54 @@ use std::path::PathBuf;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
-use super::Exit;
+use super::ExitStatus;
 use super::output::{
-    Format, error_lines, print, print_json, report_error, report_warnings, table, warnings,
+    OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
 };
-use phalanx_config::schema::{self, Key};
-use phalanx_config::{ConfigError, Entry, Loaded, Problem, Shown};
+use phalanx_config::schema::{self, SettingKey};
+use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
 use phalanx_gossip::member::Role;
 
 /// Arguments of `phalanx config`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct ConfigArgs {
     #[command(subcommand)]
-    action: Action,
+    action: ConfigCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum ConfigCommand {
     /// Print each setting and where its value comes from.
-    Show(Input),
+    Show(ConfigInputArgs),
     /// Check the configuration. Exit with 2 if it has errors.
-    Check(Input),
+    Check(ConfigInputArgs),
     /// Print all environment variables with their defaults.
     Env {
         /// Only the variables for this section of the configuration.
         #[arg(long)]
-        section: Option<Section>,
+        section: Option<ConfigSection>,
         /// The form of the answer.
         #[arg(long, default_value = "human")]
-        format: Format,
+        format: OutputFormat,
     },
 }
 
 #[derive(Debug, clap::Args)]
-struct Input {
+struct ConfigInputArgs {
     /// The configuration file (default: only defaults and environment variables).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The section of the configuration.
     #[arg(long, default_value = "broker")]
-    section: Section,
+    section: ConfigSection,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// A section of the configuration.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Section {
+pub(super) enum ConfigSection {
     /// `zeebe.broker`
     Broker,
     /// `zeebe.gateway`
@@ -61,7 +61,7 @@ pub(super) enum Section {
 
 /// The answer of `check --format json`.
 #[derive(Serialize)]
-struct Verdict {
+struct ConfigCheckReport {
     ok: bool,
     errors: Vec<String>,
     warnings: Vec<String>,
@@ -81,61 +81,71 @@ struct VariableInfo {
 }
 
 /// Runs `phalanx config`.
-pub(super) fn run(args: Args) -> Exit {
+pub(super) fn run(args: ConfigArgs) -> ExitStatus {
     match args.action {
-        Action::Show(input) => show(&input),
-        Action::Check(input) => check(&input),
-        Action::Env { section, format } => env(section.map(Role::from), format),
+        ConfigCommand::Show(input) => show(&input),
+        ConfigCommand::Check(input) => check(&input),
+        ConfigCommand::Env { section, format } => env(section.map(Role::from), format),
     }
 }
 
-fn show(input: &Input) -> Exit {
+fn show(input: &ConfigInputArgs) -> ExitStatus {
     let loaded = match input.load() {
         Ok(loaded) => loaded,
         Err(error) => return report_error(&error),
     };
     report_warnings(&loaded.warnings);
-    let entries: Vec<Entry> = loaded.settings.entries().collect();
+    let entries: Vec<SettingEntry> = loaded.settings.entries().collect();
     match input.format {
-        Format::Human => print(&show_table(&entries)),
-        Format::Json => print_json(&entries),
+        OutputFormat::Human => print(&show_table(&entries)),
+        OutputFormat::Json => print_json(&entries),
     }
 }
 
-fn check(input: &Input) -> Exit {
-    let (exit, verdict) = match input.load() {
+fn check(input: &ConfigInputArgs) -> ExitStatus {
+    let (exit, report) = match input.load() {
         Ok(mut loaded) => {
             loaded.warnings.extend(loaded.missing_files());
             report_warnings(&loaded.warnings);
-            (Exit::Done, Verdict::new(Vec::new(), &loaded.warnings))
+            (
+                ExitStatus::Success,
+                ConfigCheckReport::new(Vec::new(), &loaded.warnings),
+            )
         }
         Err(error) => {
             let exit = report_error(&error);
-            (exit, Verdict::new(error_lines(&error), warnings(&error)))
+            (
+                exit,
+                ConfigCheckReport::new(error_lines(&error), warnings(&error)),
+            )
         }
     };
     let printed = match input.format {
-        Format::Json => print_json(&verdict),
-        Format::Human if verdict.ok => print("the configuration is valid"),
-        Format::Human => Exit::Done,
+        OutputFormat::Json => print_json(&report),
+        OutputFormat::Human if report.ok => print("the configuration is valid"),
+        OutputFormat::Human => ExitStatus::Success,
     };
-    if printed == Exit::Done { exit } else { printed }
+    if printed == ExitStatus::Success {
+        exit
+    } else {
+        printed
+    }
 }
 
-fn env(section: Option<Role>, format: Format) -> Exit {
-    let is_wanted = |key: &&Key| {
-        !key.row.is_foreign
+fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
+    let is_wanted = |key: &&SettingKey| {
+        !key.spec.is_foreign
             && (section.is_none() || key.section.is_none() || key.section == section)
     };
     let keys = schema::keys().iter().filter(is_wanted);
     match format {
-        Format::Human => print(&env_table(keys)),
-        Format::Json => print_json(&keys.map(VariableInfo::new).collect::<Vec<_>>()),
+        OutputFormat::Human => print(&env_table(keys)),
+        OutputFormat::Json => print_json(&keys.map(VariableInfo::new).collect::<Vec<_>>()),
     }
 }
 
-impl Input {
-    fn load(&self) -> Result<Loaded, ConfigError> {
+impl ConfigInputArgs {
+    fn load(&self) -> Result<LoadedConfig, ConfigError> {
         phalanx_config::load(
             self.section.into(),
             self.config.as_deref(),
@@ -144,41 +154,41 @@ impl Input {
     }
 }
 
-impl From<Section> for Role {
-    fn from(section: Section) -> Self {
+impl From<ConfigSection> for Role {
+    fn from(section: ConfigSection) -> Self {
         match section {
-            Section::Broker => Self::Broker,
-            Section::Gateway => Self::Gateway,
+            ConfigSection::Broker => Self::Broker,
+            ConfigSection::Gateway => Self::Gateway,
         }
     }
 }
 
-impl Verdict {
-    fn new(errors: Vec<String>, warnings: &[Problem]) -> Self {
+impl ConfigCheckReport {
+    fn new(errors: Vec<String>, warnings: &[Diagnostic]) -> Self {
         Self {
             ok: errors.is_empty(),
             errors,
-            warnings: warnings.iter().map(Problem::to_string).collect(),
+            warnings: warnings.iter().map(Diagnostic::to_string).collect(),
         }
     }
 }
 
 impl VariableInfo {
-    fn new(key: &'static Key) -> Self {
+    fn new(key: &'static SettingKey) -> Self {
         let underscored = key.underscore_variable();
         Self {
             variable: &key.variable,
             also: (underscored != key.variable).then_some(underscored),
             alias: key.aliases.first().map(|alias| schema::variable(alias)),
             key: &key.path,
-            default: Some(key.row.default).filter(|default| !default.is_empty()),
-            takes: key.takes(),
-            meaning: key.row.help,
+            default: Some(key.spec.default).filter(|default| !default.is_empty()),
+            takes: key.accepted_values(),
+            meaning: key.spec.help,
         }
     }
 }
 
-fn show_table(entries: &[Entry]) -> String {
+fn show_table(entries: &[SettingEntry]) -> String {
     let mut table = table(["key", "value", "source"]);
     for entry in entries {
         table.add_row([
@@ -190,12 +200,17 @@ fn show_table(entries: &[Entry]) -> String {
     table.trim_fmt()
 }
 
-fn env_table(keys: impl Iterator<Item = &'static Key>) -> String {
+fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
     let mut table = table(["variable", "default", "takes", "meaning"]);
     for key in keys {
-        let default = or_dash(key.row.default).to_owned();
-        let meaning = key.row.help.to_owned();
-        table.add_row([key.variable.clone(), default, key.takes(), meaning]);
+        let default = or_dash(key.spec.default).to_owned();
+        let meaning = key.spec.help.to_owned();
+        table.add_row([
+            key.variable.clone(),
+            default,
+            key.accepted_values(),
+            meaning,
+        ]);
     }
     format!(
         "{}\n\nYou can also write ..._NODE_ID for ..._NODEID. \
@@ -205,12 +220,12 @@ fn env_table(keys: impl Iterator<Item = &'static Key>) -> String {
     )
 }
 
-fn human(value: &Shown) -> String {
+fn human(value: &DisplayValue) -> String {
     match value {
-        Shown::EmptyList(_) => "[]".to_owned(),
-        Shown::Masked(mask) => (*mask).to_owned(),
-        Shown::None => "-".to_owned(),
-        Shown::Value(value) => value.to_string(),
+        DisplayValue::EmptyList(_) => "[]".to_owned(),
+        DisplayValue::Masked(mask) => (*mask).to_owned(),
+        DisplayValue::None => "-".to_owned(),
+        DisplayValue::Value(value) => value.to_string(),
     }
 }
 

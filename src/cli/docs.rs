@@ -8,11 +8,11 @@ use clap::{Arg, CommandFactory};
 
 use super::Cli;
 use super::exit::EXIT_CODES;
-use super::hold::hold;
-use phalanx_gossip::wire::refusal::Code;
+use super::hold::assert_doc_table;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 #[test]
-fn the_page_of_commands_has_every_command() {
+fn cli_reference_lists_every_command() {
     let mut cli = Cli::command();
     cli.build();
     let mut uses = BTreeMap::new();
@@ -21,16 +21,16 @@ fn the_page_of_commands_has_every_command() {
     let mut text = "\n## Common options\n\n".to_owned();
     text.extend(uses.keys().cloned());
     describe_all(&mut cli, &uses, &mut text);
-    hold("docs/reference/command-line.md", "commands", &(text + "\n"));
+    assert_doc_table("docs/reference/command-line.md", "commands", &(text + "\n"));
 }
 
 #[test]
-fn exit_codes_are_those_of_the_page() {
+fn cli_reference_lists_every_exit_code() {
     let mut table = String::from("\n| code | meaning |\n|---|---|\n");
     for (number, meaning) in EXIT_CODES {
         writeln!(table, "| {number} | {meaning} |").unwrap();
     }
-    hold(
+    assert_doc_table(
         "docs/reference/command-line.md",
         "exit codes",
         &(table + "\n"),
@@ -38,24 +38,24 @@ fn exit_codes_are_those_of_the_page() {
 }
 
 #[test]
-fn the_page_of_refusals_has_every_code() {
+fn refusal_reference_lists_every_code() {
     let mut table =
         String::from("\n| number | code | kind | meaning | what to do |\n|---|---|---|---|---|\n");
-    for code in Code::ALL {
+    for code in RefusalCode::ALL {
         let kind = match code.is_permanent() {
             true => "permanent",
             false => "passing",
         };
-        let (number, advice) = (code.number(), code.advice());
-        let meaning = capitalised(advice.meaning);
-        let remedy = capitalised(advice.remedy);
+        let (number, help) = (code.number(), code.help());
+        let meaning = capitalised(help.meaning);
+        let remedy = capitalised(help.remedy);
         writeln!(
             table,
             "| {number} | `{code}` | {kind} | {meaning}. | {remedy}. |"
         )
         .unwrap();
     }
-    hold("docs/reference/refusals.md", "refusals", &(table + "\n"));
+    assert_doc_table("docs/reference/refusals.md", "refusals", &(table + "\n"));
 }
 
 /// Counts the commands that have each option.
@@ -64,8 +64,8 @@ fn count_options(command: &clap::Command, uses: &mut BTreeMap<String, usize>) {
     for option in options.map(line) {
         *uses.entry(option).or_default() += 1;
     }
-    let below = command.get_subcommands();
-    below.for_each(|below| count_options(below, uses));
+    let subcommands = command.get_subcommands();
+    subcommands.for_each(|subcommands| count_options(subcommands, uses));
 }
 
 fn arguments(command: &clap::Command) -> impl Iterator<Item = &Arg> {
@@ -99,8 +99,8 @@ fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text:
 
 /// Adds a section for each subcommand, but not for `help`, which repeats the others.
 fn describe_all(command: &mut clap::Command, common: &BTreeMap<String, usize>, text: &mut String) {
-    let below = command.get_subcommands_mut();
-    for command in below.filter(|below| below.get_name() != "help") {
+    let subcommands = command.get_subcommands_mut();
+    for command in subcommands.filter(|subcommands| subcommands.get_name() != "help") {
         describe(command, common, text);
     }
 }

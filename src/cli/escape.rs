@@ -70,19 +70,19 @@ mod tests {
 
     use super::*;
 
-    const HOSTILE: &str = "é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
+    const MALICIOUS: &str = "é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
     const ESCAPED: &str = r"é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
 
     #[test]
-    fn nested_strings_and_keys_are_escaped() {
-        let mut value = json!({ HOSTILE: [1, { "a": HOSTILE }] });
+    fn escaping_covers_nested_json_strings_and_keys() {
+        let mut value = json!({ MALICIOUS: [1, { "a": MALICIOUS }] });
         strings(&mut value);
         assert_eq!(value, json!({ ESCAPED: [1, { "a": ESCAPED }] }));
     }
 
     #[test]
     fn escaped_json_keeps_its_value() {
-        let value = json!({ HOSTILE: [HOSTILE, "\\\u{9b}"] });
+        let value = json!({ MALICIOUS: [MALICIOUS, "\\\u{9b}"] });
         let text = json(&serde_json::to_string_pretty(&value).unwrap());
         assert!(!text.replace('\n', "").contains(is_control), "{text:?}");
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);

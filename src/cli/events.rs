@@ -2,56 +2,56 @@
 
 use std::io::{self, Write};
 
-use super::client::{self, ClientError, Follower, Message, Place};
-use super::output::{Format, answer, closed};
-use super::{Exit, escape};
-use phalanx_admin::{EventView, EventsView, SnapshotView};
+use super::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
+use super::output::{OutputFormat, print_result, stdout_closed};
+use super::{ExitStatus, escape};
+use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 
 /// Arguments of `phalanx events`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct EventsArgs {
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
     /// Go on with new events, until interrupted.
     #[arg(long, short)]
     follow: bool,
 }
 
 /// Runs `phalanx events`.
-pub(super) fn run(args: &Args) -> Exit {
-    client::run(ask(args))
+pub(super) fn run(args: &EventsArgs) -> ExitStatus {
+    client::run(print_events(args))
 }
 
-async fn ask(args: &Args) -> Result<Exit, ClientError> {
-    let place = &args.place;
+async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
+    let target = &args.target;
     if !args.follow {
-        let recent: EventsView = client::get_for_output(place, "/events/recent").await?;
+        let recent: RecentEventsView = client::get_for_output(target, "/events/recent").await?;
         let human = |events: &[EventView]| {
             let lines: Vec<_> = events.iter().map(line).collect();
             lines.join("\n")
         };
-        return Ok(answer(place.format, &recent.events[..], human));
+        return Ok(print_result(target.format, &recent.events[..], human));
     }
-    let mut follower = Follower::begin(&place.admin, place.format).await?;
+    let mut stream = SseClient::open(&target.admin, target.format).await?;
     loop {
         let message = tokio::select! {
-            message = follower.next() => message,
-            () = closed() => return Ok(Exit::Done),
+            message = stream.next() => message,
+            () = stdout_closed() => return Ok(ExitStatus::Success),
         };
-        let text = match place.format {
-            Format::Human => human(message),
-            Format::Json => {
+        let text = match target.format {
+            OutputFormat::Human => human(message),
+            OutputFormat::Json => {
                 (message.event == "happened").then(|| escape::json(&message.data.to_string()))
             }
         };
         let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
         if written.is_err() {
-            return Ok(Exit::Done);
+            return Ok(ExitStatus::Success);
         }
     }
 }
 
-fn human(Message { event, data }: Message) -> Option<String> {
+fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
     match event.as_str() {
         "happened" => Some(line(&serde_json::from_value(data).ok()?)),
         "missed" => Some("(some events were lost)".to_owned()),
@@ -69,7 +69,7 @@ fn human(Message { event, data }: Message) -> Option<String> {
 }
 
 fn line(event: &EventView) -> String {
-    let found = event.correlation.as_ref();
-    let found = found.map(|id| format!(" ({id})")).unwrap_or_default();
-    format!("{}  {}{found}", event.at, event.text)
+    let correlation = event.correlation.as_ref();
+    let correlation = correlation.map(|id| format!(" ({id})")).unwrap_or_default();
+    format!("{}  {}{correlation}", event.at, event.text)
 }

@@ -1,12 +1,12 @@
-//! [`Exit`]: the exit codes of commands.
+//! [`ExitStatus`]: the exit codes of commands.
 
 use std::process::ExitCode;
 
 /// An exit code. The numbers are part of the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub(crate) enum ExitStatus {
     /// 0: done.
-    Done,
+    Success,
     /// 1: the check failed.
     CheckFailed,
     /// 2: wrong usage, configuration or scenario.
@@ -23,27 +23,27 @@ pub(crate) enum Exit {
 
 /// The reason why a command ends, and its exit code.
 #[derive(Debug)]
-pub(super) struct Failure {
-    pub(super) exit: Exit,
+pub(super) struct CommandError {
+    pub(super) exit: ExitStatus,
     pub(super) text: String,
 }
 
-impl Failure {
-    pub(super) fn new(exit: Exit, text: impl Into<String>) -> Self {
+impl CommandError {
+    pub(super) fn new(exit: ExitStatus, text: impl Into<String>) -> Self {
         let text = text.into();
         Self { exit, text }
     }
 }
 
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
+impl From<ExitStatus> for ExitCode {
+    fn from(exit: ExitStatus) -> Self {
         Self::from(match exit {
-            Exit::Done => 0,
-            Exit::CheckFailed => 1,
-            Exit::Usage => 2,
-            Exit::CannotStart | Exit::NotRepeatable => 3,
-            Exit::Refused => 4,
-            Exit::Interrupted => 130,
+            ExitStatus::Success => 0,
+            ExitStatus::CheckFailed => 1,
+            ExitStatus::Usage => 2,
+            ExitStatus::CannotStart | ExitStatus::NotRepeatable => 3,
+            ExitStatus::Refused => 4,
+            ExitStatus::Interrupted => 130,
         })
     }
 }
@@ -68,23 +68,23 @@ pub(super) const EXIT_CODES: [(u8, &str); 6] = [
 ];
 
 /// Returns the exit codes as the end of the help.
-pub(super) fn legend() -> String {
+pub(super) fn exit_codes_help() -> String {
     let lines = EXIT_CODES.map(|(number, meaning)| format!("  {number:<5}{meaning}\n"));
     format!("Exit codes:\n{}", lines.concat().trim_end())
 }
 
 /// Prints the output of clap. Help and version are answers, and the rest are errors.
-pub(super) fn usage(error: &clap::Error) -> Exit {
+pub(super) fn usage(error: &clap::Error) -> ExitStatus {
     if error.to_string().contains("PRIVATE KEY") {
         // clap would repeat the argument, and the error may end in a log.
         eprintln!("error: an argument is the text of a private key; give the path of its file");
-        return Exit::Usage;
+        return ExitStatus::Usage;
     }
     // If the terminal is gone, nobody can read the error.
     let _ = error.print();
     if error.use_stderr() {
-        Exit::Usage
+        ExitStatus::Usage
     } else {
-        Exit::Done
+        ExitStatus::Success
     }
 }

@@ -2,41 +2,41 @@
 
 use clap::Subcommand;
 
-use super::Exit;
-use super::client::{self, Place};
-use super::output::answer;
-use phalanx_admin::KeysView;
+use super::ExitStatus;
+use super::client::{self, ClientArgs};
+use super::output::print_result;
+use phalanx_admin::GossipKeysView;
 
 /// Arguments of `phalanx keys`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct KeysArgs {
     #[command(subcommand)]
-    command: Command,
+    command: KeysCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum KeysCommand {
     /// Make a new gossip key. It replaces the old one when all members have it.
-    Rotate(Place),
+    Rotate(ClientArgs),
     /// Show the state of the gossip keys.
-    Show(Place),
+    Show(ClientArgs),
 }
 
 /// Runs `phalanx keys`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &KeysArgs) -> ExitStatus {
     client::run(async {
         match &args.command {
-            Command::Rotate(place) => {
-                let keys = client::post(place, "/keys/rotate").await?;
-                Ok(answer(place.format, &keys, human))
+            KeysCommand::Rotate(target) => {
+                let keys = client::post(target, "/keys/rotate").await?;
+                Ok(print_result(target.format, &keys, human))
             }
-            Command::Show(place) => client::show(place, "/keys", human).await,
+            KeysCommand::Show(target) => client::show(target, "/keys", human).await,
         }
     })
 }
 
-fn human(keys: &KeysView) -> String {
-    let KeysView {
+fn human(keys: &GossipKeysView) -> String {
+    let GossipKeysView {
         active_epoch,
         newest_epoch,
         held,

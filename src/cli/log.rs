@@ -11,9 +11,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 use super::clock::now;
-use super::outlet::Outlet;
+use super::outlet::NonBlockingWriter;
 use super::terminal::has_colour;
-use phalanx_time::Utc;
+use phalanx_time::UtcDateTime;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -26,17 +26,17 @@ pub(super) enum LogFormat {
 
 /// The log of this process. Clones write to the same one.
 #[derive(Clone, Debug)]
-pub(super) struct Log {
+pub(super) struct Logger {
     format: LogFormat,
-    stream: Outlet,
+    stream: NonBlockingWriter,
 }
 
-impl Log {
+impl Logger {
     /// Takes over standard error. Nothing else may write to it from now on.
     pub(super) fn new(format: LogFormat) -> Self {
         let log = Self {
             format,
-            stream: Outlet::new(io::stderr()),
+            stream: NonBlockingWriter::new(io::stderr()),
         };
         let panics = log.clone();
         panic::set_hook(Box::new(move |panic| {
@@ -48,7 +48,7 @@ impl Log {
         log
     }
 
-    /// Starts the log with the filter in the first of [`VARIABLES`] that is set. If the filter is
+    /// Starts the log with the filter in the first of [`FILTER_VARS`] that is set. If the filter is
     /// wrong, this returns an explanation, and nothing is logged.
     pub(super) fn start(&self) -> Result<(), String> {
         let stream = self.stream.clone();
@@ -67,27 +67,27 @@ impl Log {
 
     /// Logs the reason why the process ends. No filter suppresses it.
     pub(super) fn error(&self, text: &str) {
-        self.say("error", text);
+        self.write_line("error", text);
     }
 
     /// Logs a warning before the log has started.
     pub(super) fn warning(&self, text: &str) {
-        self.say("warning", text);
+        self.write_line("warning", text);
     }
 
     /// Waits a short time until everything is written.
-    pub(super) fn finish(&self) {
+    pub(super) fn flush(&self) {
         self.stream.finish();
     }
 
-    fn say(&self, level: &str, text: &str) {
+    fn write_line(&self, level: &str, text: &str) {
         match self.format {
-            LogFormat::Human => self.stream.say(format_args!("{level}: {text}")),
+            LogFormat::Human => self.stream.write_line(format_args!("{level}: {text}")),
             LogFormat::Json => {
                 let level = if level == "error" { "ERROR" } else { "WARN" };
-                let at = Utc(now()).to_string();
+                let at = UtcDateTime(now()).to_string();
                 self.stream
-                    .say(json!({ "timestamp": at, "level": level, "message": text }));
+                    .write_line(json!({ "timestamp": at, "level": level, "message": text }));
             }
         }
     }
@@ -96,7 +96,7 @@ impl Log {
 /// Reads which events are logged: a level, or `target=level`, with commas between.
 fn filter() -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
-    let mut variables = VARIABLES.into_iter();
+    let mut variables = FILTER_VARS.into_iter();
     let found = variables.find_map(|variable| Some((variable, set(variable)?)));
     let Some((variable, filter)) = found else {
         return Ok(Targets::new().with_default(LevelFilter::INFO));
@@ -115,4 +115,4 @@ fn filter() -> Result<Targets, String> {
     })
 }
 
-const VARIABLES: [&str; 2] = ["PHALANX_LOG", "RUST_LOG"];
+const FILTER_VARS: [&str; 2] = ["PHALANX_LOG", "RUST_LOG"];

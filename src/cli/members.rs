@@ -7,93 +7,97 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::Exit;
-use super::client::{self, ClientError, Place};
-use super::output::{Format, columns, print_json};
-use super::terminal::{Progress, by_state};
+use super::ExitStatus;
+use super::client::{self, ClientArgs, ClientError};
+use super::output::{OutputFormat, columns, print_json};
+use super::terminal::{ProgressLine, colour_by_state};
 use super::topology::{loss, round_trip};
 use phalanx_admin::{MemberView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 
 /// The pause between two questions to a node.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `phalanx members`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct MembersArgs {
     /// Wait until the node sees this member as alive, suspect, dead, left or unknown. May be
     /// repeated.
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
-    until: Vec<Wanted>,
+    until: Vec<MemberCondition>,
     /// The longest time to wait. After it, the exit code is 1.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     within: u64,
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
 }
 
 /// A member, and the state to wait for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Wanted {
+struct MemberCondition {
     id: MemberId,
     /// The state, or `None` if the node must not know the member.
     state: Option<MemberState>,
 }
 
 /// Runs `phalanx members`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &MembersArgs) -> ExitStatus {
     client::run(async {
         let mut missing = String::new();
         let within = Duration::from_secs(args.within);
-        let has_come = match timeout(within, wait(args, &mut missing)).await {
+        let is_met = match timeout(within, wait(args, &mut missing)).await {
             Ok(waited) => waited.map(|()| true)?,
             Err(_) => false,
         };
-        if !has_come {
+        if !is_met {
             eprintln!("error: after {} s, {missing}", args.within);
         }
-        let shown = match args.place.format {
-            Format::Human => client::show(&args.place, "/topology", human).await?,
+        let shown = match args.target.format {
+            OutputFormat::Human => client::show(&args.target, "/topology", human).await?,
             // The answer is printed unchanged, because a newer node may have more fields.
-            Format::Json => {
-                print_json(&client::get_for_output::<Value>(&args.place, "/members").await?)
+            OutputFormat::Json => {
+                print_json(&client::get_for_output::<Value>(&args.target, "/members").await?)
             }
         };
-        Ok(if has_come { shown } else { Exit::CheckFailed })
+        Ok(if is_met {
+            shown
+        } else {
+            ExitStatus::CheckFailed
+        })
     })
 }
 
 /// Waits until the node is ready and sees all members as wanted. `missing` has the conditions that
 /// are not met yet. A node that does not answer may still be starting, so it is asked again.
-async fn wait(args: &Args, missing: &mut String) -> Result<(), ClientError> {
-    let mut progress = Progress::default();
+async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientError> {
+    let mut progress = ProgressLine::default();
     while !args.until.is_empty() {
         *missing = match unmet(args).await {
             Ok(unmet) if unmet.is_empty() => break,
             Ok(unmet) => unmet,
-            Err(error) if error.is_final() => return Err(error),
+            Err(error) if error.is_permanent() => return Err(error),
             Err(error) if error.is_unavailable() => "the node is not ready".to_owned(),
             Err(error) => error.to_string(),
         };
-        progress.say(&format!("waiting: {missing}"));
-        sleep(PAUSE).await;
+        progress.update(&format!("waiting: {missing}"));
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Returns the conditions that are not met yet.
-async fn unmet(args: &Args) -> Result<String, ClientError> {
-    let seen: Vec<MemberView> = client::get(&args.place.admin, "/members").await?;
+async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
+    let seen: Vec<MemberView> = client::get(&args.target.admin, "/members").await?;
     let unmet = args.until.iter().filter_map(|wanted| wanted.unmet(&seen));
     let unmet = unmet.collect::<Vec<_>>().join(", ");
     if unmet.is_empty() {
         // A node is in its own view before it has joined.
-        client::probe(&args.place.admin, Method::GET, "/ready").await?;
+        client::probe(&args.target.admin, Method::GET, "/ready").await?;
     }
     Ok(unmet)
 }
 
-impl Wanted {
+impl MemberCondition {
     /// Returns the wanted and the present state, if they differ.
     fn unmet(&self, seen: &[MemberView]) -> Option<String> {
         let member = seen.iter().find(|member| member.id == self.id.as_str());
@@ -106,7 +110,7 @@ impl Wanted {
     }
 }
 
-impl FromStr for Wanted {
+impl FromStr for MemberCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -124,14 +128,14 @@ impl FromStr for Wanted {
 }
 
 fn human(topology: &TopologyView) -> String {
-    let (cluster, voters) = (&topology.cluster, voters(topology));
-    format!("{cluster}\n{voters}{}", table(topology))
+    let (cluster, quorum) = (&topology.cluster, quorum_line(topology));
+    format!("{cluster}\n{quorum}{}", table(topology))
 }
 
 /// Returns a line with the standing of the node. It is empty if the node does not ask the voters.
-pub(super) fn voters(topology: &TopologyView) -> String {
-    let voters = topology.voters.iter();
-    voters.map(|voters| format!("{voters}\n")).collect()
+pub(super) fn quorum_line(topology: &TopologyView) -> String {
+    let quorum = topology.voters.iter();
+    quorum.map(|quorum| format!("{quorum}\n")).collect()
 }
 
 /// Returns a table of all members and their connections to this node.
@@ -160,7 +164,7 @@ pub(super) fn table(topology: &TopologyView) -> String {
         "lost",
         "",
     ];
-    by_state(&columns(header, rows), members.map(|member| member.state))
+    colour_by_state(&columns(header, rows), members.map(|member| member.state))
 }
 
 /// Returns the most important remark on a member.
@@ -187,8 +191,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_awaited_is_an_id_and_a_state() {
-        let wanted = |text: &str| text.parse::<Wanted>();
+    fn until_flag_parses_member_id_and_state() {
+        let wanted = |text: &str| text.parse::<MemberCondition>();
         let dead = wanted("a=2=dead").unwrap();
         assert_eq!(
             (dead.id.as_str(), dead.state),

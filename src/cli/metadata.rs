@@ -7,38 +7,38 @@ use clap::builder::NonEmptyStringValueParser;
 use hyper::Method;
 use hyper::body::Bytes;
 
-use super::client::{self, ClientError, Place};
-use super::orders::{escaped, member_id};
-use super::output::{Format, answer, columns};
-use super::{Exit, escape};
+use super::client::{self, ClientArgs, ClientError};
+use super::orders::{parse_member_id, percent_encode};
+use super::output::{OutputFormat, columns, print_result};
+use super::{ExitStatus, escape};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
 
 /// The most characters of a value that a table shows.
 const VALUE_LEN_MAX: usize = 60;
 /// Asks for the original texts, because [`human`] has stricter escapes than the client.
-const UNESCAPED: Format = Format::Json;
+const UNESCAPED: OutputFormat = OutputFormat::Json;
 
 /// Arguments of `phalanx metadata`.
 #[derive(Debug, clap::Args)]
 // These options may also come before the subcommand.
 #[command(mut_arg("admin", |arg| arg.global(true)), mut_arg("format", |arg| arg.global(true)))]
-pub(super) struct Args {
+pub(super) struct MetadataArgs {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<MetadataCommand>,
     #[command(flatten)]
-    show: Show,
+    show: MetadataShowArgs,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum MetadataCommand {
     /// Remove a value from the metadata of the node.
     Remove {
         /// The key.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         #[command(flatten)]
-        place: Place,
+        target: ClientArgs,
     },
     /// Set a value in the metadata of the node, until the node ends. All members can read it.
     Set {
@@ -49,44 +49,48 @@ enum Command {
         /// KiB.
         value: String,
         #[command(flatten)]
-        place: Place,
+        target: ClientArgs,
     },
     /// Show the metadata of all live members. This is the default.
-    Show(Show),
+    Show(MetadataShowArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Show {
+struct MetadataShowArgs {
     /// Show only the metadata of this member.
-    #[arg(long, value_name = "ID", value_parser = member_id)]
+    #[arg(long, value_name = "ID", value_parser = parse_member_id)]
     of: Option<MemberId>,
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
 }
 
 /// Runs `phalanx metadata`.
-pub(super) fn run(args: Args) -> Exit {
-    let (place, method, key, value) = match (args.command, args.show) {
-        (Some(Command::Show(show)), _) | (None, show) => return client::run(all(&show)),
-        (Some(_), Show { of: Some(id), .. }) => {
+pub(super) fn run(args: MetadataArgs) -> ExitStatus {
+    let (target, method, key, value) = match (args.command, args.show) {
+        (Some(MetadataCommand::Show(show)), _) | (None, show) => {
+            return client::run(show_all(&show));
+        }
+        (Some(_), MetadataShowArgs { of: Some(id), .. }) => {
             eprintln!(
                 "error: a node can change only its own metadata. Use --admin to ask {id} itself"
             );
-            return Exit::Usage;
+            return ExitStatus::Usage;
         }
-        (Some(Command::Remove { key, place }), _) => (place, Method::DELETE, key, Vec::new()),
-        (Some(Command::Set { key, value, place }), _) => match read_value(value) {
-            Ok(value) => (place, Method::PUT, key, value),
+        (Some(MetadataCommand::Remove { key, target }), _) => {
+            (target, Method::DELETE, key, Vec::new())
+        }
+        (Some(MetadataCommand::Set { key, value, target }), _) => match read_value(value) {
+            Ok(value) => (target, Method::PUT, key, value),
             Err(error) => {
                 eprintln!("error: cannot read the value from standard input: {error}");
-                return Exit::CheckFailed;
+                return ExitStatus::CheckFailed;
             }
         },
     };
     client::run(async {
-        let path = format!("/metadata/{}", escaped(&key));
-        let own = client::ask(&place.admin, method, &path, value.into(), UNESCAPED).await?;
-        Ok(answer(place.format, &[own][..], human))
+        let path = format!("/metadata/{}", percent_encode(&key));
+        let own = client::request(&target.admin, method, &path, value.into(), UNESCAPED).await?;
+        Ok(print_result(target.format, &[own][..], human))
     })
 }
 
@@ -102,9 +106,11 @@ fn read_value(value: String) -> io::Result<Vec<u8>> {
     Ok(value)
 }
 
-async fn all(Show { of, place }: &Show) -> Result<Exit, ClientError> {
-    let mut all: Vec<MetadataView> = client::ask(
-        &place.admin,
+async fn show_all(
+    MetadataShowArgs { of, target }: &MetadataShowArgs,
+) -> Result<ExitStatus, ClientError> {
+    let mut all: Vec<MetadataView> = client::request(
+        &target.admin,
         Method::GET,
         "/metadata",
         Bytes::new(),
@@ -117,10 +123,10 @@ async fn all(Show { of, place }: &Show) -> Result<Exit, ClientError> {
             eprintln!(
                 "error: the node sees no live member with the id {id}. `phalanx members` shows all members"
             );
-            return Ok(Exit::CheckFailed);
+            return Ok(ExitStatus::CheckFailed);
         }
     }
-    Ok(answer(place.format, &all[..], human))
+    Ok(print_result(target.format, &all[..], human))
 }
 
 fn human(all: &[MetadataView]) -> String {
@@ -159,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_others_take_one_line_and_command_nothing() {
+    fn metadata_values_are_escaped_and_truncated() {
         assert_eq!(shortened("a\n'b'\u{1b}[2J"), "a\\n'b'\\u{1b}[2J");
         assert_eq!(
             shortened("\"\u{202e}\u{200b}é\""),

@@ -37,7 +37,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use exit::Exit;
+use exit::ExitStatus;
 
 use phalanx_gossip::member::Role;
 
@@ -53,56 +53,56 @@ pub(crate) fn run() -> ExitCode {
 
 /// Runs and watches cluster nodes. The settings have Zeebe's names.
 #[derive(Debug, Parser)]
-#[command(name = "phalanx", version, propagate_version = true, after_long_help = exit::legend())]
+#[command(name = "phalanx", version, propagate_version = true, after_long_help = exit::exit_codes_help())]
 struct Cli {
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum CliCommand {
     /// Run a broker. Its settings are in `zeebe.broker`.
-    #[command(before_help = node::ZEEBE)]
-    Broker(node::Args),
+    #[command(before_help = node::ZEEBE_NOTICE)]
+    Broker(node::RunArgs),
     /// Make, check and revoke certificates.
-    Certs(certs::Args),
+    Certs(certs::CertsArgs),
     /// Print a script that completes commands in a shell.
-    Completions(papers::Completions),
+    Completions(papers::CompletionsArgs),
     /// Show or check the configuration without starting a node.
-    Config(config::Args),
+    Config(config::ConfigArgs),
     /// Find out why a node cannot join. With --admin: test the connections between running members.
-    Doctor(doctor::Args),
+    Doctor(doctor::DoctorArgs),
     /// Show the events of a cluster. With --follow: go on with new ones.
-    Events(events::Args),
+    Events(events::EventsArgs),
     /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
     /// id.
-    Forget(orders::Forget),
+    Forget(orders::ForgetArgs),
     /// Run a gateway. It is a member like a broker, but its settings are in `zeebe.gateway`.
-    Gateway(node::Args),
+    Gateway(node::RunArgs),
     /// Show or rotate the gossip keys of a running cluster.
-    Keys(keys::Args),
+    Keys(keys::KeysArgs),
     /// Make a running node leave its cluster and end.
-    Leave(client::Place),
+    Leave(client::ClientArgs),
     /// Run a cluster on this machine, and show how its nodes see each other.
-    Local(local::Args),
+    Local(local::LocalArgs),
     /// Print the manual page. With --dir: write one for each command.
-    Man(papers::Manual),
+    Man(papers::ManArgs),
     /// Show the members that a running node sees.
-    Members(members::Args),
+    Members(members::MembersArgs),
     /// Show the metadata of all members, or change that of one node.
-    Metadata(metadata::Args),
+    Metadata(metadata::MetadataArgs),
     /// Exit with 0 if a running node is ready. For health checks.
-    Ready(client::Place),
+    Ready(client::ClientArgs),
     /// Simulate failures that a file describes, and check that the cluster survives them.
-    Simulate(simulate::Args),
+    Simulate(simulate::SimulateArgs),
     /// Watch the members and events of a running node.
-    Top(top::Args),
+    Top(top::TopArgs),
     /// Show connections and suspicions between members, as a running node sees them.
-    Topology(client::Place),
+    Topology(client::ClientArgs),
 }
 
-impl Command {
-    fn run(self) -> Exit {
+impl CliCommand {
+    fn run(self) -> ExitStatus {
         match self {
             Self::Broker(args) => node::run(Role::Broker, &args),
             Self::Certs(args) => certs::run(&args),
@@ -113,15 +113,15 @@ impl Command {
             Self::Forget(args) => orders::forget(&args),
             Self::Gateway(args) => node::run(Role::Gateway, &args),
             Self::Keys(args) => keys::run(&args),
-            Self::Leave(place) => orders::leave(&place),
+            Self::Leave(target) => orders::leave(&target),
             Self::Local(args) => local::run(&args),
             Self::Man(args) => papers::manual(&args),
             Self::Members(args) => members::run(&args),
             Self::Metadata(args) => metadata::run(args),
-            Self::Ready(place) => ready::run(&place),
+            Self::Ready(target) => ready::run(&target),
             Self::Simulate(args) => simulate::run(&args),
             Self::Top(args) => top::run(&args),
-            Self::Topology(place) => topology::run(&place),
+            Self::Topology(target) => topology::run(&target),
         }
     }
 }

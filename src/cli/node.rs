@@ -15,29 +15,29 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tracing::field::display;
 
-use super::Exit;
-use super::exit::Failure;
-use super::log::{Log, LogFormat};
+use super::ExitStatus;
+use super::exit::CommandError;
+use super::log::{LogFormat, Logger};
 use super::output::{error_lines, warnings};
-use super::signals::{Asked, Signals};
+use super::signals::{Signal, SignalListener};
 use super::{start_failure, systemd};
-use phalanx_admin::Admin;
-use phalanx_config::{Configuration, Loaded, ReconfigureError};
+use phalanx_admin::AdminServer;
+use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
-use phalanx_node::{Ended, Node, ReloadError};
+use phalanx_node::{Node, ReloadError, StopReason};
 
 /// The longest wait until other members acknowledge that this node leaves.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The introduction of the help of `phalanx broker`, because the name suggests a broker of Zeebe.
 /// The README says the same.
-pub(super) const ZEEBE: &str = "\
+pub(super) const ZEEBE_NOTICE: &str = "\
 Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
 It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers.";
 
 /// Arguments of `phalanx broker` and `phalanx gateway`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct RunArgs {
     /// The configuration file (default: only defaults and environment variables).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -52,17 +52,17 @@ pub(super) struct Args {
 }
 
 /// Runs a node of `role` until it has ended.
-pub(super) fn run(role: Role, args: &Args) -> Exit {
-    let log = Log::new(args.log_format);
-    let exit = run_with(&log, role, args).unwrap_or_else(|Failure { exit, text }| {
+pub(super) fn run(role: Role, args: &RunArgs) -> ExitStatus {
+    let log = Logger::new(args.log_format);
+    let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, text }| {
         log.error(&text);
         exit
     });
-    log.finish();
+    log.flush();
     exit
 }
 
-fn run_with(log: &Log, role: Role, args: &Args) -> Result<Exit, Failure> {
+fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
     let loaded =
         match phalanx_config::load(role, args.config.as_deref(), phalanx_config::environment()) {
             Ok(loaded) => loaded,
@@ -70,31 +70,36 @@ fn run_with(log: &Log, role: Role, args: &Args) -> Result<Exit, Failure> {
                 let warnings = warnings(&error).iter();
                 warnings.for_each(|warning| log.warning(&warning.to_string()));
                 error_lines(&error).iter().for_each(|line| log.error(line));
-                return Ok(Exit::Usage);
+                return Ok(ExitStatus::Usage);
             }
         };
     log.start()
-        .map_err(|text| Failure::new(Exit::Usage, text))?;
+        .map_err(|text| CommandError::new(ExitStatus::Usage, text))?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
     let runtime = runtime()?;
-    let exit = runtime.block_on(live(role, &loaded, args));
+    let exit = runtime.block_on(run_node(role, &loaded, args));
     // A thread may still resolve a name, but the result is not needed.
     runtime.shutdown_background();
     exit
 }
 
 /// Starts the threads for a node or a cluster.
-pub(super) fn runtime() -> Result<Runtime, Failure> {
+pub(super) fn runtime() -> Result<Runtime, CommandError> {
     Runtime::new().map_err(|error| {
         let text = format!("cannot start threads or an event queue: {error}");
-        Failure::new(Exit::CannotStart, text)
+        CommandError::new(ExitStatus::CannotStart, text)
     })
 }
 
-async fn live(role: Role, loaded: &Loaded, args: &Args) -> Result<Exit, Failure> {
-    let configuration = Configuration::new(role, args.config.as_deref(), loaded.settings.clone());
+async fn run_node(
+    role: Role,
+    loaded: &LoadedConfig,
+    args: &RunArgs,
+) -> Result<ExitStatus, CommandError> {
+    let configuration =
+        ReloadableConfig::new(role, args.config.as_deref(), loaded.settings.clone());
     let configuration = Arc::new(configuration);
     let node = start(role, loaded, Arc::clone(&configuration)).await?;
     serve(node, &configuration, args).await
@@ -104,26 +109,30 @@ async fn live(role: Role, loaded: &Loaded, args: &Args) -> Result<Exit, Failure>
 /// join.
 async fn start(
     role: Role,
-    loaded: &Loaded,
-    configuration: Arc<Configuration>,
-) -> Result<Node, Failure> {
+    loaded: &LoadedConfig,
+    configuration: Arc<ReloadableConfig>,
+) -> Result<Node, CommandError> {
     let (config, settings) = (&loaded.node, &loaded.settings);
-    let admin = match &loaded.management {
+    let admin = match &loaded.admin {
         Some(options) => {
-            let bound = Admin::bind(options).await;
-            Some(bound.map_err(|error| start_failure::of_admin(&error, settings))?)
+            let bound = AdminServer::bind(options).await;
+            Some(bound.map_err(|error| start_failure::from_admin_error(&error, settings))?)
         }
         None => None,
     };
-    let started = Node::start_watched(config.clone()).await;
-    let (node, events) = started.map_err(|error| start_failure::of_node(&error, role, settings))?;
+    let started = Node::start_with_events(config.clone()).await;
+    let (node, events) =
+        started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
     let tcp = match &config.security {
         Some(_) => "TLS 1.3 on every connection",
         None => "plaintext, because TLS is off",
     };
     let gossip = gossip_protection(config.udp, config.security.is_some());
-    let management = admin.as_ref().and_then(Admin::addr).map(display);
-    let metrics = admin.as_ref().and_then(Admin::metrics_addr).map(display);
+    let management = admin.as_ref().and_then(AdminServer::addr).map(display);
+    let metrics = admin
+        .as_ref()
+        .and_then(AdminServer::metrics_addr)
+        .map(display);
     tracing::info!(
         member = %node.local().record().id,
         cluster = %config.cluster,
@@ -151,19 +160,23 @@ const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
     }
 }
 
-async fn serve(node: Node, configuration: &Configuration, args: &Args) -> Result<Exit, Failure> {
-    let mut signals = Signals::new()?;
+async fn serve(
+    node: Node,
+    configuration: &ReloadableConfig,
+    args: &RunArgs,
+) -> Result<ExitStatus, CommandError> {
+    let mut signals = SignalListener::new()?;
     tokio::spawn(systemd::watch(node.clone()));
     let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
     loop {
         tokio::select! {
-            ended = node.stopped() => return conclude(&ended),
-            asked = signals.next() => match asked {
-                Asked::End(signal) => {
+            reason = node.stopped() => return exit_status(&reason),
+            received = signals.next() => match received {
+                Signal::Shutdown(signal) => {
                     tracing::info!(signal, "leaving the cluster; a second signal stops the process at once");
                     break;
                 }
-                Asked::Reload => reload(&node, configuration).await,
+                Signal::Reload => reload(&node, configuration).await,
             },
             () = &mut stdin_ended => {
                 tracing::info!("leaving the cluster, because standard input has ended");
@@ -173,18 +186,18 @@ async fn serve(node: Node, configuration: &Configuration, args: &Args) -> Result
     }
     systemd::stopping().await;
     tokio::select! {
-        ended = node.leave(PATIENCE) => conclude(&ended),
-        _ = signals.end() => Ok(Exit::Interrupted),
+        reason = node.leave(LEAVE_TIMEOUT) => exit_status(&reason),
+        _ = signals.next_shutdown() => Ok(ExitStatus::Interrupted),
     }
 }
 
 /// Reads the configuration and the certificate files again. The log has the result.
-async fn reload(node: &Node, configuration: &Configuration) {
+async fn reload(node: &Node, configuration: &ReloadableConfig) {
     match configuration.reload(node, true).await {
-        Err(ReconfigureError::Trust(ReloadError::NoFiles)) => {
+        Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
             tracing::info!("SIGHUP: this node has no certificate files to load");
         }
-        Err(ReconfigureError::Config(error)) => {
+        Err(ConfigReloadError::Config(error)) => {
             for line in error_lines(&error) {
                 tracing::error!(
                     "SIGHUP: the node keeps its settings and certificates, because of an error: {line}"
@@ -196,20 +209,22 @@ async fn reload(node: &Node, configuration: &Configuration) {
     }
 }
 
-fn conclude(ended: &Ended) -> Result<Exit, Failure> {
-    match ended {
-        Ended::Left { .. } => Ok(Exit::Done),
-        Ended::Refused { .. } => Err(Failure::new(Exit::Refused, ended.to_string())),
+fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
+    match reason {
+        StopReason::Left { .. } => Ok(ExitStatus::Success),
+        StopReason::Refused { .. } => {
+            Err(CommandError::new(ExitStatus::Refused, reason.to_string()))
+        }
         _ => {
             let text = "the node has stopped by itself. Its log has the reason";
-            Err(Failure::new(Exit::CheckFailed, text))
+            Err(CommandError::new(ExitStatus::CheckFailed, text))
         }
     }
 }
 
-/// Returns when standard input has ended. If `is_wanted` is false, it never returns.
-async fn stdin_ended(is_wanted: bool) {
-    if !is_wanted {
+/// Returns when standard input has ended. If `is_enabled` is false, it never returns.
+async fn stdin_ended(is_enabled: bool) {
+    if !is_enabled {
         return std::future::pending().await;
     }
     let (sender, ended) = oneshot::channel();

@@ -6,70 +6,70 @@ use hyper::Method;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::Exit;
-use super::client::{self, Place};
-use super::output::answer;
+use super::ExitStatus;
+use super::client::{self, ClientArgs};
+use super::output::print_result;
 use phalanx_gossip::member::MemberId;
 
 /// The longest time in which a node leaves and ends.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval between two checks whether the node still runs.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `phalanx forget`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Forget {
+pub(super) struct ForgetArgs {
     /// The member id.
-    #[arg(value_parser = member_id)]
+    #[arg(value_parser = parse_member_id)]
     id: MemberId,
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
 }
 
 /// Runs `phalanx leave`.
-pub(super) fn leave(place: &Place) -> Exit {
+pub(super) fn leave(target: &ClientArgs) -> ExitStatus {
     client::run(async {
-        client::probe(&place.admin, Method::POST, "/leave").await?;
+        client::probe(&target.admin, Method::POST, "/leave").await?;
         eprintln!("the node leaves its cluster");
         let gone = async {
-            while client::probe(&place.admin, Method::GET, "/health")
+            while client::probe(&target.admin, Method::GET, "/health")
                 .await
                 .is_ok()
             {
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        if timeout(PATIENCE, gone).await.is_err() {
-            eprintln!("error: the node still runs after {PATIENCE:?}. Its log has the reason");
-            return Ok(Exit::CheckFailed);
+        if timeout(STOP_TIMEOUT, gone).await.is_err() {
+            eprintln!("error: the node still runs after {STOP_TIMEOUT:?}. Its log has the reason");
+            return Ok(ExitStatus::CheckFailed);
         }
         let json = json!({ "left": true });
-        Ok(answer(place.format, &json, |_| {
+        Ok(print_result(target.format, &json, |_| {
             "the node has left".to_owned()
         }))
     })
 }
 
 /// Runs `phalanx forget`.
-pub(super) fn forget(Forget { id, place }: &Forget) -> Exit {
+pub(super) fn forget(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
     client::run(async {
-        let path = format!("/members/{}/forget", escaped(id.as_str()));
-        client::probe(&place.admin, Method::POST, &path).await?;
+        let path = format!("/members/{}/forget", percent_encode(id.as_str()));
+        client::probe(&target.admin, Method::POST, &path).await?;
         let human = format!("the node tells all others to remove {id}, and then removes it too");
         let json = json!({ "forgotten": id.as_str() });
-        Ok(answer(place.format, &json, |_| human))
+        Ok(print_result(target.format, &json, |_| human))
     })
 }
 
 /// Reads a member id from the command line.
-pub(super) fn member_id(text: &str) -> Result<MemberId, String> {
+pub(super) fn parse_member_id(text: &str) -> Result<MemberId, String> {
     MemberId::new(text).map_err(|error| error.to_string())
 }
 
 /// Writes a text as one segment of a path.
-pub(super) fn escaped(id: &str) -> String {
-    let keeps = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let escape = |byte: u8| match keeps(byte) {
+pub(super) fn percent_encode(id: &str) -> String {
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    let escape = |byte: u8| match is_unreserved(byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_one_segment_of_a_path() {
-        assert_eq!(escaped("gateway-1"), "gateway-1");
-        assert_eq!(escaped("a/b?c%"), "a%2Fb%3Fc%25");
+    fn path_segments_are_percent_encoded() {
+        assert_eq!(percent_encode("gateway-1"), "gateway-1");
+        assert_eq!(percent_encode("a/b?c%"), "a%2Fb%3Fc%25");
     }
 }

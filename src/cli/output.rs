@@ -12,13 +12,13 @@ use serde::Serialize;
 #[cfg(unix)]
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
-use super::{Exit, escape};
-use phalanx_config::{ConfigError, Problem};
-use phalanx_time::Chain;
+use super::{ExitStatus, escape};
+use phalanx_config::{ConfigError, Diagnostic};
+use phalanx_time::ErrorChain;
 
 /// The form of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
+pub(super) enum OutputFormat {
     /// Text for people.
     Human,
     /// JSON for programs.
@@ -26,23 +26,23 @@ pub(super) enum Format {
 }
 
 /// Prints each problem on its own line. The warnings come first, because they may explain it.
-pub(super) fn report_error(error: &ConfigError) -> Exit {
+pub(super) fn report_error(error: &ConfigError) -> ExitStatus {
     report_warnings(warnings(error));
     for line in error_lines(error) {
         eprintln!("error: {line}");
     }
-    Exit::Usage
+    ExitStatus::Usage
 }
 
 /// Prints each warning on its own line.
-pub(super) fn report_warnings(warnings: &[Problem]) {
+pub(super) fn report_warnings(warnings: &[Diagnostic]) {
     for warning in warnings {
         eprintln!("warning: {warning}");
     }
 }
 
 /// Returns the warnings that come with an error.
-pub(super) fn warnings(error: &ConfigError) -> &[Problem] {
+pub(super) fn warnings(error: &ConfigError) -> &[Diagnostic] {
     match error {
         ConfigError::Settings { warnings, .. } => warnings,
         _ => &[],
@@ -62,43 +62,43 @@ pub(super) fn error_lines(error: &ConfigError) -> Vec<String> {
 
 /// Returns an error with all its causes.
 pub(super) fn one_line(error: &dyn Error) -> String {
-    Chain(error).to_string()
+    ErrorChain(error).to_string()
 }
 
 /// Prints an answer for people or for programs.
-pub(super) fn answer<T: Serialize + ?Sized>(
-    format: Format,
-    answer: &T,
+pub(super) fn print_result<T: Serialize + ?Sized>(
+    format: OutputFormat,
+    value: &T,
     human: impl FnOnce(&T) -> String,
-) -> Exit {
+) -> ExitStatus {
     match format {
-        Format::Human => print(&human(answer)),
-        Format::Json => print_json(answer),
+        OutputFormat::Human => print(&human(value)),
+        OutputFormat::Json => print_json(value),
     }
 }
 
 /// Prints an answer as JSON.
-pub(super) fn print_json<T: Serialize + ?Sized>(answer: &T) -> Exit {
+pub(super) fn print_json<T: Serialize + ?Sized>(value: &T) -> ExitStatus {
     let json =
-        serde_json::to_string_pretty(answer).expect("answers have text keys and finite numbers");
+        serde_json::to_string_pretty(value).expect("answers have text keys and finite numbers");
     print(&escape::json(&json))
 }
 
 /// Prints an answer. If the reader has ended, as with `| head`, this is not a failure.
-pub(super) fn print(answer: &str) -> Exit {
-    match writeln!(io::stdout(), "{answer}") {
-        Ok(()) => Exit::Done,
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+pub(super) fn print(text: &str) -> ExitStatus {
+    match writeln!(io::stdout(), "{text}") {
+        Ok(()) => ExitStatus::Success,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitStatus::Success,
         Err(error) => {
             eprintln!("error: cannot write to standard output: {error}");
-            Exit::CheckFailed
+            ExitStatus::CheckFailed
         }
     }
 }
 
 /// Waits until standard output has no reader any more, as after `| head -1`. Otherwise, a command
 /// that runs for ever would notice this only when it writes. Cancel safe.
-pub(super) async fn closed() {
+pub(super) async fn stdout_closed() {
     #[cfg(unix)]
     if let Ok(output) = io::stdout().as_fd().try_clone_to_owned()
         && let Ok(output) = Sender::from_owned_fd_unchecked(output)

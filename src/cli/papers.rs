@@ -9,43 +9,43 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::output::print;
-use super::{Cli, Exit};
+use super::{Cli, ExitStatus};
 
 /// Arguments of `phalanx completions`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Completions {
+pub(super) struct CompletionsArgs {
     /// The shell.
     shell: Shell,
 }
 
 /// Arguments of `phalanx man`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Manual {
+pub(super) struct ManArgs {
     /// Write a page for each command into this directory.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
 /// Runs `phalanx completions`.
-pub(super) fn completions(args: &Completions) -> Exit {
+pub(super) fn completions(args: &CompletionsArgs) -> ExitStatus {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "phalanx", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
 /// Runs `phalanx man`.
-pub(super) fn manual(args: &Manual) -> Exit {
+pub(super) fn manual(args: &ManArgs) -> ExitStatus {
     match pages(args) {
-        Ok(page) => page.map_or(Exit::Done, |page| print(&page)),
+        Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
         Err(error) => {
             eprintln!("error: cannot write: {error}");
-            Exit::CheckFailed
+            ExitStatus::CheckFailed
         }
     }
 }
 
 /// Writes all pages, or returns the one to print.
-fn pages(args: &Manual) -> io::Result<Option<String>> {
+fn pages(args: &ManArgs) -> io::Result<Option<String>> {
     if let Some(dir) = &args.dir {
         fs::create_dir_all(dir)?;
         clap_mangen::generate_to(Cli::command(), dir)?;

@@ -3,14 +3,14 @@
 use hyper::Method;
 use serde_json::json;
 
-use super::Exit;
-use super::client::{self, Place};
-use super::output::answer;
+use super::ExitStatus;
+use super::client::{self, ClientArgs};
+use super::output::print_result;
 
 /// Runs `phalanx ready`. It needs no token.
-pub(super) fn run(place: &Place) -> Exit {
+pub(super) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
-        let is_ready = match client::probe(&place.admin, Method::GET, "/ready").await {
+        let is_ready = match client::probe(&target.admin, Method::GET, "/ready").await {
             Ok(()) => true,
             Err(error) if error.is_unavailable() => false,
             Err(error) => return Err(error),
@@ -20,7 +20,11 @@ pub(super) fn run(place: &Place) -> Exit {
             false => "not ready: the node has not joined yet",
         };
         let json = json!({ "ready": is_ready });
-        let printed = answer(place.format, &json, |_| text.to_owned());
-        Ok(if is_ready { printed } else { Exit::CheckFailed })
+        let printed = print_result(target.format, &json, |_| text.to_owned());
+        Ok(if is_ready {
+            printed
+        } else {
+            ExitStatus::CheckFailed
+        })
     })
 }

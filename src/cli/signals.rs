@@ -1,12 +1,12 @@
-//! [`Signals`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
+//! [`SignalListener`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
 
 #[cfg(unix)]
-use super::Exit;
-use super::exit::Failure;
+use super::ExitStatus;
+use super::exit::CommandError;
 
 /// The signals that this process receives. As soon as this value exists, no signal ends the process
 /// by itself.
-pub(super) struct Signals {
+pub(super) struct SignalListener {
     #[cfg(unix)]
     hangup: tokio::signal::unix::Signal,
     #[cfg(unix)]
@@ -16,13 +16,13 @@ pub(super) struct Signals {
 }
 
 #[cfg(unix)]
-impl Signals {
-    pub(super) fn new() -> Result<Self, Failure> {
+impl SignalListener {
+    pub(super) fn new() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
         let listen = |kind| {
             signal(kind).map_err(|error| {
                 let text = format!("cannot receive signals: {error}");
-                Failure::new(Exit::CannotStart, text)
+                CommandError::new(ExitStatus::CannotStart, text)
             })
         };
         Ok(Self {
@@ -33,11 +33,11 @@ impl Signals {
     }
 
     /// Returns the next signal. Cancel safe.
-    pub(super) async fn next(&mut self) -> Asked {
+    pub(super) async fn next(&mut self) -> Signal {
         tokio::select! {
-            _ = self.hangup.recv() => Asked::Reload,
-            _ = self.interrupt.recv() => Asked::End("SIGINT"),
-            _ = self.terminate.recv() => Asked::End("SIGTERM"),
+            _ = self.hangup.recv() => Signal::Reload,
+            _ = self.interrupt.recv() => Signal::Shutdown("SIGINT"),
+            _ = self.terminate.recv() => Signal::Shutdown("SIGTERM"),
         }
     }
 }
@@ -57,11 +57,11 @@ impl Signals {
     }
 }
 
-impl Signals {
+impl SignalListener {
     /// Returns the name of the next signal that asks the process to end. Cancel safe.
-    pub(super) async fn end(&mut self) -> &'static str {
+    pub(super) async fn next_shutdown(&mut self) -> &'static str {
         loop {
-            if let Asked::End(signal) = self.next().await {
+            if let Signal::Shutdown(signal) = self.next().await {
                 return signal;
             }
         }
@@ -70,9 +70,9 @@ impl Signals {
 
 /// The meaning of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum Signal {
     /// End the process. The value is the name of the signal.
-    End(&'static str),
+    Shutdown(&'static str),
     /// Read the certificate files again (SIGHUP).
     Reload,
 }

@@ -2,16 +2,20 @@
 
 use std::io;
 
-use super::Exit;
-use super::exit::Failure;
+use super::ExitStatus;
+use super::exit::CommandError;
 use phalanx_admin::AdminError;
-use phalanx_config::{Setting as ConfigSetting, Settings, Source};
+use phalanx_config::{Setting as ConfigSetting, SettingSource, Settings};
 use phalanx_gossip::member::Role;
-use phalanx_node::{Setting, StartError, TokenLoadError};
-use phalanx_trust::Material;
+use phalanx_node::{ConfigField, StartError, TokenLoadError};
+use phalanx_trust::CertSource;
 
 /// Explains why a node did not start.
-pub(super) fn of_node(error: &StartError, role: Role, settings: &Settings) -> Failure {
+pub(super) fn from_start_error(
+    error: &StartError,
+    role: Role,
+    settings: &Settings,
+) -> CommandError {
     let is_invalid = matches!(
         error,
         StartError::Invalid { .. } | StartError::Token(TokenLoadError::Unusable { .. })
@@ -19,70 +23,75 @@ pub(super) fn of_node(error: &StartError, role: Role, settings: &Settings) -> Fa
     // `Debug` has the causes and the remedy.
     explain(
         settings,
-        &keys(error, role),
+        &candidate_keys(error, role),
         is_invalid,
         format!("{error:?}"),
     )
 }
 
 /// Explains why the management port could not be opened.
-pub(super) fn of_admin(error: &AdminError, settings: &Settings) -> Failure {
+pub(super) fn from_admin_error(error: &AdminError, settings: &Settings) -> CommandError {
     let keys = [error.setting.to_owned()];
     explain(settings, &keys, error.is_invalid, format!("{error:?}"))
 }
 
-fn explain(settings: &Settings, keys: &[String], is_invalid: bool, problem: String) -> Failure {
+fn explain(
+    settings: &Settings,
+    keys: &[String],
+    is_invalid: bool,
+    problem: String,
+) -> CommandError {
     let exit = match is_invalid {
-        true => Exit::Usage,
-        false => Exit::CannotStart,
+        true => ExitStatus::Usage,
+        false => ExitStatus::CannotStart,
     };
-    let text = match in_force(settings, keys) {
-        Some(setting) => format!("{}: {problem}", place(setting)),
+    let text = match effective_setting(settings, keys) {
+        Some(setting) => format!("{}: {problem}", describe_setting(setting)),
         None => problem,
     };
-    Failure::new(exit, text)
+    CommandError::new(exit, text)
 }
 
 /// Returns the settings that may be the cause. The one that overrides the others comes first.
-fn keys(error: &StartError, role: Role) -> Vec<String> {
+fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
     let is_broker = role == Role::Broker;
     let hosts: &[&str] = match is_broker {
         true => &["network.internalApi.host", "network.host"],
         false => &["cluster.host"],
     };
-    let is_of_host = match error {
+    let is_host_error = match error {
         // Otherwise, the port is the cause.
         StartError::Bind(error) => !matches!(
             error.source.kind(),
             io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied
         ),
-        StartError::Resolve { setting, .. } => *setting == Setting::Bind,
+        StartError::Resolve { field, .. } => *field == ConfigField::Bind,
         _ => false,
     };
-    let paths: &[&str] = match (error, error.setting()) {
-        (StartError::Trust(error), _) => {
+    let paths: &[&str] = match (error, error.field()) {
+        (StartError::Tls(error), _) => {
             let security = if is_broker { "network" } else { "cluster" };
-            let names: &[&str] = match error.material {
-                Material::CertificateChain => &["certificateChain", "certificateChainPath"],
-                Material::PrivateKey => &["privateKey", "privateKeyPath"],
+            let names: &[&str] = match error.cert_source {
+                CertSource::CertificateChain => &["certificateChain", "certificateChainPath"],
+                CertSource::PrivateKey => &["privateKey", "privateKeyPath"],
                 other => &[other.setting()],
             };
             let path = |name: &&str| format!("zeebe.{role}.{security}.security.{name}");
             return names.iter().map(path).collect();
         }
-        _ if is_of_host => hosts,
-        (_, Some(Setting::AdvertisedHost)) if is_broker => &[
+        _ if is_host_error => hosts,
+        (_, Some(ConfigField::AdvertisedHost)) if is_broker => &[
             "network.internalApi.advertisedHost",
             "network.advertisedHost",
         ],
-        (_, Some(Setting::AdvertisedHost)) => &["cluster.advertisedHost"],
-        (_, Some(Setting::Bind)) if is_broker => &["network.internalApi.port"],
-        (_, Some(Setting::Bind)) => &["cluster.port"],
-        (_, Some(Setting::QuicPort)) if is_broker => &["network.quic.port"],
-        (_, Some(Setting::QuicPort)) => &["cluster.quic.port"],
-        (_, Some(Setting::ClusterId)) => &["cluster.clusterId"],
-        (_, Some(Setting::ClusterName)) => &["cluster.clusterName"],
-        (_, Some(Setting::Token)) => &[
+        (_, Some(ConfigField::AdvertisedHost)) => &["cluster.advertisedHost"],
+        (_, Some(ConfigField::Bind)) if is_broker => &["network.internalApi.port"],
+        (_, Some(ConfigField::Bind)) => &["cluster.port"],
+        (_, Some(ConfigField::QuicPort)) if is_broker => &["network.quic.port"],
+        (_, Some(ConfigField::QuicPort)) => &["cluster.quic.port"],
+        (_, Some(ConfigField::ClusterId)) => &["cluster.clusterId"],
+        (_, Some(ConfigField::ClusterName)) => &["cluster.clusterName"],
+        (_, Some(ConfigField::Token)) => &[
             "cluster.tokenFile",
             "cluster.token",
             "cluster.initialContactPoints",
@@ -94,7 +103,7 @@ fn keys(error: &StartError, role: Role) -> Vec<String> {
 }
 
 /// Returns the first of these settings that has a value, or else the last one.
-fn in_force<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a ConfigSetting> {
+fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a ConfigSetting> {
     let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
     let mut candidates = keys.iter().filter_map(found);
     let set = candidates
@@ -104,11 +113,13 @@ fn in_force<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a ConfigSet
 }
 
 /// Returns the key, its variable, and its place in the file.
-fn place(setting: &ConfigSetting) -> String {
+fn describe_setting(setting: &ConfigSetting) -> String {
     let key = &setting.key.path;
     match &setting.source {
-        Source::Default => format!("{key} ({})", setting.key.variable),
-        Source::Environment { variable } => format!("{key} ({variable})"),
-        Source::File { .. } => format!("{}: {key} ({})", setting.source, setting.key.variable),
+        SettingSource::Default => format!("{key} ({})", setting.key.variable),
+        SettingSource::Environment { variable } => format!("{key} ({variable})"),
+        SettingSource::File { .. } => {
+            format!("{}: {key} ({})", setting.source, setting.key.variable)
+        }
     }
 }

@@ -12,29 +12,29 @@ use tokio::time::{sleep, timeout};
 use phalanx_node::Node;
 
 /// The longest time for which a systemd that does not read can delay a node that leaves.
-const PATIENCE: Duration = Duration::from_secs(1);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Notifies systemd until the node ends.
 pub(super) async fn watch(node: Node) {
     if node.joined().await.is_err() {
         return;
     }
-    let _ = tell(NotifyState::Ready).await;
+    let _ = notify(NotifyState::Ready).await;
     // Without this, a timeout of 0 would fill the socket and block the node.
     let watchdog = sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero());
-    let Some(pause) = watchdog.map(half) else {
+    let Some(interval) = watchdog.map(half) else {
         return;
     };
     // If the loop is blocked, this is blocked too, and systemd restarts the node.
-    while node.responds().await {
-        let _ = tell(NotifyState::Watchdog).await;
-        sleep(pause).await;
+    while node.health_check().await {
+        let _ = notify(NotifyState::Watchdog).await;
+        sleep(interval).await;
     }
 }
 
 /// Notifies systemd that the node begins to leave, which may take a while.
 pub(super) async fn stopping() {
-    let _ = timeout(PATIENCE, tell(NotifyState::Stopping)).await;
+    let _ = timeout(NOTIFY_TIMEOUT, notify(NotifyState::Stopping)).await;
 }
 
 /// Returns half the time, as sd_watchdog_enabled(3) recommends.
@@ -43,7 +43,7 @@ const fn half(timeout: Duration) -> Duration {
 }
 
 /// Notifies systemd from another thread, because a systemd that does not read blocks the caller.
-fn tell(state: NotifyState<'static>) -> JoinHandle<()> {
+fn notify(state: NotifyState<'static>) -> JoinHandle<()> {
     spawn_blocking(move || {
         if let Err(error) = sd_notify::notify(&[state]) {
             tracing::warn!(%error, "cannot notify systemd; does NOTIFY_SOCKET belong to another service?");

@@ -18,7 +18,10 @@ pub(super) fn has_colour(stream: &impl IsTerminal) -> bool {
 
 /// Returns a table of members, with each row in the colour of the member's state if standard output
 /// shows colours.
-pub(super) fn by_state(table: &str, states: impl IntoIterator<Item = MemberState>) -> String {
+pub(super) fn colour_by_state(
+    table: &str,
+    states: impl IntoIterator<Item = MemberState>,
+) -> String {
     match has_colour(&io::stdout()) {
         true => coloured(table, states),
         false => table.to_owned(),
@@ -50,15 +53,15 @@ const fn colour(state: MemberState) -> Option<&'static str> {
 /// A progress line on standard error. It disappears when this is dropped. Without a terminal,
 /// nothing is shown.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
-    said: String,
+pub(super) struct ProgressLine {
+    current: String,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Replaces the text of the line.
-    pub(super) fn say(&mut self, text: &str) {
-        if self.said != text && io::stderr().is_terminal() {
-            self.said = text.to_owned();
+    pub(super) fn update(&mut self, text: &str) {
+        if self.current != text && io::stderr().is_terminal() {
+            self.current = text.to_owned();
             let line: String = text.chars().take(LINE_LEN_MAX).collect();
             // If the terminal is gone, nobody can read the line.
             let _ = write!(io::stderr(), "{ERASE}{line} …");
@@ -66,9 +69,9 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
-        if !self.said.is_empty() {
+        if !self.current.is_empty() {
             let _ = write!(io::stderr(), "{ERASE}");
         }
     }
@@ -79,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_not_alive_stands_out() {
+    fn member_rows_are_coloured_by_state() {
         use MemberState::{Alive, Dead, Left, Suspect};
         let text = coloured("id\n0\n1\n2\n3\nmore", [Alive, Suspect, Dead, Left]);
         let expected = "id\n0\n\x1b[33m1\x1b[0m\n\x1b[1;31m2\x1b[0m\n\x1b[2m3\x1b[0m\nmore";

@@ -1,13 +1,13 @@
 //! `phalanx topology`: shows connections and suspicions between members, as one node sees them.
 
-use super::Exit;
-use super::client::{self, Place};
+use super::ExitStatus;
+use super::client::{self, ClientArgs};
 use super::output::columns;
 use phalanx_admin::{LinkView, TopologyView};
 
 /// Runs `phalanx topology`.
-pub(super) fn run(place: &Place) -> Exit {
-    client::run(client::show(place, "/topology", human))
+pub(super) fn run(target: &ClientArgs) -> ExitStatus {
+    client::run(client::show(target, "/topology", human))
 }
 
 fn human(topology: &TopologyView) -> String {
@@ -40,7 +40,10 @@ fn connections(link: &LinkView) -> String {
 
 /// Returns the last round trip in milliseconds, or a dash if no probe was answered.
 pub(super) fn round_trip(link: &LinkView) -> String {
-    let micros = link.probes.as_ref().and_then(|pair| pair.round_trip_micros);
+    let micros = link
+        .probes
+        .as_ref()
+        .and_then(|stats| stats.round_trip_micros);
     micros.map_or_else(
         || "-".to_owned(),
         |micros| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100),
@@ -51,6 +54,6 @@ pub(super) fn round_trip(link: &LinkView) -> String {
 pub(super) fn loss(link: &LinkView) -> String {
     link.probes.as_ref().map_or_else(
         || "-".to_owned(),
-        |pair| format!("{} of {}", pair.lost, pair.probes),
+        |stats| format!("{} of {}", stats.lost, stats.probes),
     )
 }

@@ -1,4 +1,4 @@
-//! [`Contact`]: a contact point with the scheme and the join token it may have.
+//! [`ContactUrl`]: a contact point with the scheme and the join token it may have.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,9 +11,9 @@ use phalanx_trust::Secret;
 /// the host is the join token. Characters with a meaning in URLs are written as `%` and two
 /// hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Contact {
+pub struct ContactUrl {
     /// The scheme. It switches nothing on, but must agree with `security.enabled`.
-    pub scheme: Option<Scheme>,
+    pub scheme: Option<ContactScheme>,
     /// The join token. It is for the whole node, not only for this contact point.
     pub token: Option<Secret>,
     /// The host and the port.
@@ -22,7 +22,7 @@ pub struct Contact {
 
 /// The scheme of a contact point, which tells whether the cluster has TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scheme {
+pub enum ContactScheme {
     /// `tcp://`, for a cluster without TLS.
     Tcp,
     /// `tls://`, for a cluster with TLS.
@@ -62,13 +62,17 @@ fn percent_decoded(text: &str) -> Option<Secret> {
     Some(std::str::from_utf8(&bytes).ok()?.into())
 }
 
-impl FromStr for Contact {
+impl FromStr for ContactUrl {
     type Err = ContactPointError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (scheme, rest) = match text.split_once("://") {
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("tcp") => (Some(Scheme::Tcp), rest),
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("tls") => (Some(Scheme::Tls), rest),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("tcp") => {
+                (Some(ContactScheme::Tcp), rest)
+            }
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("tls") => {
+                (Some(ContactScheme::Tls), rest)
+            }
             _ => (None, text),
         };
         let (token, host) = match rest.rsplit_once('@') {
@@ -86,7 +90,7 @@ impl FromStr for Contact {
     }
 }
 
-impl fmt::Display for Contact {
+impl fmt::Display for ContactUrl {
     /// Writes it as in the configuration, with the token masked.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(scheme) = self.scheme {
@@ -99,7 +103,7 @@ impl fmt::Display for Contact {
     }
 }
 
-impl fmt::Display for Scheme {
+impl fmt::Display for ContactScheme {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Tcp => "tcp",
@@ -113,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_may_stand_before_the_host_and_is_never_shown() {
+    fn contact_url_token_is_parsed_and_masked() {
         for (text, token, shown) in [
             (
                 "tls://s3cr%21t@leader:4200",
@@ -124,7 +128,7 @@ mod tests {
             ("a@b@host:1", Some("a@b"), "******@host:1"),
             ("TCP://host:1", None, "tcp://host:1"),
         ] {
-            let contact: Contact = text.parse().unwrap();
+            let contact: ContactUrl = text.parse().unwrap();
             assert_eq!(contact.token.as_ref().map(Secret::expose), token, "{text}");
             assert_eq!(contact.to_string(), shown);
             assert!(!format!("{contact:?}").contains("s3cr"));
@@ -132,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_one_is_shown_without_its_token() {
+    fn invalid_contact_url_masks_its_token() {
         for (text, shown) in [
             ("tls://s3cr%2@leader:4200", "tls://******@leader:4200"),
             ("s3cret@leader", "******@leader"),
@@ -142,7 +146,7 @@ mod tests {
             ("leader:4200?token=s3cret@x", "******"),
             ("s3cret?@leader", "******"),
         ] {
-            let error = text.parse::<Contact>().unwrap_err().to_string();
+            let error = text.parse::<ContactUrl>().unwrap_err().to_string();
             assert!(!error.contains("s3cr"), "{error}");
             assert_eq!(masked(text), shown);
         }

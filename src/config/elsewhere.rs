@@ -6,16 +6,16 @@ use super::schema;
 use phalanx_gossip::member::Role;
 
 /// One row of the table.
-struct Elsewhere {
+struct ForeignName {
     /// The counterpart in Phalanx.
-    here: Here,
+    equivalent: Equivalent,
     /// Products, each with its names.
     names: &'static [(&'static str, &'static [&'static str])],
 }
 
 /// The counterpart in Phalanx of a name of another product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Here {
+pub(super) enum Equivalent {
     /// There is none. The text says what to do instead.
     Advice(&'static str),
     /// A setting below `security`.
@@ -24,27 +24,27 @@ pub(super) enum Here {
 
 /// Returns the counterpart of the longest end of a name that stands for something below `security`,
 /// and the number of parts before that end.
-pub(super) fn find_end(parts: &[String]) -> Option<(Here, usize)> {
+pub(super) fn match_suffix(parts: &[String]) -> Option<(Equivalent, usize)> {
     (0..parts.len()).find_map(|start| Some((find(&parts[start..].concat())?, start)))
 }
 
-fn find(word: &str) -> Option<Here> {
+fn find(word: &str) -> Option<Equivalent> {
     let section = schema::security(Role::Broker);
     let own = schema::keys_of(Role::Broker).find_map(|key| {
         let name = key.path.strip_prefix(section)?.strip_prefix('.')?;
-        (schema::collapse(name) == word).then_some(Here::Setting(name))
+        (schema::normalize(name) == word).then_some(Equivalent::Setting(name))
     });
     own.or_else(|| {
-        let has = |row: &&Elsewhere| {
+        let has = |row: &&ForeignName| {
             let mut names = row.names.iter().flat_map(|(_, names)| *names);
-            names.any(|name| schema::collapse(name) == word)
+            names.any(|name| schema::normalize(name) == word)
         };
-        Some(TABLE.iter().find(has)?.here)
+        Some(TABLE.iter().find(has)?.equivalent)
     })
 }
 
 #[rustfmt::skip]
-const TABLE: &[Elsewhere] = &[
+const TABLE: &[ForeignName] = &[
     setting("enabled", &[
         ("Cassandra", &["internode_encryption"]),
     ]),
@@ -109,18 +109,18 @@ const TABLE: &[Elsewhere] = &[
     ]),
 ];
 
-type Names = &'static [(&'static str, &'static [&'static str])];
+type ProductNames = &'static [(&'static str, &'static [&'static str])];
 
-const fn setting(name: &'static str, names: Names) -> Elsewhere {
-    Elsewhere {
-        here: Here::Setting(name),
+const fn setting(name: &'static str, names: ProductNames) -> ForeignName {
+    ForeignName {
+        equivalent: Equivalent::Setting(name),
         names,
     }
 }
 
-const fn advice(text: &'static str, names: Names) -> Elsewhere {
-    Elsewhere {
-        here: Here::Advice(text),
+const fn advice(text: &'static str, names: ProductNames) -> ForeignName {
+    ForeignName {
+        equivalent: Equivalent::Advice(text),
         names,
     }
 }
@@ -132,15 +132,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_has_one_row_and_each_setting_exists() {
+    fn foreign_names_map_to_one_existing_setting() {
         let mut seen = BTreeMap::new();
         for row in TABLE {
-            if let Here::Setting(name) = row.here {
+            if let Equivalent::Setting(name) = row.equivalent {
                 schema::security_key(Role::Broker, name);
             }
             for name in row.names.iter().flat_map(|(_, names)| *names) {
-                let other = seen.insert(schema::collapse(name), row.here);
-                assert!(other.is_none_or(|other| other == row.here), "{name}");
+                let other = seen.insert(schema::normalize(name), row.equivalent);
+                assert!(other.is_none_or(|other| other == row.equivalent), "{name}");
             }
         }
     }

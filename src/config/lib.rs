@@ -1,13 +1,13 @@
 //! The settings of a node, from a YAML file and the environment. Names and defaults are Zeebe's.
 //!
-//! [`load`] reads both. It returns a [`NodeConfig`], all [`Settings`] with their [`Source`]s, and
+//! [`load`] reads both. It returns a [`NodeConfig`], all [`Settings`] with their [`SettingSource`]s, and
 //! warnings, or a [`ConfigError`] with all problems. [`schema`] lists all names. This package does
 //! not open the files that a setting names.
 //!
 //! A text takes three steps. `reader` binds it to its key with Spring Boot's relaxed binding, and
-//! `settings` makes a [`Value`] of it. Then the key's row in `schema` writes the value into the
+//! `settings` makes a [`SettingValue`] of it. Then the key's row in `schema` writes the value into the
 //! options of the part that uses it. `check` compares the options. Therefore the configuration
-//! needs no types of its own for them. The only exception is [`Management`], because the management
+//! needs no types of its own for them. The only exception is [`AdminConfig`], because the management
 //! port belongs to another package.
 //!
 //! As an invariant, [`load`] returns no value outside its documented range.
@@ -37,28 +37,28 @@ mod value;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
-pub use contact::{Contact, Scheme};
+pub use contact::{ContactScheme, ContactUrl};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
-pub use problem::{ConfigError, Problem};
-pub use running::{Configuration, ReconfigureError, Reconfigured};
-pub use settings::{Entry, MASK, Setting, Settings, Shown};
-pub use source::{Position, Source};
-pub use value::{Kind, Value, ValueError};
+pub use problem::{ConfigError, Diagnostic};
+pub use running::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
+pub use settings::{DisplayValue, MASK, Setting, SettingEntry, Settings};
+pub use source::{FilePosition, SettingSource};
+pub use value::{SettingValue, ValueError, ValueKind};
 
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 use phalanx_node::TokenSource;
-use phalanx_trust::TrustOptions;
-use placeholder::{Placeholders, Variables};
-use problem::Findings;
-use raw::Node;
-use reader::{Given, Reader};
+use phalanx_trust::TlsConfig;
+use placeholder::{EnvVars, PlaceholderResolver};
+use problem::Diagnostics;
+use raw::YamlNode;
+use reader::{RawValue, SourceReader};
 
 /// The management port.
 ///
-/// Build it with `..Management::default()`, because later versions add fields.
+/// Build it with `..AdminConfig::default()`, because later versions add fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Management {
+pub struct AdminConfig {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
     /// The port, or 0 for a free one. `None` if there is only the port for metrics.
@@ -73,7 +73,7 @@ pub struct Management {
     /// True if metrics need no token.
     pub metrics_public: bool,
     /// TLS 1.3 for every connection, or `None` for plain HTTP.
-    pub tls: Option<ManagementTls>,
+    pub tls: Option<AdminTlsConfig>,
 }
 
 /// The port for metrics only.
@@ -85,7 +85,7 @@ pub struct MetricsPort {
     pub port: u16,
 }
 
-impl Default for Management {
+impl Default for AdminConfig {
     /// Returns port 9600 on loopback, without a token.
     fn default() -> Self {
         Self {
@@ -102,17 +102,17 @@ impl Default for Management {
 
 /// The certificate of the management port. No file has been opened yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ManagementTls {
+pub struct AdminTlsConfig {
     /// The paths of the certificate and its key.
-    pub trust: TrustOptions,
+    pub trust: TlsConfig,
     /// The clients that can read metrics with a certificate instead of the token. Without this, no
     /// client is asked for a certificate.
-    pub clients: Option<ClientCertificates>,
+    pub clients: Option<ClientCertConfig>,
 }
 
 /// The certificates of clients of the management port. No file has been opened yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientCertificates {
+pub struct ClientCertConfig {
     /// The PEM file with their CAs.
     pub authorities: PathBuf,
     /// True if every client needs a certificate.
@@ -121,32 +121,32 @@ pub struct ClientCertificates {
 
 /// The result of [`load`].
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The configuration of the node.
     pub node: NodeConfig,
     /// The management port, unless it is off.
-    pub management: Option<Management>,
+    pub admin: Option<AdminConfig>,
     /// Every value with its source.
     pub settings: Settings,
     /// The warnings for the operator.
-    pub warnings: Vec<Problem>,
+    pub warnings: Vec<Diagnostic>,
 }
 
-impl Loaded {
+impl LoadedConfig {
     /// Returns warnings about files in the settings that do not exist on this machine. The node may
     /// be meant for another one.
     #[must_use]
-    pub fn missing_files(&self) -> Vec<Problem> {
+    pub fn missing_files(&self) -> Vec<Diagnostic> {
         let has_tls = self.node.security.is_some();
         let missing = |setting: &Setting| {
             let key = setting.key;
-            let is_in_force = has_tls || !key.path.contains(".security.");
-            if key.row.kind != Kind::Path || !is_in_force || !setting.is_set() {
+            let is_effective = has_tls || !key.path.contains(".security.");
+            if key.spec.kind != ValueKind::Path || !is_effective || !setting.is_set() {
                 return None;
             }
             let file = path::absolute(setting.text()).unwrap_or_else(|_| setting.path());
             let text = format!("the file {} does not exist", file.display());
-            (!file.exists()).then(|| Problem::new(Some(key), &setting.source, text, ""))
+            (!file.exists()).then(|| Diagnostic::new(Some(key), &setting.source, text, ""))
         };
         self.settings.iter().filter_map(missing).collect()
     }
@@ -176,14 +176,14 @@ pub fn load(
     section: Role,
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
-) -> Result<Loaded, ConfigError> {
-    let mut findings = Findings::default();
+) -> Result<LoadedConfig, ConfigError> {
+    let mut diagnostics = Diagnostics::default();
     let variables = environment.collect();
     let from_file = match file {
-        Some(file) => read_file(section, file, &variables, &mut findings)?,
+        Some(file) => read_file(section, file, &variables, &mut diagnostics)?,
         None => Vec::new(),
     };
-    resolve(section, &from_file, &variables, findings)
+    resolve(section, &from_file, &variables, diagnostics)
 }
 
 /// Like [`load`], but from the file only. The environment of this process has only the values for
@@ -192,57 +192,60 @@ pub fn load(
 /// # Errors
 ///
 /// As [`load`].
-pub fn load_alone(section: Role, file: &Path) -> Result<Loaded, ConfigError> {
-    let mut findings = Findings::default();
-    let from_file = read_file(section, file, &environment().collect(), &mut findings)?;
-    resolve(section, &from_file, &Variables::new(), findings)
+pub fn load_file_only(section: Role, file: &Path) -> Result<LoadedConfig, ConfigError> {
+    let mut diagnostics = Diagnostics::default();
+    let from_file = read_file(section, file, &environment().collect(), &mut diagnostics)?;
+    resolve(section, &from_file, &EnvVars::new(), diagnostics)
 }
 
 /// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
 pub fn load_mappings(
     section: Role,
     file: &Path,
-    mappings: &[&Node],
+    mappings: &[&YamlNode],
     environment: impl Iterator<Item = (String, String)>,
-) -> Result<Loaded, ConfigError> {
-    let mut findings = Findings::default();
+) -> Result<LoadedConfig, ConfigError> {
+    let mut diagnostics = Diagnostics::default();
     let variables = environment.collect();
     let file = Arc::from(file);
     let files: Vec<_> = mappings.iter().map(|root| (&file, *root)).collect();
-    let from_file = read_trees(section, &files, &variables, &mut findings);
-    resolve(section, &from_file, &variables, findings)
+    let from_file = read_trees(section, &files, &variables, &mut diagnostics);
+    resolve(section, &from_file, &variables, diagnostics)
 }
 
 fn resolve(
     section: Role,
-    from_file: &[Given],
-    variables: &Variables,
-    mut findings: Findings,
-) -> Result<Loaded, ConfigError> {
-    let from_variables = reader::read_variables(variables, section, &mut findings);
-    let from_json = read_json(section, variables, &mut findings);
-    let from_environment = reader::over(from_json, from_variables);
-    let settings = Settings::resolve(section, from_file, &from_environment, &mut findings);
-    tls::judge(&settings, &mut findings);
-    check::compare_sources(section, &mut findings);
-    let told = findings.warnings.len();
-    let (node, management) = check::config(section, &settings, &mut findings);
-    let Findings {
-        problems,
+    from_file: &[RawValue],
+    variables: &EnvVars,
+    mut diagnostics: Diagnostics,
+) -> Result<LoadedConfig, ConfigError> {
+    let from_variables = reader::read_variables(variables, section, &mut diagnostics);
+    let from_json = read_json(section, variables, &mut diagnostics);
+    let from_environment = reader::overlay(from_json, from_variables);
+    let settings = Settings::resolve(section, from_file, &from_environment, &mut diagnostics);
+    tls::report_typos(&settings, &mut diagnostics);
+    check::check_sources(section, &mut diagnostics);
+    let source_warnings = diagnostics.warnings.len();
+    let (node, admin) = check::build_config(section, &settings, &mut diagnostics);
+    let Diagnostics {
+        errors,
         mut warnings,
         ..
-    } = findings;
-    if problems.is_empty() {
-        return Ok(Loaded {
+    } = diagnostics;
+    if errors.is_empty() {
+        return Ok(LoadedConfig {
             node,
-            management,
+            admin,
             settings,
             warnings,
         });
     }
     // If a value is wrong, the checks used its default, so their warnings mean nothing.
-    warnings.truncate(told);
-    Err(ConfigError::Settings { problems, warnings })
+    warnings.truncate(source_warnings);
+    Err(ConfigError::Settings {
+        problems: errors,
+        warnings,
+    })
 }
 
 /// Returns the environment of this process. Bytes that are not UTF-8 are replaced.
@@ -257,62 +260,62 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
 fn read_file(
     section: Role,
     file: &Path,
-    variables: &Variables,
-    findings: &mut Findings,
-) -> Result<Vec<Given>, ConfigError> {
+    variables: &EnvVars,
+    diagnostics: &mut Diagnostics,
+) -> Result<Vec<RawValue>, ConfigError> {
     let mut files = Vec::new();
     spring::read(file, variables, &mut files)?;
     let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
     let leaves = tree::leaves(&files[0].1);
-    let place = Source::file(&files[0].0, Position { line: 1, column: 1 });
+    let source = SettingSource::file(&files[0].0, FilePosition { line: 1, column: 1 });
     let wrong_file = |text: &str, remedy: &str| ConfigError::Settings {
-        problems: vec![Problem::new(None, &place, text, remedy)],
+        problems: vec![Diagnostic::new(None, &source, text, remedy)],
         warnings: Vec::new(),
     };
-    if tree::is_of_chart(&leaves) {
+    if tree::is_helm_or_manifest(&leaves) {
         return Err(wrong_file(
             "this is a file of values for Helm, or a manifest for Kubernetes",
             "use the file that the node gets, such as application.yaml in the ConfigMap",
         ));
     }
-    let given = read_trees(section, &read, variables, findings);
-    let is_told = !findings.problems.is_empty() || !findings.requests.is_empty();
-    if let Some(names) = tree::names_if_unknown(&leaves).filter(|_| !is_told) {
+    let values = read_trees(section, &read, variables, diagnostics);
+    let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_typos.is_empty();
+    if let Some(names) = tree::names_if_unknown(&leaves).filter(|_| !is_reported) {
         let text = format!("it has no settings of Phalanx or Zeebe ({names})");
         return Err(wrong_file(&text, "is it the right file?"));
     }
-    Ok(given)
+    Ok(values)
 }
 
 /// Returns the settings of several trees. Later ones override earlier ones.
 fn read_trees(
     section: Role,
-    files: &[(&Arc<Path>, &Node)],
-    variables: &Variables,
-    findings: &mut Findings,
-) -> Vec<Given> {
-    let placeholders = Placeholders::new(variables, files.iter().map(|(_, root)| *root));
-    files.iter().fold(Vec::new(), |beneath, (file, root)| {
-        let source = |at| Source::file(file, at);
-        let reader = Reader::new(section, Some(&placeholders), findings);
-        reader::over(reader.read_tree(root, source), beneath)
+    files: &[(&Arc<Path>, &YamlNode)],
+    variables: &EnvVars,
+    diagnostics: &mut Diagnostics,
+) -> Vec<RawValue> {
+    let placeholders = PlaceholderResolver::new(variables, files.iter().map(|(_, root)| *root));
+    files.iter().fold(Vec::new(), |base, (file, root)| {
+        let source = |at| SettingSource::file(file, at);
+        let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
+        reader::overlay(reader.read_tree(root, source), base)
     })
 }
 
 /// Returns the settings in the variable with JSON, which overrides other variables, as in Spring.
-fn read_json(section: Role, variables: &Variables, findings: &mut Findings) -> Vec<Given> {
+fn read_json(section: Role, variables: &EnvVars, diagnostics: &mut Diagnostics) -> Vec<RawValue> {
     let Some((name, root)) = spring::json(variables) else {
         return Vec::new();
     };
-    let place = Source::environment(name);
+    let source = SettingSource::environment(name);
     let Ok(root) = root else {
-        let problem = Problem::new(None, &place, "not valid JSON", "");
-        findings.problems.push(problem);
+        let problem = Diagnostic::new(None, &source, "not valid JSON", "");
+        diagnostics.errors.push(problem);
         return Vec::new();
     };
-    let placeholders = Placeholders::new(variables, []);
-    let reader = Reader::new(section, Some(&placeholders), findings);
-    reader.read_tree(&root, |_| place.clone())
+    let placeholders = PlaceholderResolver::new(variables, []);
+    let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
+    reader.read_tree(&root, |_| source.clone())
 }
 
 #[cfg(test)]

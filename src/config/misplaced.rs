@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::schema::{self, Key};
-use super::value::Kind;
-use phalanx_trust::is_material;
+use super::schema::{self, SettingKey};
+use super::value::ValueKind;
+use phalanx_trust::is_inline_pem_or_der;
 
 /// The longest name of a file, in bytes.
 const NAME_LEN_MAX: usize = 255;
@@ -12,54 +12,54 @@ const NAME_LEN_MAX: usize = 255;
 const RANDOM_LEN_MIN: usize = 24;
 
 /// Returns whether `text`, a value for `key`, must not be printed.
-pub(super) fn is_hidden(key: &Key, text: &str) -> bool {
-    key.row.is_secret || is_material(text) || is_text_of_file(key, text)
+pub(super) fn must_mask(key: &SettingKey, text: &str) -> bool {
+    key.spec.is_secret || is_inline_pem_or_der(text) || is_file_content(key, text)
 }
 
 /// Returns whether `text` is the content of a file, although `key` needs its path or another value.
-pub(super) fn is_text_of_file(key: &Key, text: &str) -> bool {
-    match key.row.kind {
-        _ if key.row.is_secret => false,
-        Kind::Path => !is_path(key, text),
-        Kind::Text => false,
-        _ => is_material(text),
+pub(super) fn is_file_content(key: &SettingKey, text: &str) -> bool {
+    match key.spec.kind {
+        _ if key.spec.is_secret => false,
+        ValueKind::Path => !is_path(key, text),
+        ValueKind::Text => false,
+        _ => is_inline_pem_or_der(text),
     }
 }
 
 /// Returns the remedy for the content of a file as the value of `key`.
-pub(super) fn remedy(key: &Key) -> String {
-    match (text_key(key), key.row.kind) {
+pub(super) fn remedy(key: &SettingKey) -> String {
+    match (inline_key(key), key.spec.kind) {
         (Some(text), _) => format!("use {text} for it. If it is a path, there is no such file"),
-        (None, Kind::Path) => "write it to a file, and set the path of the file".to_owned(),
+        (None, ValueKind::Path) => "write it to a file, and set the path of the file".to_owned(),
         (None, kind) => format!("accepted: {kind}"),
     }
 }
 
 /// Returns the setting for the content of the file itself.
-fn text_key(key: &Key) -> Option<&'static Key> {
+fn inline_key(key: &SettingKey) -> Option<&'static SettingKey> {
     let name = ["Path", "File"]
         .iter()
         .find_map(|end| key.path.strip_suffix(end))?;
     schema::keys().iter().find(|key| key.path == name)
 }
 
-fn is_path(key: &Key, text: &str) -> bool {
+fn is_path(key: &SettingKey, text: &str) -> bool {
     let is_too_long = text.split('/').any(|name| name.len() > NAME_LEN_MAX);
-    if is_too_long || text.contains(char::is_control) || is_material(text) {
+    if is_too_long || text.contains(char::is_control) || is_inline_pem_or_der(text) {
         return false;
     }
     // Base64 may begin like a path, but it rarely ends like one.
     if text.starts_with(['/', '.', '~']) && !text.ends_with('=') {
         return true;
     }
-    let holds_secret = key.path.ends_with("File") && text_key(key).is_some();
+    let holds_secret = key.path.ends_with("File") && inline_key(key).is_some();
     !(holds_secret || is_random(text)) || Path::new(text).exists()
 }
 
 /// Returns whether `text` looks like a random number in hexadecimal digits or base64.
 fn is_random(text: &str) -> bool {
-    let has = |is_meant: fn(&u8) -> bool| text.as_bytes().iter().any(is_meant);
-    let all = |is_meant: fn(&u8) -> bool| text.as_bytes().iter().all(is_meant);
+    let has = |predicate: fn(&u8) -> bool| text.as_bytes().iter().any(predicate);
+    let all = |predicate: fn(&u8) -> bool| text.as_bytes().iter().all(predicate);
     let is_mixed = has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase);
     text.len() >= RANDOM_LEN_MIN
         && has(u8::is_ascii_digit)
@@ -69,7 +69,7 @@ fn is_random(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Shown, load};
+    use super::super::{ConfigError, DisplayValue, LoadedConfig, load};
     use phalanx_gossip::member::Role;
 
     const SECURITY: &str = "ZEEBE_BROKER_NETWORK_SECURITY_";
@@ -78,13 +78,13 @@ mod tests {
     const BASE64: &str = "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCk1DNENBUUF3QlFZREsyVndCQ0lFSUhKNwo=";
     const DER: &str = "MC4CAQAwBQYDK2VwBCIEIJ1hsZ3v/VpguoRK9JLsLMREScVpezJpGXA7rAMcrn9g";
 
-    fn load_with(name: &str, value: &str) -> Result<Loaded, ConfigError> {
+    fn load_with(name: &str, value: &str) -> Result<LoadedConfig, ConfigError> {
         let variable = (name.to_owned(), value.to_owned());
         load(Role::Broker, None, std::iter::once(variable))
     }
 
     #[test]
-    fn the_text_of_a_file_is_refused_as_its_path_and_never_repeated() {
+    fn file_content_in_path_setting_is_rejected_and_masked() {
         let one_line = KEY.replace('\n', " ");
         let quoted = format!("\"{KEY}\"");
         let long = "c2VjcmV0".repeat(40);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_stay_paths() {
+    fn ordinary_paths_are_not_mistaken_for_secrets() {
         for (name, value) in [
             ("PRIVATEKEYPATH", "node0.key"),
             ("PRIVATEKEYPATH", "certs/node1/Certificates-of-2026/private"),
@@ -154,10 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn a_key_among_certificates_is_not_shown() {
+    fn private_key_in_inline_chain_is_masked() {
         let loaded = load_with(&format!("{SECURITY}CERTIFICATECHAIN"), KEY).unwrap();
         let mut entries = loaded.settings.entries();
         let chain = entries.find(|entry| entry.key.ends_with(".certificateChain"));
-        assert!(matches!(chain.unwrap().value, Shown::Masked(_)));
+        assert!(matches!(chain.unwrap().value, DisplayValue::Masked(_)));
     }
 }

@@ -1,26 +1,26 @@
-//! [`Options`]: the options that the settings change.
+//! [`ConfigDraft`]: the options that the settings change.
 
 use super::settings::Setting;
 use super::value::is_wildcard;
-use super::{Management, ManagementTls};
+use super::{AdminConfig, AdminTlsConfig};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::NodeConfig;
 use phalanx_protocol::membership::VOTERS_MAX;
-use phalanx_trust::{SystemRoots, TrustOptions};
+use phalanx_trust::{SystemRoots, TlsConfig};
 
 /// The options of a node and of its management port. Each row of the table of settings writes its
 /// value here, in the order of the table. `check` compares them.
 #[derive(Debug)]
-pub(super) struct Options {
+pub(super) struct ConfigDraft {
     pub(super) node: NodeConfig,
     /// The certificates for TLS between nodes, if it is on.
-    pub(super) trust: TrustOptions,
-    pub(super) management: Management,
+    pub(super) trust: TlsConfig,
+    pub(super) admin: AdminConfig,
     /// The certificate for TLS on the management port, if it is on.
-    pub(super) management_tls: ManagementTls,
+    pub(super) admin_tls: AdminTlsConfig,
 }
 
-impl Options {
+impl ConfigDraft {
     pub(super) fn new(role: Role) -> Self {
         let any_id = MemberId::new("0").expect("a digit is a member id");
         let node = NodeConfig {
@@ -28,15 +28,15 @@ impl Options {
             role,
             ..NodeConfig::new(any_id)
         };
-        let trust = TrustOptions {
+        let trust = TlsConfig {
             system_roots: SystemRoots::Off,
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
         Self {
             node,
-            trust: TrustOptions::default(),
-            management: Management::default(),
-            management_tls: ManagementTls {
+            trust: TlsConfig::default(),
+            admin: AdminConfig::default(),
+            admin_tls: AdminTlsConfig {
                 trust,
                 clients: None,
             },
@@ -45,7 +45,7 @@ impl Options {
 
     /// Sets the address on which the node listens. Others reach it there, unless it is a wildcard.
     /// The host of `internalApi` overrides that of `network`, because its row comes later.
-    pub(super) fn bind(&mut self, host: &Setting) {
+    pub(super) fn set_bind_host(&mut self, host: &Setting) {
         let host = host.text();
         if !is_wildcard(&host) {
             self.node.advertised_host = Some(host.clone());
@@ -54,7 +54,7 @@ impl Options {
     }
 
     /// Makes the first brokers by node id the voters, if the size of the cluster is set.
-    pub(super) fn expect_brokers(&mut self, size: &Setting) {
+    pub(super) fn set_cluster_size(&mut self, size: &Setting) {
         let brokers = size.count().get();
         self.node.cluster_size = brokers;
         if !size.source.is_default() {
@@ -63,7 +63,7 @@ impl Options {
         }
     }
 
-    pub(super) fn join_through(&mut self, contacts: &Setting) {
+    pub(super) fn set_contact_points(&mut self, contacts: &Setting) {
         let points = contacts
             .contacts()
             .map(|(contact, _)| contact.point.clone());

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::schema::collapse;
+use super::schema::normalize;
 
 /// Reads a truth value. The case is ignored.
 pub(super) fn boolean(text: &str) -> Option<bool> {
@@ -33,24 +33,24 @@ pub(super) fn size(text: &str) -> Option<u64> {
 
 /// Reads one of `choices`. Capitals, dashes and underscores do not matter.
 pub(super) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static str> {
-    let wanted = collapse(text);
+    let wanted = normalize(text);
     choices
         .iter()
         .copied()
-        .find(|name| collapse(name) == wanted)
+        .find(|name| normalize(name) == wanted)
 }
 
 /// Writes a duration in the largest unit that needs no fraction.
-pub(super) fn show_duration(duration: Duration) -> String {
+pub(super) fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos().cast_signed();
     let largest_first = DURATION_UNITS.iter().rev();
-    show_in_units(nanos, largest_first).unwrap_or_else(|| "0s".to_owned())
+    format_in_units(nanos, largest_first).unwrap_or_else(|| "0s".to_owned())
 }
 
 /// Writes a number of bytes in the largest unit that needs no fraction.
-pub(super) fn show_size(bytes: u64) -> String {
+pub(super) fn format_size(bytes: u64) -> String {
     let largest_first = SIZE_UNITS[1..].iter().rev();
-    show_in_units(bytes.into(), largest_first).unwrap_or_else(|| "0B".to_owned())
+    format_in_units(bytes.into(), largest_first).unwrap_or_else(|| "0B".to_owned())
 }
 
 const DURATION_UNITS: [(&str, i128); 7] = [
@@ -151,7 +151,7 @@ fn factor(text: &str) -> Option<i128> {
     integer(text).map(i128::from)
 }
 
-fn show_in_units<'u>(
+fn format_in_units<'u>(
     amount: i128,
     mut largest_first: impl Iterator<Item = &'u (&'static str, i128)>,
 ) -> Option<String> {
@@ -170,7 +170,7 @@ mod tests {
     const MS: i128 = 1_000_000;
 
     #[test]
-    fn durations_are_read_as_spring_reads_them() {
+    fn durations_parse_like_spring_boot() {
         for (text, expected) in [
             ("250ms", Some(250 * MS)),
             ("250", Some(250 * MS)),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_powers_of_1024_in_capitals() {
+    fn size_units_are_binary_and_upper_case() {
         for (text, expected) in [
             ("4MB", Some(4 << 20)),
             ("4 MB", Some(4 << 20)),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_have_four_spellings_each() {
+    fn booleans_accept_four_spellings_each() {
         for text in ["true", "on", "yes", "1", "TRUE", "Yes"] {
             assert_eq!(boolean(text), Some(true), "{text:?}");
         }
@@ -261,12 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn values_are_shown_in_the_largest_exact_unit() {
+    fn durations_and_sizes_format_in_largest_unit() {
         for (millis, expected) in [(0, "0s"), (1, "1ms"), (1_500, "1500ms"), (60_000, "1m")] {
-            assert_eq!(show_duration(Duration::from_millis(millis)), expected);
+            assert_eq!(format_duration(Duration::from_millis(millis)), expected);
         }
         for (bytes, expected) in [(0, "0B"), (17, "17B"), (1_536, "1536B"), (4 << 20, "4MB")] {
-            assert_eq!(show_size(bytes), expected);
+            assert_eq!(format_size(bytes), expected);
         }
     }
 }

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::raw::Node;
+use super::raw::YamlNode;
 use super::{schema, spring, tree};
 
 /// The environment by name.
-pub(super) type Variables = BTreeMap<String, String>;
+pub(super) type EnvVars = BTreeMap<String, String>;
 
 /// The deepest nesting. Deeper placeholders stay as they are.
 const DEPTH_MAX: usize = 16;
@@ -17,28 +17,28 @@ const TEXT_LEN_MAX: usize = 1 << 20;
 
 /// The treatment of a placeholder whose value is empty or only whitespace.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Empty {
+enum EmptyValuePolicy {
     Allow,
     Reject,
 }
 
 /// The values of placeholders.
-pub(super) struct Placeholders<'v> {
-    variables: &'v Variables,
+pub(super) struct PlaceholderResolver<'v> {
+    variables: &'v EnvVars,
     /// The values in files, by path without separators.
     settings: BTreeMap<String, String>,
 }
 
-impl<'v> Placeholders<'v> {
+impl<'v> PlaceholderResolver<'v> {
     /// Reads values from variables, and from the trees of files. Later trees override earlier ones.
     pub(super) fn new<'n>(
-        variables: &'v Variables,
-        roots: impl IntoIterator<Item = &'n Node>,
+        variables: &'v EnvVars,
+        roots: impl IntoIterator<Item = &'n YamlNode>,
     ) -> Self {
         let mut settings = BTreeMap::new();
-        let mut add = |root: &Node| {
+        let mut add = |root: &YamlNode| {
             for leaf in tree::leaves(root) {
-                settings.insert(schema::collapse(&leaf.path), leaf.text.to_owned());
+                settings.insert(schema::normalize(&leaf.path), leaf.text.to_owned());
             }
         };
         roots.into_iter().for_each(&mut add);
@@ -58,25 +58,29 @@ impl<'v> Placeholders<'v> {
     ///
     /// The placeholder without a value and without a default.
     pub(super) fn expand(&self, text: &str) -> Result<String, String> {
-        self.expand_to(text, Empty::Allow, DEPTH_MAX, &mut { TEXT_LEN_MAX })
+        self.expand_to(text, EmptyValuePolicy::Allow, DEPTH_MAX, &mut {
+            TEXT_LEN_MAX
+        })
     }
 
     /// Like [`Self::expand`], but an empty placeholder is an error too, even as a part of the text.
     /// Otherwise, the rule `${PREFIX}.*` could match every name.
     pub(super) fn expand_non_empty(&self, text: &str) -> Result<String, String> {
-        self.expand_to(text, Empty::Reject, DEPTH_MAX, &mut { TEXT_LEN_MAX })
+        self.expand_to(text, EmptyValuePolicy::Reject, DEPTH_MAX, &mut {
+            TEXT_LEN_MAX
+        })
     }
 
     fn expand_to(
         &self,
         text: &str,
-        empty: Empty,
+        empty: EmptyValuePolicy,
         depth: usize,
-        room: &mut usize,
+        budget: &mut usize,
     ) -> Result<String, String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while depth > 0
-            && *room > 0
+            && *budget > 0
             && let Some((before, after)) = rest.split_once("${")
             && let Some(end) = find_outside(after, '}')
         {
@@ -85,23 +89,23 @@ impl<'v> Placeholders<'v> {
                 Some(colon) => (&inside[..colon], Some(&inside[colon + 1..])),
                 None => (inside, None),
             };
-            let name = self.expand_to(name, empty, depth - 1, room)?;
+            let name = self.expand_to(name, empty, depth - 1, budget)?;
             let name = name.trim();
             let value = match (
                 self.variable(name),
-                self.settings.get(&schema::collapse(name)),
+                self.settings.get(&schema::normalize(name)),
             ) {
                 (Some(value), _) => value.clone(),
-                (None, Some(value)) => self.expand_to(value, empty, depth - 1, room)?,
+                (None, Some(value)) => self.expand_to(value, empty, depth - 1, budget)?,
                 (None, None) => match default {
-                    Some(default) => self.expand_to(default, empty, depth - 1, room)?,
+                    Some(default) => self.expand_to(default, empty, depth - 1, budget)?,
                     None => return Err(format!("${{{name}}}")),
                 },
             };
-            if empty == Empty::Reject && value.trim().is_empty() {
+            if empty == EmptyValuePolicy::Reject && value.trim().is_empty() {
                 return Err(format!("${{{name}}}"));
             }
-            *room = room.saturating_sub(value.len() + 1);
+            *budget = budget.saturating_sub(value.len() + 1);
             expanded.push_str(before);
             expanded.push_str(&value);
             rest = &after[end + 1..];
@@ -113,8 +117,8 @@ impl<'v> Placeholders<'v> {
     /// variable. The variable with the fewest underscores counts.
     fn variable(&self, name: &str) -> Option<&'v String> {
         let relaxed = || {
-            let word = schema::collapse(name);
-            let is_same = |(name, _): &(&String, &String)| schema::collapse(name) == word;
+            let word = schema::normalize(name);
+            let is_same = |(name, _): &(&String, &String)| schema::normalize(name) == word;
             let same = self.variables.iter().filter(is_same);
             let (_, value) = same.min_by_key(|(name, _)| name.len())?;
             Some(value)
@@ -146,11 +150,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_stand_for_variables_and_may_be_nested() {
-        let variables: Variables = [("A", "1"), ("B_C", "x"), ("NAME", "A"), ("EMPTY", "")]
+    fn nested_placeholders_expand_to_env_vars() {
+        let variables: EnvVars = [("A", "1"), ("B_C", "x"), ("NAME", "A"), ("EMPTY", "")]
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
-        let placeholders = Placeholders::new(&variables, []);
+        let placeholders = PlaceholderResolver::new(&variables, []);
         for (text, expected) in [
             ("plain", Ok("plain")),
             ("${A}", Ok("1")),
@@ -179,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn placeholders_stand_for_settings_of_the_file() {
+    fn placeholders_expand_to_other_settings() {
         let root = raw::parse(
             "my: {tls: true, tls-on: no, name: '${my.tls}-${A}', self: '${my.self}'}\n\
              b0: xxxxxxxxxxxxxxxx\n\
@@ -193,7 +197,7 @@ mod tests {
         );
         let root = root.unwrap();
         let json = r#"{"from": {"json": 7}}"#;
-        let variables: Variables = [
+        let variables: EnvVars = [
             ("A", "1"),
             ("MY_TLSON", "yes"),
             ("MY_TLS_ON", "maybe"),
@@ -201,7 +205,7 @@ mod tests {
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
-        let placeholders = Placeholders::new(&variables, [&root]);
+        let placeholders = PlaceholderResolver::new(&variables, [&root]);
         for (text, expected) in [
             ("${my.tls:false}", "true"),
             ("${my.tls-on:false}", "yes"),

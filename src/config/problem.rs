@@ -1,12 +1,12 @@
-//! [`Problem`]: an error or a warning about a setting.
+//! [`Diagnostic`]: an error or a warning about a setting.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use super::schema::Key;
-use super::source::{Position, Source};
-use super::tls::Request;
+use super::schema::SettingKey;
+use super::source::{FilePosition, SettingSource};
+use super::tls::TlsTypo;
 
 /// The reason why there is no configuration. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub enum ConfigError {
         /// The path of the file.
         file: PathBuf,
         /// The place of the error.
-        at: Position,
+        at: FilePosition,
         /// The text of the parser.
         message: String,
     },
@@ -35,34 +35,34 @@ pub enum ConfigError {
     #[error("{}", lines(problems))]
     Settings {
         /// The problems, at least one.
-        problems: Vec<Problem>,
+        problems: Vec<Diagnostic>,
         /// Warnings that may explain them.
-        warnings: Vec<Problem>,
+        warnings: Vec<Diagnostic>,
     },
 }
 
 /// An error or a warning about a setting.
 #[derive(Clone, Debug)]
-pub struct Problem {
+pub struct Diagnostic {
     /// The place of the setting.
-    pub place: Source,
+    pub source: SettingSource,
     /// The setting, or `None` for an unknown name.
-    pub setting: Option<&'static Key>,
+    pub setting: Option<&'static SettingKey>,
     /// The problem. Secrets are masked.
     pub text: String,
     /// The remedy. It is empty if nothing needs to be done.
     pub remedy: String,
 }
 
-impl Problem {
+impl Diagnostic {
     pub(super) fn new(
-        setting: Option<&'static Key>,
-        place: &Source,
+        setting: Option<&'static SettingKey>,
+        source: &SettingSource,
         text: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
         Self {
-            place: place.clone(),
+            source: source.clone(),
             setting,
             text: text.into(),
             remedy: remedy.into(),
@@ -70,13 +70,13 @@ impl Problem {
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.place.is_default() {
-            write!(f, "{}: ", self.place)?;
+        if !self.source.is_default() {
+            write!(f, "{}: ", self.source)?;
         }
         match self.setting {
-            Some(key) if self.place.is_variable() => write!(f, "{}: ", key.path)?,
+            Some(key) if self.source.is_variable() => write!(f, "{}: ", key.path)?,
             Some(key) => write!(f, "{key}: ")?,
             None => {}
         }
@@ -88,24 +88,24 @@ impl fmt::Display for Problem {
     }
 }
 
-fn lines(problems: &[Problem]) -> String {
+fn lines(problems: &[Diagnostic]) -> String {
     let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
 /// The results of reading the sources.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
-    pub(super) problems: Vec<Problem>,
-    pub(super) warnings: Vec<Problem>,
+pub(super) struct Diagnostics {
+    pub(super) errors: Vec<Diagnostic>,
+    pub(super) warnings: Vec<Diagnostic>,
     /// Names that ask for TLS, but are not read.
-    pub(super) requests: Vec<Request>,
+    pub(super) tls_typos: Vec<TlsTypo>,
     /// The value of each name of the switch for TLS, by the index of the name.
-    pub(super) switches: BTreeMap<usize, (bool, Source)>,
+    pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
     /// The place of a contact point with a join token, even if another source overrides it.
-    pub(super) contact_token: Option<Source>,
+    pub(super) contact_token: Option<SettingSource>,
     /// True if there is a setting only for this kind of node.
-    pub(super) has_own: bool,
+    pub(super) has_own_section: bool,
     /// A setting for the other kind of node.
-    pub(super) elsewhere: Option<Source>,
+    pub(super) other_section: Option<SettingSource>,
 }

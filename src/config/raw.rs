@@ -8,44 +8,44 @@ use std::collections::BTreeMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 
-use super::source::Position;
+use super::source::FilePosition;
 
 /// A node of the tree.
 #[derive(Clone, Debug)]
-pub struct Node {
+pub struct YamlNode {
     /// Its position.
-    pub at: Position,
+    pub at: FilePosition,
     /// Its content.
-    pub content: Content,
+    pub content: YamlContent,
 }
 
 /// The content of a node.
 #[derive(Clone, Debug)]
-pub enum Content {
+pub enum YamlContent {
     /// Keys and values in the order of the file.
-    Mapping(Vec<(Name, Node)>),
+    Mapping(Vec<(YamlKey, YamlNode)>),
     /// No value: nothing, `~` or `null`, without quotes.
     Null,
     /// A text.
     Scalar(String),
     /// A list.
-    Sequence(Vec<Node>),
+    Sequence(Vec<YamlNode>),
 }
 
 /// A key of a mapping.
 #[derive(Clone, Debug)]
-pub struct Name {
+pub struct YamlKey {
     /// Its position.
-    pub at: Position,
+    pub at: FilePosition,
     /// Its text.
     pub text: String,
 }
 
 /// The reason why a text is not a tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyntaxError {
+pub struct YamlSyntaxError {
     /// The place of the error.
-    pub at: Position,
+    pub at: FilePosition,
     /// The text of the parser.
     pub message: String,
 }
@@ -58,17 +58,17 @@ const NODE_SIZE: usize = 168;
 const DEPTH_MAX: usize = 64;
 
 /// Returns the tree of a text with one document. An empty text is null.
-pub fn parse(text: &str) -> Result<Node, SyntaxError> {
-    Builder::new(text).document()
+pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
+    YamlTreeBuilder::new(text).document()
 }
 
-struct Builder<'t> {
+struct YamlTreeBuilder<'t> {
     events: Parser<'t, StrInput<'t>>,
-    anchors: BTreeMap<usize, Node>,
+    anchors: BTreeMap<usize, YamlNode>,
     size: usize,
 }
 
-impl<'t> Builder<'t> {
+impl<'t> YamlTreeBuilder<'t> {
     fn new(text: &'t str) -> Self {
         Self {
             events: Parser::new_from_str(text),
@@ -77,7 +77,7 @@ impl<'t> Builder<'t> {
         }
     }
 
-    fn document(mut self) -> Result<Node, SyntaxError> {
+    fn document(mut self) -> Result<YamlNode, YamlSyntaxError> {
         let mut root = None;
         loop {
             let (event, span) = self.next()?;
@@ -93,21 +93,26 @@ impl<'t> Builder<'t> {
                 event => root = Some(self.node(event, &span, 0)?),
             }
         }
-        let empty = || Node {
-            at: Position { line: 1, column: 1 },
-            content: Content::Null,
+        let empty = || YamlNode {
+            at: FilePosition { line: 1, column: 1 },
+            content: YamlContent::Null,
         };
         Ok(root.unwrap_or_else(empty))
     }
 
     /// Returns the node that begins with `event`.
-    fn node(&mut self, event: Event<'t>, span: &Span, depth: usize) -> Result<Node, SyntaxError> {
+    fn node(
+        &mut self,
+        event: Event<'t>,
+        span: &Span,
+        depth: usize,
+    ) -> Result<YamlNode, YamlSyntaxError> {
         if depth > DEPTH_MAX {
             return Err(syntax(span, "the nesting is too deep"));
         }
         let (anchor, content) = match event {
             Event::Scalar(text, style, anchor, _) => {
-                self.count(text.len(), span)?;
+                self.charge(text.len(), span)?;
                 (anchor, scalar(&text, style))
             }
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
@@ -115,30 +120,30 @@ impl<'t> Builder<'t> {
             Event::Alias(anchor) => (0, self.alias(anchor, span)?),
             _ => return Err(syntax(span, "a value is missing")),
         };
-        self.count(NODE_SIZE, span)?;
-        let node = Node {
+        self.charge(NODE_SIZE, span)?;
+        let node = YamlNode {
             at: position(span),
             content,
         };
         if anchor > 0 {
             // The copy needs the same memory again, and anchors may be nested.
-            self.count(node.size(), span)?;
+            self.charge(node.size(), span)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(node)
     }
 
-    fn sequence(&mut self, depth: usize) -> Result<Content, SyntaxError> {
+    fn sequence(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(Content::Sequence(items)),
+                (Event::SequenceEnd, _) => return Ok(YamlContent::Sequence(items)),
                 (event, span) => items.push(self.node(event, &span, depth + 1)?),
             }
         }
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Content, SyntaxError> {
+    fn mapping(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
         let mut entries = Vec::new();
         let mut merged = Vec::new();
         // The first line of each key.
@@ -147,8 +152,8 @@ impl<'t> Builder<'t> {
             let name = match self.next()? {
                 (Event::MappingEnd, _) => break,
                 (Event::Scalar(text, ..), span) => {
-                    self.count(text.len(), &span)?;
-                    Name {
+                    self.charge(text.len(), &span)?;
+                    YamlKey {
                         at: position(&span),
                         text: text.into_owned(),
                     }
@@ -161,7 +166,7 @@ impl<'t> Builder<'t> {
                 merge(&mut merged, value)?;
             } else if let Some(first) = lines.insert(name.text.clone(), name.at.line) {
                 let message = format!("the key {} is here twice, first in line {first}", name.text);
-                return Err(SyntaxError {
+                return Err(YamlSyntaxError {
                     at: name.at,
                     message,
                 });
@@ -172,20 +177,20 @@ impl<'t> Builder<'t> {
         // The mapping's own entries come first, then those that were merged earlier.
         merged.retain(|(name, _)| lines.insert(name.text.clone(), name.at.line).is_none());
         entries.append(&mut merged);
-        Ok(Content::Mapping(entries))
+        Ok(YamlContent::Mapping(entries))
     }
 
-    fn alias(&mut self, anchor: usize, span: &Span) -> Result<Content, SyntaxError> {
+    fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
         let Some(node) = self.anchors.get(&anchor) else {
             return Err(syntax(span, "an alias is inside its own anchor"));
         };
         let size = node.size();
         let content = node.content.clone();
-        self.count(size, span)?;
+        self.charge(size, span)?;
         Ok(content)
     }
 
-    fn count(&mut self, more: usize, span: &Span) -> Result<(), SyntaxError> {
+    fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
         self.size += more;
         match self.size > SIZE_MAX {
             true => Err(syntax(span, "there are too many values, or too long ones")),
@@ -194,7 +199,7 @@ impl<'t> Builder<'t> {
     }
 
     /// Returns the next event that is not a comment.
-    fn next(&mut self) -> Result<(Event<'t>, Span), SyntaxError> {
+    fn next(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
         loop {
             match self.events.next_event() {
                 None => return Ok((Event::StreamEnd, Span::default())),
@@ -206,29 +211,29 @@ impl<'t> Builder<'t> {
     }
 }
 
-impl Node {
+impl YamlNode {
     /// Returns the memory of the tree.
     fn size(&self) -> usize {
         let below = match &self.content {
-            Content::Mapping(entries) => {
+            YamlContent::Mapping(entries) => {
                 let entries = entries.iter();
                 entries
                     .map(|(name, node)| name.text.len() + node.size())
                     .sum()
             }
-            Content::Null => 0,
-            Content::Scalar(text) => text.len(),
-            Content::Sequence(items) => items.iter().map(Self::size).sum(),
+            YamlContent::Null => 0,
+            YamlContent::Scalar(text) => text.len(),
+            YamlContent::Sequence(items) => items.iter().map(Self::size).sum(),
         };
         NODE_SIZE + below
     }
 }
 
-impl From<ScanError> for SyntaxError {
+impl From<ScanError> for YamlSyntaxError {
     fn from(error: ScanError) -> Self {
         let mark = error.marker();
         Self {
-            at: Position {
+            at: FilePosition {
                 line: mark.line().max(1),
                 column: mark.col() + 1,
             },
@@ -238,14 +243,14 @@ impl From<ScanError> for SyntaxError {
 }
 
 /// Adds the entries of a mapping, or of a list of mappings, under `<<`.
-fn merge(merged: &mut Vec<(Name, Node)>, value: Node) -> Result<(), SyntaxError> {
+fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), YamlSyntaxError> {
     match value.content {
-        Content::Mapping(entries) => {
+        YamlContent::Mapping(entries) => {
             merged.extend(entries);
             Ok(())
         }
-        Content::Sequence(items) => items.into_iter().try_for_each(|item| merge(merged, item)),
-        Content::Null | Content::Scalar(_) => Err(SyntaxError {
+        YamlContent::Sequence(items) => items.into_iter().try_for_each(|item| merge(merged, item)),
+        YamlContent::Null | YamlContent::Scalar(_) => Err(YamlSyntaxError {
             at: value.at,
             message: "<< needs a mapping".to_owned(),
         }),
@@ -253,12 +258,12 @@ fn merge(merged: &mut Vec<(Name, Node)>, value: Node) -> Result<(), SyntaxError>
 }
 
 /// Returns the content of a scalar.
-fn scalar(text: &str, style: ScalarStyle) -> Content {
+fn scalar(text: &str, style: ScalarStyle) -> YamlContent {
     let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
     if is_null {
-        Content::Null
+        YamlContent::Null
     } else {
-        Content::Scalar(text.to_owned())
+        YamlContent::Scalar(text.to_owned())
     }
 }
 
@@ -275,15 +280,15 @@ fn is_structure(event: &Event<'_>) -> bool {
         )
 }
 
-fn position(span: &Span) -> Position {
-    Position {
+fn position(span: &Span) -> FilePosition {
+    FilePosition {
         line: span.start.line().max(1),
         column: span.start.col() + 1,
     }
 }
 
-fn syntax(span: &Span, message: &str) -> SyntaxError {
-    SyntaxError {
+fn syntax(span: &Span, message: &str) -> YamlSyntaxError {
+    YamlSyntaxError {
         at: position(span),
         message: message.to_owned(),
     }
@@ -294,10 +299,10 @@ mod tests {
     use super::*;
 
     /// Returns the tree as one line. Scalars are quoted, and each has its position.
-    fn render(node: &Node) -> String {
+    fn render(node: &YamlNode) -> String {
         match &node.content {
-            Content::Mapping(entries) => {
-                let entry = |(name, node): &(Name, Node)| {
+            YamlContent::Mapping(entries) => {
+                let entry = |(name, node): &(YamlKey, YamlNode)| {
                     format!("{}@{}: {}", name.text, name.at, render(node))
                 };
                 format!(
@@ -305,9 +310,9 @@ mod tests {
                     entries.iter().map(entry).collect::<Vec<_>>().join(", ")
                 )
             }
-            Content::Null => format!("null@{}", node.at),
-            Content::Scalar(text) => format!("{text:?}@{}", node.at),
-            Content::Sequence(items) => {
+            YamlContent::Null => format!("null@{}", node.at),
+            YamlContent::Scalar(text) => format!("{text:?}@{}", node.at),
+            YamlContent::Sequence(items) => {
                 format!(
                     "[{}]",
                     items.iter().map(render).collect::<Vec<_>>().join(", ")
@@ -317,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn scalars_stay_text_and_everything_has_a_position() {
+    fn yaml_tree_keeps_scalar_text_and_positions() {
         for (text, expected) in [
             ("", "null@1:1"),
             ("# only a comment\n", "null@1:1"),
@@ -345,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_a_position() {
+    fn yaml_errors_report_their_position() {
         let depth = DEPTH_MAX + 2;
         let deep = "[".repeat(depth) + &"]".repeat(depth);
         for (text, line, message) in [
@@ -365,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_cannot_fill_the_memory() {
+    fn yaml_alias_expansion_is_bounded() {
         const TOO_LARGE: &str = "there are too many values, or too long ones";
         let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
         for level in 1..9 {
@@ -389,7 +394,7 @@ mod tests {
 
     /// If each key was compared with all others, this would take minutes.
     #[test]
-    fn many_keys_take_little_time() {
+    fn yaml_with_many_keys_parses_quickly() {
         let keys: String = (0..45_000).map(|key| format!("  key-{key}: 1\n")).collect();
         for text in [
             format!("a:\n{keys}"),

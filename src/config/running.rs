@@ -1,37 +1,37 @@
-//! [`Configuration`]: the settings of a running node, whose file can be read again.
+//! [`ReloadableConfig`]: the settings of a running node, whose file can be read again.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{ConfigError, Loaded, Settings, environment, load};
+use super::{ConfigError, LoadedConfig, Settings, environment, load};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeSecurity;
-use phalanx_node::{Node, ReloadError, TrustReload};
+use phalanx_node::{Node, ReloadError, ReloadOutcome};
 
 /// The settings of a running node, and their file.
 ///
-/// [`Configuration::default`] is for a node that was configured in code. It has no settings and no
+/// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and no
 /// file.
 #[derive(Debug, Default)]
-pub struct Configuration {
-    origin: Option<Origin>,
-    in_force: Mutex<Arc<Settings>>,
+pub struct ReloadableConfig {
+    location: Option<ConfigLocation>,
+    current: Mutex<Arc<Settings>>,
     /// Locked during a reload, so that an older read never replaces a newer one.
     reloading: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
-struct Origin {
+struct ConfigLocation {
     section: Role,
     file: Option<PathBuf>,
 }
 
-/// The result of [`Configuration::reload`].
+/// The result of [`ReloadableConfig::reload`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Reconfigured {
+pub struct ConfigReloadOutcome {
     /// The present certificates.
-    pub trust: TrustReload,
+    pub trust: ReloadOutcome,
     /// The keys of new settings that the node uses now.
     pub applied: Vec<String>,
     /// The keys of new settings that need a restart.
@@ -42,7 +42,7 @@ pub struct Reconfigured {
 /// certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum ReconfigureError {
+pub enum ConfigReloadError {
     /// The file or the environment has an error.
     #[error("the configuration has an error, so the node keeps its settings and certificates")]
     Config(#[from] ConfigError),
@@ -54,18 +54,18 @@ pub enum ReconfigureError {
     Trust(#[from] ReloadError),
 }
 
-impl Configuration {
+impl ReloadableConfig {
     /// Creates the configuration that [`load`] has read from `section`, `file` and the environment
     /// of this process.
     #[must_use]
     #[doc(hidden)]
     pub fn new(section: Role, file: Option<&Path>, settings: Settings) -> Self {
         Self {
-            origin: Some(Origin {
+            location: Some(ConfigLocation {
                 section,
                 file: file.map(Path::to_owned),
             }),
-            in_force: Mutex::new(Arc::new(settings)),
+            current: Mutex::new(Arc::new(settings)),
             ..Self::default()
         }
     }
@@ -74,30 +74,30 @@ impl Configuration {
     #[must_use]
     #[doc(hidden)]
     pub fn settings(&self) -> Arc<Settings> {
-        let held = self.in_force.lock();
-        Arc::clone(&held.unwrap_or_else(PoisonError::into_inner))
+        let current = self.current.lock();
+        Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Reads the file again, and loads certificates and their rules. The result lists all other new
     /// settings, which need a restart. Without `overlap`, the node at once trusts only what the
-    /// certificate files list, like [`Node::reload_trust_alone`].
+    /// certificate files list, like [`Node::reload_tls_without_overlap`].
     ///
     /// # Errors
     ///
-    /// [`ReconfigureError`]. Nothing has changed.
+    /// [`ConfigReloadError`]. Nothing has changed.
     #[doc(hidden)]
     pub async fn reload(
         &self,
         node: &Node,
         overlap: bool,
-    ) -> Result<Reconfigured, ReconfigureError> {
+    ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let _one_at_a_time = self.reloading.lock().await;
-        let Some(Origin { section, file }) = &self.origin else {
+        let Some(ConfigLocation { section, file }) = &self.location else {
             let trust = match overlap {
-                true => node.reload_trust().await?,
-                false => node.reload_trust_alone().await?,
+                true => node.reload_tls().await?,
+                false => node.reload_tls_without_overlap().await?,
             };
-            return Ok(Reconfigured {
+            return Ok(ConfigReloadOutcome {
                 trust,
                 applied: Vec::new(),
                 needs_restart: Vec::new(),
@@ -106,7 +106,7 @@ impl Configuration {
         let (section, file) = (*section, file.clone());
         let read =
             tokio::task::spawn_blocking(move || load(section, file.as_deref(), environment()));
-        let Loaded {
+        let LoadedConfig {
             node: config,
             settings,
             warnings,
@@ -115,39 +115,39 @@ impl Configuration {
         for warning in &warnings {
             tracing::warn!("{warning}");
         }
-        let held = self.settings();
-        let problems = held.validate_reload(&settings);
+        let current = self.settings();
+        let problems = current.validate_reload(&settings);
         if !problems.is_empty() {
             return Err(ConfigError::Settings { problems, warnings }.into());
         }
-        let changed = held.changed(&settings);
+        let changed = current.changed(&settings);
         let (applied, needs_restart): (Vec<_>, Vec<_>) =
-            changed.into_iter().partition(|key| is_reloaded(key));
+            changed.into_iter().partition(|key| is_reloadable(key));
         if !needs_restart.is_empty() {
             let settings = needs_restart.join(", ");
             tracing::warn!(settings, "these new settings need a restart");
         }
         let reloaded = match config.security {
-            Some(NodeSecurity::Files(options)) => node.reload_trust_with(*options).await,
-            _ => node.reload_trust().await,
+            Some(NodeSecurity::Files(options)) => node.reload_tls_with(*options).await,
+            _ => node.reload_tls().await,
         };
         let mut trust = match reloaded {
             Err(ReloadError::NoFiles) if !needs_restart.is_empty() => {
-                return Err(ReconfigureError::NeedsRestart(needs_restart.join(", ")));
+                return Err(ConfigReloadError::NeedsRestart(needs_restart.join(", ")));
             }
             reloaded => reloaded?,
         };
         if !overlap {
-            trust = node.reload_trust_alone().await?;
+            trust = node.reload_tls_without_overlap().await?;
         }
         if !applied.is_empty() {
             let settings = applied.join(", ");
             tracing::info!(settings, "the node uses new settings");
         }
-        let in_force = Settings::clone(&held).with(&settings, is_reloaded);
-        let mut held = self.in_force.lock().unwrap_or_else(PoisonError::into_inner);
-        *held = Arc::new(in_force);
-        Ok(Reconfigured {
+        let updated = Settings::clone(&current).with_values_from(&settings, is_reloadable);
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        *current = Arc::new(updated);
+        Ok(ConfigReloadOutcome {
             trust,
             applied,
             needs_restart,
@@ -157,13 +157,13 @@ impl Configuration {
 
 /// Returns whether a running node can change this setting. A test compares this with the options
 /// that the setting changes.
-fn is_reloaded(key: &str) -> bool {
+fn is_reloadable(key: &str) -> bool {
     let (_, name) = key.split_once(".security.").unwrap_or_default();
-    RELOADED.iter().any(|reloaded| name.starts_with(reloaded))
+    RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))
 }
 
 /// The beginnings of these settings below `security`.
-const RELOADED: [&str; 11] = [
+const RELOADABLE: [&str; 11] = [
     "certificateChain",
     "clientAuth",
     "filePermissions",
@@ -183,11 +183,11 @@ mod tests {
 
     use super::super::schema;
     use super::*;
-    use phalanx_trust::TrustOptions;
+    use phalanx_trust::TlsConfig;
 
     const SECTION: &str = "zeebe.broker.network.security.";
 
-    fn options(variables: &[(&str, &str)]) -> TrustOptions {
+    fn options(variables: &[(&str, &str)]) -> TlsConfig {
         let own = [
             ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
             ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
@@ -206,12 +206,12 @@ mod tests {
     /// A setting is reloaded if and only if it decides about the options that a running node can
     /// change.
     #[test]
-    fn reloaded_settings_are_those_of_the_truststore() {
+    fn reloadable_settings_match_tls_config_fields() {
         let before = options(&[]);
         let mut checked = 0;
         for key in schema::keys_of(Role::Broker) {
             let Some(name) = key.path.strip_prefix(SECTION) else {
-                assert!(!is_reloaded(&key.path), "{}", key.path);
+                assert!(!is_reloadable(&key.path), "{}", key.path);
                 continue;
             };
             let value = match name {
@@ -232,7 +232,7 @@ mod tests {
                 _ => "other",
             };
             let after = options(&[(&key.variable, value)]);
-            assert_eq!(is_reloaded(&key.path), after != before, "{name}");
+            assert_eq!(is_reloadable(&key.path), after != before, "{name}");
             checked += 1;
         }
         assert!(checked > 15, "{checked}");

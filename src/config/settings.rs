@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::contact::{self, Contact};
+use super::contact::{self, ContactUrl};
 use super::misplaced;
 use super::parse::boolean;
-use super::problem::{Findings, Problem};
-use super::reader::{Form, Given};
-use super::schema::{self, Key};
-use super::source::Source;
-use super::value::{Kind, Value, is_wildcard};
+use super::problem::{Diagnostic, Diagnostics};
+use super::reader::{RawValue, ValueSyntax};
+use super::schema::{self, SettingKey};
+use super::source::SettingSource;
+use super::value::{SettingValue, ValueKind, is_wildcard};
 use phalanx_gossip::member::Role;
 use phalanx_trust::Secret;
 
@@ -28,35 +28,35 @@ const SHOWN_LEN_MAX: usize = 80;
 pub struct Settings {
     settings: Vec<Setting>,
     /// The keys that reject empty texts and are written without a value, each with its place.
-    bare_keys: Vec<(&'static Key, Source)>,
+    bare_keys: Vec<(&'static SettingKey, SettingSource)>,
 }
 
 /// A key, its value, and the source of the value.
 #[derive(Clone, Debug)]
 pub struct Setting {
     /// The key.
-    pub key: &'static Key,
+    pub key: &'static SettingKey,
     /// The value, or the elements of a list, each with its own source. It may be empty.
-    pub values: Vec<(Value, Source)>,
+    pub values: Vec<(SettingValue, SettingSource)>,
     /// The source. For a list, it is that of the first element.
-    pub source: Source,
+    pub source: SettingSource,
 }
 
 /// A line of `phalanx config show`: a scalar, an element of a list, or an empty list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Entry {
+pub struct SettingEntry {
     /// The path with dots. An element of a list ends with its number in brackets.
     pub key: String,
     /// The value.
-    pub value: Shown,
+    pub value: DisplayValue,
     /// The source of the value.
-    pub source: Source,
+    pub source: SettingSource,
 }
 
 /// A value in the form in which it is printed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
-pub enum Shown {
+pub enum DisplayValue {
     /// A list without elements.
     EmptyList([(); 0]),
     /// A secret, which is not printed.
@@ -64,7 +64,7 @@ pub enum Shown {
     /// There is no value and no default.
     None,
     /// A value that is not secret.
-    Value(Value),
+    Value(SettingValue),
 }
 
 impl Settings {
@@ -72,29 +72,29 @@ impl Settings {
     /// the default.
     pub(super) fn resolve(
         section: Role,
-        file: &[Given],
-        environment: &[Given],
-        findings: &mut Findings,
+        file: &[RawValue],
+        environment: &[RawValue],
+        diagnostics: &mut Diagnostics,
     ) -> Self {
         let mut bare_keys = Vec::new();
-        let resolve = |key: &'static Key| {
-            let [variable, beneath] = [environment, file].map(|layer| {
+        let resolve = |key: &'static SettingKey| {
+            let [variable, in_file] = [environment, file].map(|layer| {
                 let mut layer = layer.iter();
-                layer.find(|given| given.key.path == key.path)
+                layer.find(|raw| raw.key.path == key.path)
             });
             if let Some(variable) = variable {
-                validate_override(variable, beneath, findings);
+                validate_override(variable, in_file, diagnostics);
             }
-            match variable.or(beneath) {
+            match variable.or(in_file) {
                 Some(blank) if blank.is_blank() && key.rejects_blank() => {
-                    bare_keys.push((key, blank.place.clone()));
+                    bare_keys.push((key, blank.source.clone()));
                     Setting::default_of(key)
                 }
                 Some(blank) if blank.is_blank() => {
-                    note_blank(blank, beneath, findings);
+                    check_blank(blank, in_file, diagnostics);
                     Setting::default_of(key)
                 }
-                Some(given) => Setting::new(given, findings),
+                Some(raw) => Setting::new(raw, diagnostics),
                 None => Setting::default_of(key),
             }
         };
@@ -111,7 +111,7 @@ impl Settings {
     }
 
     /// Returns all settings so that they can be printed, with a line for each element of a list.
-    pub fn entries(&self) -> impl Iterator<Item = Entry> {
+    pub fn entries(&self) -> impl Iterator<Item = SettingEntry> {
         self.settings.iter().flat_map(Setting::entries)
     }
 
@@ -126,7 +126,7 @@ impl Settings {
 
     /// Returns the keys with other values in `new`, which must have the same section.
     pub(super) fn changed(&self, new: &Self) -> Vec<String> {
-        let values = |setting: &Setting| -> Vec<Value> {
+        let values = |setting: &Setting| -> Vec<SettingValue> {
             let values = setting.values.iter();
             values.map(|(value, _)| value.clone()).collect()
         };
@@ -137,91 +137,97 @@ impl Settings {
 
     /// Returns a problem for each security setting that loses its value because `new` has only its
     /// key. A template without quotes renders a missing secret like this.
-    pub(super) fn validate_reload(&self, new: &Self) -> Vec<Problem> {
+    pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
         let bare_keys = new.bare_keys.iter();
         let lost = bare_keys.filter(|(key, _)| changed.contains(&key.path));
-        lost.map(|(key, place)| {
+        lost.map(|(key, source)| {
             let text = "is empty, but the running node has a value";
             let remedy = format!("give it a value. {}", removal_hint(key));
-            Problem::new(Some(key), place, text, remedy)
+            Diagnostic::new(Some(key), source, text, remedy)
         })
         .collect()
     }
 
-    /// Returns these settings, but with the values of `new` for all keys that `is_taken` accepts.
-    pub(super) fn with(mut self, new: &Self, is_taken: impl Fn(&str) -> bool) -> Self {
-        for (held, new) in self.settings.iter_mut().zip(&new.settings) {
-            if is_taken(&new.key.path) {
-                held.clone_from(new);
+    /// Returns these settings, but with the values of `new` for all keys that `is_selected` accepts.
+    pub(super) fn with_values_from(
+        mut self,
+        new: &Self,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> Self {
+        for (current, new) in self.settings.iter_mut().zip(&new.settings) {
+            if is_selected(&new.key.path) {
+                current.clone_from(new);
             }
         }
         self
     }
 
-    /// Returns the first setting whose path ends with `end`.
-    pub(super) fn ending(&self, end: &str) -> &Setting {
-        let found = self.iter().find(|setting| setting.key.path.ends_with(end));
-        found.unwrap_or_else(|| panic!("the schema has no key that ends with {end}"))
+    /// Returns the first setting whose path ends with `suffix`.
+    pub(super) fn by_suffix(&self, suffix: &str) -> &Setting {
+        let found = self
+            .iter()
+            .find(|setting| setting.key.path.ends_with(suffix));
+        found.unwrap_or_else(|| panic!("the schema has no key that ends with {suffix}"))
     }
 }
 
 impl Setting {
     /// Returns the value in a source. If the value is wrong, this adds a problem and returns the
     /// default.
-    fn new(given: &Given, findings: &mut Findings) -> Self {
-        let Given { key, place, .. } = given;
-        if let Some(text) = &given.unset {
+    fn new(raw: &RawValue, diagnostics: &mut Diagnostics) -> Self {
+        let RawValue { key, source, .. } = raw;
+        if let Some(text) = &raw.unset {
             let remedy = if key.rejects_blank() {
                 format!("give it a value. {}", removal_hint(key))
             } else {
                 "set this environment variable, or write the value into the file".to_owned()
             };
-            let problem = Problem::new(Some(key), place, text, remedy);
-            findings.problems.push(problem);
+            let error = Diagnostic::new(Some(key), source, text, remedy);
+            diagnostics.errors.push(error);
             return Self::default_of(key);
         }
-        let texts = given.texts();
-        let is_for_binding = |(text, _): &(&str, &Source)| is_wildcard(text.trim());
+        let texts = raw.texts();
+        let is_for_binding = |(text, _): &(&str, &SettingSource)| is_wildcard(text.trim());
         if key.path.ends_with("dvertisedHost") && texts.iter().any(is_for_binding) {
             // Examples in Camunda's documentation have this value.
             let text = "is ignored, because nobody can reach a wildcard address";
-            let warning = Problem::new(Some(key), place, text, "");
-            findings.warnings.push(warning);
+            let warning = Diagnostic::new(Some(key), source, text, "");
+            diagnostics.warnings.push(warning);
             return Self::default_of(key);
         }
-        let parse = |(text, place): (&str, &Source)| {
+        let parse = |(text, source): (&str, &SettingSource)| {
             let value = parse(key, text)
-                .map_err(|(text, remedy)| Problem::new(Some(key), place, text, remedy))?;
-            Ok((value, place.clone()))
+                .map_err(|(text, remedy)| Diagnostic::new(Some(key), source, text, remedy))?;
+            Ok((value, source.clone()))
         };
         match texts.into_iter().map(parse).collect() {
             Ok(values) => Self {
                 key,
                 values,
-                source: place.clone(),
+                source: source.clone(),
             },
-            Err(problem) => {
-                findings.problems.push(problem);
+            Err(error) => {
+                diagnostics.errors.push(error);
                 Self::default_of(key)
             }
         }
     }
 
-    fn default_of(key: &'static Key) -> Self {
-        let row = key.row;
-        let value = (!row.default.is_empty()).then(|| {
-            row.kind
-                .parse(row.default)
+    fn default_of(key: &'static SettingKey) -> Self {
+        let spec = key.spec;
+        let value = (!spec.default.is_empty()).then(|| {
+            spec.kind
+                .parse(spec.default)
                 .expect("defaults are of their kind")
         });
         Self {
             key,
             values: value
                 .into_iter()
-                .map(|value| (value, Source::Default))
+                .map(|value| (value, SettingSource::Default))
                 .collect(),
-            source: Source::Default,
+            source: SettingSource::Default,
         }
     }
 
@@ -231,21 +237,28 @@ impl Setting {
         !self.values.is_empty()
     }
 
-    fn entries(&self) -> Vec<Entry> {
+    fn entries(&self) -> Vec<SettingEntry> {
         let path = &self.key.path;
-        let entry = |key: String, value, source: &Source| Entry {
+        let entry = |key: String, value, source: &SettingSource| SettingEntry {
             key,
             value,
             source: source.clone(),
         };
-        let element =
-            |(index, (value, source)): (usize, &(Value, Source))| match self.key.row.is_list {
-                true => entry(format!("{path}[{index}]"), self.show(value), source),
-                false => entry(path.clone(), self.show(value), source),
-            };
-        let none = match self.key.row.is_list {
-            true => Shown::EmptyList([]),
-            false => Shown::None,
+        let element = |(index, (value, source)): (usize, &(SettingValue, SettingSource))| match self
+            .key
+            .spec
+            .is_list
+        {
+            true => entry(
+                format!("{path}[{index}]"),
+                self.display_value(value),
+                source,
+            ),
+            false => entry(path.clone(), self.display_value(value), source),
+        };
+        let none = match self.key.spec.is_list {
+            true => DisplayValue::EmptyList([]),
+            false => DisplayValue::None,
         };
         match self.is_set() {
             true => self.values.iter().enumerate().map(element).collect(),
@@ -253,15 +266,15 @@ impl Setting {
         }
     }
 
-    fn show(&self, value: &Value) -> Shown {
-        let is_hidden = match value {
-            Value::Text(text) => misplaced::is_hidden(self.key, text),
-            _ => self.key.row.is_secret,
+    fn display_value(&self, value: &SettingValue) -> DisplayValue {
+        let is_masked = match value {
+            SettingValue::Text(text) => misplaced::must_mask(self.key, text),
+            _ => self.key.spec.is_secret,
         };
-        if is_hidden {
-            Shown::Masked(MASK)
+        if is_masked {
+            DisplayValue::Masked(MASK)
         } else {
-            Shown::Value(value.clone())
+            DisplayValue::Value(value.clone())
         }
     }
 }
@@ -269,12 +282,12 @@ impl Setting {
 /// Typed access for the options. The kinds of the schema make the other cases impossible.
 impl Setting {
     pub(super) fn bool(&self) -> bool {
-        matches!(self.values[..], [(Value::Bool(true), _)])
+        matches!(self.values[..], [(SettingValue::Bool(true), _)])
     }
 
     /// Returns the element of `all` at the place of the word in the kind.
     pub(super) fn one_of<T, const N: usize>(&self, all: [T; N]) -> T {
-        let (Kind::Choice(words), text) = (self.key.row.kind, self.text()) else {
+        let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
             unreachable!("{self:?}")
         };
         let pairs = words.iter().zip(all);
@@ -284,14 +297,14 @@ impl Setting {
 
     pub(super) fn duration(&self) -> Duration {
         match self.values[..] {
-            [(Value::Duration(duration), _)] => duration,
+            [(SettingValue::Duration(duration), _)] => duration,
             _ => unreachable!("{self:?}"),
         }
     }
 
     pub(super) fn int(&self) -> i64 {
         match self.values[..] {
-            [(Value::Int(number), _)] => number,
+            [(SettingValue::Int(number), _)] => number,
             _ => unreachable!("{self:?}"),
         }
     }
@@ -313,7 +326,7 @@ impl Setting {
 
     pub(super) fn size(&self) -> u64 {
         match self.values[..] {
-            [(Value::Size(bytes), _)] => bytes,
+            [(SettingValue::Size(bytes), _)] => bytes,
             _ => unreachable!("{self:?}"),
         }
     }
@@ -325,7 +338,7 @@ impl Setting {
 
     pub(super) fn secret(&self) -> Secret {
         match &self.values[..] {
-            [(Value::Secret(secret), _)] => secret.clone(),
+            [(SettingValue::Secret(secret), _)] => secret.clone(),
             _ => unreachable!("{self:?}"),
         }
     }
@@ -345,9 +358,9 @@ impl Setting {
     }
 
     /// Returns the contact points, each with its source.
-    pub(super) fn contacts(&self) -> impl Iterator<Item = (&Contact, &Source)> {
+    pub(super) fn contacts(&self) -> impl Iterator<Item = (&ContactUrl, &SettingSource)> {
         self.values.iter().map(move |(value, source)| match value {
-            Value::ContactPoint(contact) => (contact, source),
+            SettingValue::ContactPoint(contact) => (contact, source),
             _ => unreachable!("{self:?}"),
         })
     }
@@ -355,44 +368,48 @@ impl Setting {
 
 /// Adds a problem if an empty `variable` would reset a security setting of the file. If it
 /// changes nothing, this adds a warning.
-fn validate_override(variable: &Given, in_file: Option<&Given>, findings: &mut Findings) {
+fn validate_override(
+    variable: &RawValue,
+    in_file: Option<&RawValue>,
+    diagnostics: &mut Diagnostics,
+) {
     let key = variable.key;
-    let Some(place) = variable.first_empty() else {
+    let Some(source) = variable.first_empty() else {
         return;
     };
-    let in_file = in_file.filter(|given| given.has_value() && !is_default(given));
+    let in_file = in_file.filter(|raw| raw.has_value() && !is_default(raw));
     let is_lost =
-        |given: &&Given| key.rejects_blank() || (has_contact_token(given) && !variable.has_value());
+        |raw: &&RawValue| key.rejects_blank() || (has_contact_token(raw) && !variable.has_value());
     if let Some(in_file) = in_file.filter(is_lost) {
-        let text = format!("is empty, but overrides the value at {}", in_file.place);
+        let text = format!("is empty, but overrides the value at {}", in_file.source);
         let remedy = format!(
             "give the variable a value, or unset it. {}",
             removal_hint(key)
         );
-        let problem = Problem::new(Some(key), place, text, remedy);
-        findings.problems.push(problem);
+        let error = Diagnostic::new(Some(key), source, text, remedy);
+        diagnostics.errors.push(error);
     } else if key.rejects_blank() {
         let text = "is empty, so it has no effect";
         let remedy = "give the variable a value, or unset it";
-        let warning = Problem::new(Some(key), place, text, remedy);
-        findings.warnings.push(warning);
+        let warning = Diagnostic::new(Some(key), source, text, remedy);
+        diagnostics.warnings.push(warning);
     }
 }
 
 /// Returns whether the value is the default of its key.
-fn is_default(given: &Given) -> bool {
-    let default = given.key.row.default;
-    !default.is_empty() && matches!(given.texts()[..], [(text, _)] if text.trim() == default)
+fn is_default(raw: &RawValue) -> bool {
+    let default = raw.key.spec.default;
+    !default.is_empty() && matches!(raw.texts()[..], [(text, _)] if text.trim() == default)
 }
 
 /// Returns whether one of the contact points has the join token.
-fn has_contact_token(given: &Given) -> bool {
-    given.key.row.kind == Kind::ContactPoint
-        && given.texts().iter().any(|(text, _)| text.contains('@'))
+fn has_contact_token(raw: &RawValue) -> bool {
+    raw.key.spec.kind == ValueKind::ContactPoint
+        && raw.texts().iter().any(|(text, _)| text.contains('@'))
 }
 
 /// Explains how to remove a setting on purpose.
-const fn removal_hint(key: &Key) -> &'static str {
+const fn removal_hint(key: &SettingKey) -> &'static str {
     if key.is_identity_rule() {
         "To remove the rules, delete the key from the file or write []"
     } else {
@@ -401,56 +418,58 @@ const fn removal_hint(key: &Key) -> &'static str {
 }
 
 /// Adds a warning or a problem, because an empty value brings back the default instead of the value
-/// `beneath` it in the file.
-fn note_blank(blank: &Given, beneath: Option<&Given>, findings: &mut Findings) {
-    let Given { key, place, .. } = blank;
-    let beneath = beneath.filter(|given| !given.is_blank());
-    let is_on = |given: &&Given| {
-        let texts = given.texts();
+/// `in_file` it in the file.
+fn check_blank(blank: &RawValue, in_file: Option<&RawValue>, diagnostics: &mut Diagnostics) {
+    let RawValue { key, source, .. } = blank;
+    let in_file = in_file.filter(|raw| !raw.is_blank());
+    let is_on = |raw: &&RawValue| {
+        let texts = raw.texts();
         texts
             .iter()
             .any(|(text, _)| boolean(text.trim()) != Some(false))
     };
     if key.is_tls_switch()
-        && let Some(beneath) = beneath.filter(is_on)
+        && let Some(in_file) = in_file.filter(is_on)
     {
-        let text = format!("is empty, but {} switches TLS on", beneath.place);
+        let text = format!("is empty, but {} switches TLS on", in_file.source);
         let remedy = "set the variable to true or false, or remove it";
-        let problem = Problem::new(Some(key), place, text, remedy);
-        findings.problems.push(problem);
-    } else if beneath.is_some()
-        || key.is_vital()
-        || (blank.form == Form::Placeholder && key.is_security() && !key.row.default.is_empty())
-        || (place.is_variable() && !key.row.default.is_empty())
+        let error = Diagnostic::new(Some(key), source, text, remedy);
+        diagnostics.errors.push(error);
+    } else if in_file.is_some()
+        || key.requires_placeholder_value()
+        || (blank.syntax == ValueSyntax::Placeholder
+            && key.is_security()
+            && !key.spec.default.is_empty())
+        || (source.is_variable() && !key.spec.default.is_empty())
     {
-        let value = match key.row.default {
+        let value = match key.spec.default {
             "" => "no value".to_owned(),
             default => format!("its default, {default}"),
         };
-        let warning = Problem::new(
+        let warning = Diagnostic::new(
             Some(key),
-            place,
+            source,
             format!("is empty, so the setting has {value}"),
             "",
         );
-        findings.warnings.push(warning);
+        diagnostics.warnings.push(warning);
     }
 }
 
 /// Returns the value of `text`, or the mistake and its correction.
-fn parse(key: &Key, text: &str) -> Result<Value, (String, String)> {
-    if key.row.is_secret {
-        return Ok(Value::Secret(text.into()));
+fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)> {
+    if key.spec.is_secret {
+        return Ok(SettingValue::Secret(text.into()));
     }
     let text = text.trim();
-    if misplaced::is_text_of_file(key, text) {
+    if misplaced::is_file_content(key, text) {
         return Err((
             "this looks like the content of a file".to_owned(),
             misplaced::remedy(key),
         ));
     }
     let is_quoted = |quote| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
-    let is_rule = matches!(key.row.kind, Kind::Rule(_));
+    let is_rule = matches!(key.spec.kind, ValueKind::IdentityRule(_));
     let cause = if !is_rule && (is_quoted('"') || is_quoted('\'')) {
         "the quotes are part of the value. Write it without them".to_owned()
     } else if !is_rule && (text.contains("$(") || text.contains("${")) {
@@ -458,27 +477,30 @@ fn parse(key: &Key, text: &str) -> Result<Value, (String, String)> {
              and the file of --config needs ${NAME}"
             .to_owned()
     } else {
-        match key.row.kind.parse(text) {
+        match key.spec.kind.parse(text) {
             Ok(value) => return Ok(value),
             Err(cause) => cause.to_string(),
         }
     };
-    let kind = key.row.kind;
+    let kind = key.spec.kind;
     let accepted = format!("accepted: {kind}{}", kind.hint());
-    Err((format!("{:?}: {cause}", shown(key, text)), accepted))
+    Err((
+        format!("{:?}: {cause}", for_error_message(key, text)),
+        accepted,
+    ))
 }
 
 /// Returns `value` for an error. Secrets are masked, and long values are shortened.
-fn shown(key: &Key, value: &str) -> String {
-    if misplaced::is_hidden(key, value) {
+fn for_error_message(key: &SettingKey, value: &str) -> String {
+    if misplaced::must_mask(key, value) {
         return MASK.to_owned();
     }
-    let value = match key.row.kind {
-        Kind::ContactPoint => contact::masked(value),
+    let value = match key.spec.kind {
+        ValueKind::ContactPoint => contact::masked(value),
         _ => value.to_owned(),
     };
     match value.char_indices().nth(SHOWN_LEN_MAX) {
-        Some((end, _)) => format!("{}...", &value[..end]),
+        Some((suffix, _)) => format!("{}...", &value[..suffix]),
         None => value,
     }
 }

@@ -1,4 +1,4 @@
-//! [`Source`]: the source of a value.
+//! [`SettingSource`]: the source of a value.
 
 use std::fmt;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 /// The source of a value. Later ones override earlier ones: default, file, environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum SettingSource {
     /// The default of Phalanx.
     Default,
     /// The configuration file.
@@ -17,7 +17,7 @@ pub enum Source {
         /// The path of the file.
         file: Arc<Path>,
         /// The position of the value.
-        at: Position,
+        at: FilePosition,
     },
     /// An environment variable.
     Environment {
@@ -28,16 +28,16 @@ pub enum Source {
 
 /// A position in a text file. Both numbers count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
+pub struct FilePosition {
     /// The line.
     pub line: usize,
     /// The column, in characters.
     pub column: usize,
 }
 
-impl Source {
+impl SettingSource {
     /// Returns the source of a value at `at` in `file`.
-    pub(super) fn file(file: &Arc<Path>, at: Position) -> Self {
+    pub(super) fn file(file: &Arc<Path>, at: FilePosition) -> Self {
         Self::File {
             file: Arc::clone(file),
             at,
@@ -70,7 +70,7 @@ impl Source {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
@@ -80,7 +80,7 @@ impl fmt::Display for Source {
     }
 }
 
-impl Serialize for Source {
+impl Serialize for SettingSource {
     /// Always writes the same four fields. Those without a meaning are null.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (kind, file, line, variable) = match self {
@@ -102,7 +102,7 @@ impl Serialize for Source {
     }
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for FilePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.line, self.column)
     }

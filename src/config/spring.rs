@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
-use super::placeholder::{Placeholders, Variables};
-use super::problem::{ConfigError, Findings};
-use super::raw::{self, Node, SyntaxError};
-use super::source::Source;
+use super::placeholder::{EnvVars, PlaceholderResolver};
+use super::problem::{ConfigError, Diagnostics};
+use super::raw::{self, YamlNode, YamlSyntaxError};
+use super::source::SettingSource;
 use super::{schema, tree};
 use phalanx_gossip::member::Role;
 
 /// A file and its tree.
-pub(super) type Read = (Arc<Path>, Node);
+pub(super) type ParsedFile = (Arc<Path>, YamlNode);
 
 /// The most files that a file may import, directly or not.
 const FILES_MAX: usize = 100;
@@ -20,31 +20,32 @@ const FILES_MAX: usize = 100;
 /// Reads `file`, then the files that it imports. Later files override earlier ones.
 pub(super) fn read(
     file: &Path,
-    variables: &Variables,
-    files: &mut Vec<Read>,
+    variables: &EnvVars,
+    files: &mut Vec<ParsedFile>,
 ) -> Result<(), ConfigError> {
     let text = fs::read_to_string(file).map_err(|cause| ConfigError::Read {
         file: path::absolute(file).unwrap_or_else(|_| file.to_owned()),
         cause,
     })?;
-    let root = raw::parse(&text).map_err(|SyntaxError { at, message }| ConfigError::Syntax {
-        file: file.to_owned(),
-        at,
-        message,
-    })?;
-    let placeholders = Placeholders::new(variables, [&root]);
+    let root =
+        raw::parse(&text).map_err(|YamlSyntaxError { at, message }| ConfigError::Syntax {
+            file: file.to_owned(),
+            at,
+            message,
+        })?;
+    let placeholders = PlaceholderResolver::new(variables, [&root]);
     let leaves = tree::leaves(&root).into_iter();
-    let imports = leaves.filter(|leaf| is_import(&schema::collapse(&leaf.path)));
+    let imports = leaves.filter(|leaf| is_import(&schema::normalize(&leaf.path)));
     let imports = imports.filter_map(|leaf| placeholders.expand(leaf.text).ok());
     let imports: Vec<String> = imports.collect();
     files.push((Arc::from(file), root));
     for import in imports.iter().flat_map(|import| import.split(',')) {
-        let Some((named, is_optional)) = import_of(import, file) else {
+        let Some((imported, is_optional)) = import_of(import, file) else {
             continue;
         };
-        let is_known = files.iter().any(|(file, _)| **file == *named);
-        if !is_known && files.len() < FILES_MAX && (named.exists() || !is_optional) {
-            read(&named, variables, files)?;
+        let is_known = files.iter().any(|(file, _)| **file == *imported);
+        if !is_known && files.len() < FILES_MAX && (imported.exists() || !is_optional) {
+            read(&imported, variables, files)?;
         }
     }
     Ok(())
@@ -71,9 +72,9 @@ fn import_of(import: &str, importer: &Path) -> Option<(PathBuf, bool)> {
 }
 
 /// Returns whether a name asks Spring for further files or profiles that [`read`] does not support.
-pub(super) fn is_left_to_spring(word: &str, value: &str, place: &Source) -> bool {
+pub(super) fn is_unsupported_feature(word: &str, value: &str, source: &SettingSource) -> bool {
     let mut imports = value.split(',');
-    let is_read = place.is_file()
+    let is_read = source.is_file()
         && is_import(word)
         && imports.all(|import| import_of(import, Path::new("")).is_some());
     word.starts_with("springconfig") && !value.is_empty() && !is_read
@@ -81,14 +82,18 @@ pub(super) fn is_left_to_spring(word: &str, value: &str, place: &Source) -> bool
 
 /// Returns the variable with JSON and its tree. It overrides other variables. As in Spring, its
 /// name may also have dots.
-pub(super) fn json(variables: &Variables) -> Option<(&str, Result<Node, SyntaxError>)> {
-    let is_json = |name: &str| schema::collapse(name) == "springapplicationjson";
+pub(super) fn json(variables: &EnvVars) -> Option<(&str, Result<YamlNode, YamlSyntaxError>)> {
+    let is_json = |name: &str| schema::normalize(name) == "springapplicationjson";
     let (name, text) = variables.iter().find(|(name, _)| is_json(name))?;
     Some((name, raw::parse(text)))
 }
 
 /// Adds warnings about settings in the options of Java, because only Java reads them.
-pub(super) fn note_java_options(variables: &Variables, section: Role, findings: &mut Findings) {
+pub(super) fn check_java_options(
+    variables: &EnvVars,
+    section: Role,
+    diagnostics: &mut Diagnostics,
+) {
     let has_options = |name: &str| {
         let ends = ["_OPTS", "_OPTIONS", "_ARGS"];
         ends.iter().any(|end| name.ends_with(end))
@@ -101,7 +106,12 @@ pub(super) fn note_java_options(variables: &Variables, section: Role, findings: 
                 .or_else(|| option.strip_prefix("--"));
             if let Some((name, value)) = option.and_then(|option| option.split_once('=')) {
                 let value = value.trim_matches(['"', '\'']);
-                findings.note_stray(name, value, &Source::environment(variable), section);
+                diagnostics.check_stray_key(
+                    name,
+                    value,
+                    &SettingSource::environment(variable),
+                    section,
+                );
             }
         }
     }
@@ -109,18 +119,21 @@ pub(super) fn note_java_options(variables: &Variables, section: Role, findings: 
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, load};
+    use super::super::{ConfigError, LoadedConfig, load};
     use super::*;
 
     const SWITCH: &str = "zeebe.broker.network.security.enabled";
 
-    fn load_with(file: Option<&Path>, variables: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
+    fn load_with(
+        file: Option<&Path>,
+        variables: &[(&str, &str)],
+    ) -> Result<LoadedConfig, ConfigError> {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         load(Role::Broker, file, variables.iter().map(owned))
     }
 
     #[test]
-    fn imported_files_are_read_and_win() {
+    fn imported_config_files_override_importer() {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let write = |name: &str, text: &str| fs::write(at(name), text).unwrap();
@@ -157,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_among_the_options_of_java_stops_the_start() {
+    fn tls_switch_in_java_options_is_rejected() {
         for name in [
             "JAVA_TOOL_OPTIONS",
             "JAVA_OPTS",
@@ -196,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blank_in_json_hides_no_variable() {
+    fn null_in_spring_json_keeps_env_var() {
         let json = r#"{"zeebe.broker.network.security.enabled": null}"#;
         for name in [
             "SPRING_APPLICATION_JSON",

@@ -10,12 +10,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::schema::{self, Key};
+use super::schema::{self, SettingKey};
 use super::*;
 use phalanx_messages::Compression;
 use phalanx_node::NodeSecurity;
 use phalanx_node::transport::Transport;
-use phalanx_protocol::admission::DialBack;
+use phalanx_protocol::admission::DialBackPolicy;
 use phalanx_trust::{KeyStore, SystemRoots};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config.example.yaml");
@@ -23,14 +23,14 @@ const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/CONFIGURATI
 const SECTIONS: [Role; 2] = [Role::Broker, Role::Gateway];
 
 /// Loads variables. Each is written as `NAME=value`, and there are spaces between them.
-fn load_with(section: Role, variables: &str) -> Result<Loaded, ConfigError> {
+fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError> {
     let variables = variables.split(' ').filter_map(|it| it.split_once('='));
     let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     load(section, None, variables.map(owned))
 }
 
 /// Returns the warnings or the errors, one per line.
-fn told(variables: &str) -> String {
+fn diagnostics_for(variables: &str) -> String {
     let problems = match load_with(Role::Broker, variables) {
         Ok(loaded) => loaded.warnings,
         Err(ConfigError::Settings { problems, .. }) => problems,
@@ -41,7 +41,7 @@ fn told(variables: &str) -> String {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn conflicting_settings_are_rejected() {
     let chain = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=a.pem";
     let tls = format!(
         "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true {chain} ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key"
@@ -80,23 +80,23 @@ fn settings_that_contradict_each_other_are_refused() {
         let loaded = load_with(Role::Broker, variables);
         assert_eq!(loaded.is_ok(), error.is_empty(), "{variables}");
         assert!(
-            told(variables).contains(error),
+            diagnostics_for(variables).contains(error),
             "{variables}: {}",
-            told(variables)
+            diagnostics_for(variables)
         );
     }
 }
 
 #[test]
-fn the_management_server_of_a_program_is_that_of_the_binary() {
+fn admin_config_default_matches_loaded_default() {
     let defaults = load_with(Role::Broker, "").unwrap();
-    assert_eq!(defaults.management, Some(Management::default()));
+    assert_eq!(defaults.admin, Some(AdminConfig::default()));
     assert_eq!(defaults.settings.cluster_size(), Some(1));
     assert_eq!(Settings::default().cluster_size(), None);
 }
 
 #[test]
-fn the_first_seven_brokers_are_the_voters_if_somebody_sets_the_size_of_the_cluster() {
+fn cluster_size_makes_first_seven_brokers_voters() {
     for (section, variables, count) in [
         (Role::Broker, "", 0),
         (Role::Broker, "CLUSTERSIZE=1", 1),
@@ -117,7 +117,7 @@ fn the_first_seven_brokers_are_the_voters_if_somebody_sets_the_size_of_the_clust
 }
 
 #[test]
-fn the_example_is_the_defaults() {
+fn example_config_equals_defaults() {
     for section in SECTIONS {
         let defaults = load(section, None, std::iter::empty()).unwrap();
         let example = load(section, Some(Path::new(EXAMPLE)), std::iter::empty()).unwrap();
@@ -125,12 +125,12 @@ fn the_example_is_the_defaults() {
         // do not.
         let [ours, expected] = [&example, &defaults].map(|loaded| {
             let mut node = loaded.node.clone();
-            node.is_plaintext_meant = false;
+            node.explicit_plaintext = false;
             node.voters.clear();
             format!("{node:?}")
         });
         assert_eq!(ours, expected);
-        assert_eq!(example.management, defaults.management);
+        assert_eq!(example.admin, defaults.admin);
         assert!(example.warnings.is_empty(), "{:?}", example.warnings);
         for (ours, expected) in example.settings.entries().zip(defaults.settings.entries()) {
             assert_eq!((ours.key, ours.value), (expected.key, expected.value));
@@ -139,15 +139,15 @@ fn the_example_is_the_defaults() {
 }
 
 #[test]
-fn the_example_has_every_key_under_its_variable() {
+fn example_config_lists_every_key_and_env_var() {
     let text = fs::read_to_string(EXAMPLE).unwrap();
     let root = raw::parse(&text).unwrap();
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     for section in SECTIONS {
         let leaves = tree::leaves(&root);
         for key in schema::keys_of(section) {
-            let is_there = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
-            assert!(is_there, "{} is missing", key.path);
+            let is_present = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
+            assert!(is_present, "{} is missing", key.path);
             let comment = format!("# {}", key.variable);
             let at = lines.iter().position(|line| *line == comment);
             let at = at.unwrap_or_else(|| panic!("{} is missing", key.variable));
@@ -163,7 +163,7 @@ fn the_example_has_every_key_under_its_variable() {
 
 /// After a change of the schema, `UPDATE_DOCS=1 cargo test docs` updates the table.
 #[test]
-fn the_docs_have_the_table_of_variables() {
+fn docs_list_every_env_var() {
     compare(TABLE, [BEGIN, END], &tables());
 }
 
@@ -184,7 +184,7 @@ fn compare(file: &str, [begin, end]: [&str; 2], expected: &str) {
 }
 
 #[test]
-fn lists_come_by_comma_or_by_index() {
+fn list_settings_accept_commas_or_indices() {
     for (variables, expected) in [
         ("=a:1,b:2", "a:1 b:2"),
         ("=a:1,,b:2,", "a:1 b:2"),
@@ -213,7 +213,7 @@ fn lists_come_by_comma_or_by_index() {
 /// In the checked sections of either kind of node, an unknown name is an error. In other sections,
 /// a name causes a warning if it is nearly a known one.
 #[test]
-fn a_wrong_name_leads_to_the_right_one() {
+fn misspelled_setting_gets_suggestion() {
     for (name, expected) in [
         ("zeebe.broker.network.hots", "broker.network.host?"),
         ("zeebe.broker.network.port", "network.internalApi.port?"),
@@ -237,14 +237,14 @@ fn a_wrong_name_leads_to_the_right_one() {
         ("ZEEBE_GATEWAY_NETWORK_HOST", ""),
         ("camunda.cluster.partition-count", ""),
     ] {
-        let told = told(&format!("{name}=1"));
-        assert!(told.ends_with(expected), "{name}: {told}");
-        assert_eq!(told.is_empty(), expected.is_empty(), "{name}: {told}");
+        let output = diagnostics_for(&format!("{name}=1"));
+        assert!(output.ends_with(expected), "{name}: {output}");
+        assert_eq!(output.is_empty(), expected.is_empty(), "{name}: {output}");
     }
 }
 
 #[test]
-fn names_of_other_products_are_translated() {
+fn tls_names_of_other_products_get_suggestions() {
     let sections = [
         schema::security(Role::Broker),
         schema::security(Role::Gateway),
@@ -261,15 +261,15 @@ fn names_of_other_products_are_translated() {
         ("insecureSkipVerify", "you cannot switch verification off"),
     ] {
         for section in sections {
-            let told = told(&format!("{section}.{name}=1"));
-            assert!(told.contains(expected), "{section}.{name}: {told}");
+            let output = diagnostics_for(&format!("{section}.{name}=1"));
+            assert!(output.contains(expected), "{section}.{name}: {output}");
         }
     }
 }
 
 /// Each row has the settings of a broker, and the host and port that it binds and advertises.
 #[test]
-fn the_listener_of_a_broker() {
+fn broker_settings_determine_bind_and_advertised_address() {
     for (settings, bound, advertised) in [
         ("", "0.0.0.0:26502", "-:-"),
         ("HOST=10.0.0.1", "10.0.0.1:26502", "10.0.0.1:-"),
@@ -302,7 +302,7 @@ fn the_listener_of_a_broker() {
 }
 
 #[test]
-fn a_gateway_has_all_in_one_section() {
+fn gateway_reads_settings_from_cluster_section() {
     let variables = "ZEEBE_GATEWAY_CLUSTER_MEMBERID=gw-1 ZEEBE_GATEWAY_CLUSTER_HOST=10.0.0.9 \
         ZEEBE_GATEWAY_CLUSTER_PORT=1 ZEEBE_GATEWAY_CLUSTER_ADVERTISEDPORT=2 \
         ZEEBE_GATEWAY_CLUSTER_REQUESTTIMEOUT=3s ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED=true \
@@ -317,16 +317,16 @@ fn a_gateway_has_all_in_one_section() {
     assert_eq!(node.advertised_host.as_deref(), Some("10.0.0.9"));
     assert_eq!((node.bind_port, node.advertised_port), (1, Some(2)));
     assert_eq!(node.messaging.request_timeout.as_secs(), 3);
-    assert_eq!(node.dial_back, Some(DialBack::SameHost));
-    let tls = node.trust_options().unwrap();
+    assert_eq!(node.dial_back, Some(DialBackPolicy::SameHost));
+    let tls = node.tls_config().unwrap();
     assert_eq!(tls.certificate_chain, Path::new("a.pem"));
     assert_eq!(tls.system_roots, SystemRoots::Auto);
     assert_eq!(node.membership.suspect_probes.get(), 5);
-    assert_eq!(loaded.management, None);
+    assert_eq!(loaded.admin, None);
 }
 
 #[test]
-fn what_most_likely_is_a_mistake_causes_a_warning() {
+fn likely_misconfiguration_causes_warning() {
     let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=b:26502";
     let size_3 = "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=3";
     let none = "list all brokers in zeebe.broker.cluster.initialContactPoints";
@@ -343,22 +343,26 @@ fn what_most_likely_is_a_mistake_causes_a_warning() {
         &format!("ZEEBE_BROKER_CLUSTER_NODEID=3 {size_3} {contacts} => numbered from 0"),
     ] {
         let (variables, expected) = row.split_once(" => ").unwrap();
-        let told = told(variables);
-        assert!(told.contains(expected), "{variables}: {told}");
-        assert_eq!(told.is_empty(), expected.is_empty(), "{variables}: {told}");
+        let output = diagnostics_for(variables);
+        assert!(output.contains(expected), "{variables}: {output}");
+        assert_eq!(
+            output.is_empty(),
+            expected.is_empty(),
+            "{variables}: {output}"
+        );
     }
 }
 
 #[test]
-fn the_defaults_of_the_configuration_are_those_of_the_library() {
+fn setting_defaults_match_node_config_defaults() {
     let from_config = load_with(Role::Broker, "").unwrap().node;
     let built_in = NodeConfig::new(from_config.id.clone().unwrap());
     assert_eq!(format!("{from_config:?}"), format!("{built_in:?}"));
-    from_config.check().unwrap();
+    from_config.validate().unwrap();
 }
 
 #[test]
-fn what_is_set_arrives() {
+fn env_vars_are_applied_to_node_config() {
     let variables = "ZEEBE_BROKER_NETWORK_SOCKETSENDBUFFER=1MB ZEEBE_BROKER_NETWORK_UDPENABLED=false \
         ZEEBE_BROKER_NETWORK_TRANSPORT=quic ZEEBE_BROKER_NETWORK_QUIC_PORT=4433 \
         ZEEBE_BROKER_NETWORK_MAXMESSAGESIZE=8MB ZEEBE_BROKER_NETWORK_HEARTBEATINTERVAL=1s \
@@ -390,9 +394,9 @@ fn what_is_set_arrives() {
     assert_eq!(files.contact_hosts, ["a", "::1"]);
 }
 
-/// Each row of the table changes an option, except for those that `check` reads itself.
+/// Each row of the table changes an option, except for those that `validate` reads itself.
 #[test]
-fn each_setting_changes_an_option() {
+fn each_setting_changes_config() {
     let checked = [
         ".security.enabled",
         ".portOffset",
@@ -404,35 +408,35 @@ fn each_setting_changes_an_option() {
     ];
     for section in SECTIONS {
         for key in schema::keys_of(section) {
-            let value = match key.row.kind {
-                Kind::Bool if key.row.default == "true" => Value::Bool(false),
-                Kind::Bool => Value::Bool(true),
-                Kind::Choice(words) => Value::Text(words[words.len() - 1].to_owned()),
-                Kind::ContactPoint => Value::ContactPoint("a:1".parse().unwrap()),
-                Kind::Duration { max, .. } => Value::Duration(max),
-                Kind::Int { max, .. } => Value::Int(max),
-                Kind::Size { max, .. } => Value::Size(max),
-                _ if key.row.is_secret => Value::Secret("a".into()),
-                _ => Value::Text("a".to_owned()),
+            let value = match key.spec.kind {
+                ValueKind::Bool if key.spec.default == "true" => SettingValue::Bool(false),
+                ValueKind::Bool => SettingValue::Bool(true),
+                ValueKind::Choice(words) => SettingValue::Text(words[words.len() - 1].to_owned()),
+                ValueKind::ContactPoint => SettingValue::ContactPoint("a:1".parse().unwrap()),
+                ValueKind::Duration { max, .. } => SettingValue::Duration(max),
+                ValueKind::Int { max, .. } => SettingValue::Int(max),
+                ValueKind::Size { max, .. } => SettingValue::Size(max),
+                _ if key.spec.is_secret => SettingValue::Secret("a".into()),
+                _ => SettingValue::Text("a".to_owned()),
             };
             let setting = Setting {
                 key,
-                values: vec![(value, Source::Default)],
-                source: Source::Default,
+                values: vec![(value, SettingSource::Default)],
+                source: SettingSource::Default,
             };
-            let mut options = options::Options::new(section);
+            let mut options = options::ConfigDraft::new(section);
             options.trust.key_store = Some(KeyStore::default());
-            options.management_tls.trust.key_store = Some(KeyStore::default());
-            options.management.metrics = Some(MetricsPort {
+            options.admin_tls.trust.key_store = Some(KeyStore::default());
+            options.admin.metrics = Some(MetricsPort {
                 address: String::new(),
                 port: 0,
             });
             let before = format!("{options:?}");
-            (key.row.write)(&mut options, &setting);
+            (key.spec.write)(&mut options, &setting);
             let is_checked = checked.iter().any(|end| key.path.ends_with(end));
             let is_changed = before != format!("{options:?}");
             // A secret is masked, so a different one has the same text.
-            let is_hidden = key.path.to_lowercase().contains("keystore") && key.row.is_secret;
+            let is_hidden = key.path.to_lowercase().contains("keystore") && key.spec.is_secret;
             assert_eq!(is_changed, !is_checked && !is_hidden, "{}", key.path);
         }
     }
@@ -441,9 +445,9 @@ fn each_setting_changes_an_option() {
 proptest::proptest! {
     /// For any text in a variable or a file, the result is a value or an error.
     #[test]
-    fn no_text_makes_it_panic(text in "\\PC{0,40}") {
+    fn config_parsing_never_panics(text in "\\PC{0,40}") {
         for key in schema::keys() {
-            let _ = key.row.kind.parse(&text);
+            let _ = key.spec.kind.parse(&text);
         }
         let _ = raw::parse(&text);
         let name = format!("ZEEBE_BROKER_NETWORK_{text}");
@@ -452,11 +456,11 @@ proptest::proptest! {
 
     /// A printed value can be read again.
     #[test]
-    fn shown_durations_and_sizes_are_read_back(number in 0..1_u64 << 63) {
+    fn formatted_durations_and_sizes_round_trip(number in 0..1_u64 << 63) {
         let duration = Duration::from_nanos(number);
-        let shown = parse::show_duration(duration);
+        let shown = parse::format_duration(duration);
         proptest::prop_assert_eq!(parse::duration(&shown), Some(duration));
-        let shown = parse::show_size(number);
+        let shown = parse::format_size(number);
         proptest::prop_assert_eq!(parse::size(&shown), Some(number));
     }
 }
@@ -465,7 +469,7 @@ const BEGIN: &str = "<!-- variables: written by a test -->\n";
 const END: &str = "<!-- end of variables -->\n";
 
 /// The beginnings of variables, and of most of Camunda's names for them.
-const BEGINNINGS: [[&str; 2]; 3] = [
+const PREFIXES: [[&str; 2]; 3] = [
     [
         "ZEEBE_BROKER_NETWORK_SECURITY_",
         "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER_",
@@ -475,12 +479,12 @@ const BEGINNINGS: [[&str; 2]; 3] = [
 ];
 
 /// Returns Camunda's name for a variable, or `yes` if only its beginning differs.
-fn camunda(key: &Key) -> String {
+fn camunda(key: &SettingKey) -> String {
     let Some(alias) = key.aliases.first() else {
         return String::new();
     };
     let alias = schema::variable(alias);
-    let mut ends = BEGINNINGS
+    let mut ends = PREFIXES
         .iter()
         .filter_map(|[ours, theirs]| Some((theirs, key.variable.strip_prefix(ours)?)));
     match ends.next() {
@@ -493,10 +497,10 @@ fn tables() -> String {
     const GATEWAY: &str = "ZEEBE_GATEWAY_CLUSTER_";
     let mut text =
         "\n`yes` means that Camunda has the same name with another beginning:\n\n".to_owned();
-    for [ours, theirs] in BEGINNINGS {
+    for [ours, theirs] in PREFIXES {
         writeln!(text, "* `{theirs}` for `{ours}`").unwrap();
     }
-    let ours = |key: &&Key| !key.row.is_foreign;
+    let ours = |key: &&SettingKey| !key.spec.is_foreign;
     for (title, section) in [
         ("Broker", Some(Role::Broker)),
         ("Gateway", Some(Role::Gateway)),
@@ -513,8 +517,8 @@ fn tables() -> String {
             .filter(ours)
             .filter(|key| key.section == section)
         {
-            let is_alike = |other: &&Key| {
-                let (one, other) = (key.row, other.row);
+            let is_alike = |other: &&SettingKey| {
+                let (one, other) = (key.spec, other.spec);
                 (one.help, one.default, one.kind) == (other.help, other.default, other.kind)
             };
             let mut brokers = schema::keys()
@@ -524,11 +528,11 @@ fn tables() -> String {
                 shared.push(key.variable.trim_start_matches(GATEWAY));
                 continue;
             }
-            let default = match key.row.default {
+            let default = match key.spec.default {
                 "" => String::new(),
                 default => format!("`{default}`"),
             };
-            let (takes, meaning) = (key.takes(), key.row.help);
+            let (takes, meaning) = (key.accepted_values(), key.spec.help);
             writeln!(
                 text,
                 "| `{}` | {} | {default} | {takes} | {meaning} |",

@@ -1,14 +1,14 @@
 //! Lists the names and texts of a YAML tree. As in Spring, keys may be nested or have dots.
 
-use super::raw::{Content, Node};
-use super::schema::{self, Key};
-use super::source::Position;
+use super::raw::{YamlContent, YamlNode};
+use super::schema::{self, SettingKey};
+use super::source::FilePosition;
 
 /// The most names of an unknown file in an error.
 const NAMES_SHOWN: usize = 3;
 
 /// A text of a tree. The path of a list's element ends with its number in brackets.
-pub(super) struct Leaf<'n> {
+pub(super) struct YamlLeaf<'n> {
     pub(super) path: String,
     /// The text. It is empty for null, and for a mapping or a list without elements.
     pub(super) text: &'n str,
@@ -16,21 +16,26 @@ pub(super) struct Leaf<'n> {
     pub(super) is_empty_list: bool,
     /// True for a key without a value, but not for `""`.
     pub(super) is_null: bool,
-    pub(super) at: Position,
+    pub(super) at: FilePosition,
     /// The position of its name, or of the element of a list.
-    pub(super) named: Position,
+    pub(super) name_at: FilePosition,
 }
 
 /// Returns the texts of a tree in the order of the file.
-pub(super) fn leaves(root: &Node) -> Vec<Leaf<'_>> {
+pub(super) fn leaves(root: &YamlNode) -> Vec<YamlLeaf<'_>> {
     let mut leaves = Vec::new();
     add(root, root.at, String::new(), &mut leaves);
     leaves
 }
 
-fn add<'n>(node: &'n Node, named: Position, path: String, leaves: &mut Vec<Leaf<'n>>) {
+fn add<'n>(
+    node: &'n YamlNode,
+    name_at: FilePosition,
+    path: String,
+    leaves: &mut Vec<YamlLeaf<'n>>,
+) {
     let text = match &node.content {
-        Content::Mapping(entries) if !entries.is_empty() => {
+        YamlContent::Mapping(entries) if !entries.is_empty() => {
             for (name, child) in entries {
                 // A message may have the name, and has only one line.
                 let text = name.text.replace(char::is_control, "?");
@@ -42,28 +47,28 @@ fn add<'n>(node: &'n Node, named: Position, path: String, leaves: &mut Vec<Leaf<
             }
             return;
         }
-        Content::Sequence(items) if !items.is_empty() => {
+        YamlContent::Sequence(items) if !items.is_empty() => {
             for (index, item) in items.iter().enumerate() {
                 add(item, item.at, format!("{path}[{index}]"), leaves);
             }
             return;
         }
-        Content::Scalar(text) => text,
-        Content::Mapping(_) | Content::Null | Content::Sequence(_) => "",
+        YamlContent::Scalar(text) => text,
+        YamlContent::Mapping(_) | YamlContent::Null | YamlContent::Sequence(_) => "",
     };
     let at = node.at;
-    leaves.push(Leaf {
+    leaves.push(YamlLeaf {
         path,
         text,
-        is_empty_list: matches!(node.content, Content::Sequence(_)),
-        is_null: matches!(node.content, Content::Null),
+        is_empty_list: matches!(node.content, YamlContent::Sequence(_)),
+        is_null: matches!(node.content, YamlContent::Null),
         at,
-        named,
+        name_at,
     });
 }
 
 /// Returns the first names of a file that has settings, but none of Phalanx, Zeebe or Camunda.
-pub(super) fn names_if_unknown(leaves: &[Leaf<'_>]) -> Option<String> {
+pub(super) fn names_if_unknown(leaves: &[YamlLeaf<'_>]) -> Option<String> {
     let sections = [
         "zeebebroker",
         "zeebegateway",
@@ -74,7 +79,7 @@ pub(super) fn names_if_unknown(leaves: &[Leaf<'_>]) -> Option<String> {
     let set = leaves.iter().filter(|leaf| !leaf.text.is_empty());
     let names: Vec<&str> = set.map(|leaf| leaf.path.as_str()).collect();
     let is_known = |name: &&str| {
-        let word = schema::collapse(name);
+        let word = schema::normalize(name);
         sections.iter().any(|section| word.starts_with(section))
     };
     let is_unknown = !names.is_empty() && !names.iter().any(is_known);
@@ -83,7 +88,7 @@ pub(super) fn names_if_unknown(leaves: &[Leaf<'_>]) -> Option<String> {
 
 /// Returns whether the file is a manifest for Kubernetes, or has the values of a chart, which have
 /// a section for each program.
-pub(super) fn is_of_chart(leaves: &[Leaf<'_>]) -> bool {
+pub(super) fn is_helm_or_manifest(leaves: &[YamlLeaf<'_>]) -> bool {
     let names = [
         "apiVersion",
         "env",
@@ -100,7 +105,7 @@ pub(super) fn is_of_chart(leaves: &[Leaf<'_>]) -> bool {
 /// Returns whether `path` has further keys, so that it has no value.
 pub(super) fn is_section(path: &str) -> bool {
     let below = schema::variable(path) + "_";
-    let is_below = |key: &Key| {
+    let is_below = |key: &SettingKey| {
         let mut aliases = key.aliases.iter();
         key.variable.starts_with(&below)
             || aliases.any(|alias| schema::variable(alias).starts_with(&below))

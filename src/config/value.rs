@@ -1,4 +1,4 @@
-//! [`Kind`]: the type of a setting. [`Value`]: a checked value.
+//! [`ValueKind`]: the type of a setting. [`SettingValue`]: a checked value.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-use super::contact::Contact;
+use super::contact::ContactUrl;
 use super::parse;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::member::contact;
-use phalanx_trust::{RuleKind, Secret};
+use phalanx_trust::{IdentityRuleKind, Secret};
 
 /// The type and the range of a value, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueKind {
     /// `true`, `on`, `yes`, `1` or their opposites.
     Bool,
     /// One of these words. Capitals, dashes and underscores do not matter.
@@ -41,11 +41,11 @@ pub enum Kind {
     MemberId,
     /// The name of a cluster. It has 1 to 128 bytes, because it must fit into the first message of
     /// a connection.
-    Name,
+    ClusterName,
     /// The path of a file. Relative ones start from the working directory.
     Path,
     /// An identity rule.
-    Rule(RuleKind),
+    IdentityRule(IdentityRuleKind),
     /// A number of bytes.
     Size {
         /// The least, in bytes.
@@ -59,20 +59,20 @@ pub enum Kind {
 
 /// A checked scalar.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    /// A value of [`Kind::Bool`].
+pub enum SettingValue {
+    /// A value of [`ValueKind::Bool`].
     Bool(bool),
-    /// A value of [`Kind::ContactPoint`].
-    ContactPoint(Contact),
-    /// A value of [`Kind::Duration`].
+    /// A value of [`ValueKind::ContactPoint`].
+    ContactPoint(ContactUrl),
+    /// A value of [`ValueKind::Duration`].
     Duration(Duration),
-    /// A value of [`Kind::Int`].
+    /// A value of [`ValueKind::Int`].
     Int(i64),
     /// A value of a secret key, whatever its kind.
     Secret(Secret),
-    /// A value of [`Kind::Size`], in bytes.
+    /// A value of [`ValueKind::Size`], in bytes.
     Size(u64),
-    /// A value of any other kind. A word is spelled as [`Kind::Choice`] spells it, and a host has
+    /// A value of any other kind. A word is spelled as [`ValueKind::Choice`] spells it, and a host has
     /// no brackets.
     Text(String),
 }
@@ -88,19 +88,21 @@ impl ValueError {
     }
 }
 
-impl Kind {
+impl ValueKind {
     /// Checks `text`, which is not empty.
     ///
     /// # Errors
     ///
     /// [`ValueError`] if the text has another type or is out of range.
-    pub fn parse(self, text: &str) -> Result<Value, ValueError> {
+    pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
         let value = match self {
-            Self::Bool => parse::boolean(text).map(Value::Bool),
+            Self::Bool => parse::boolean(text).map(SettingValue::Bool),
             Self::Choice(choices) => {
-                parse::choice(text, choices).map(|word| Value::Text(word.to_owned()))
+                parse::choice(text, choices).map(|word| SettingValue::Text(word.to_owned()))
             }
-            Self::ContactPoint => Some(Value::ContactPoint(text.parse().map_err(ValueError::new)?)),
+            Self::ContactPoint => Some(SettingValue::ContactPoint(
+                text.parse().map_err(ValueError::new)?,
+            )),
             Self::Duration { min, max } => {
                 let value = parse::duration(text);
                 if let Some(number @ 1..) = parse::integer(text)
@@ -111,11 +113,11 @@ impl Kind {
                     )));
                 }
                 let is_allowed = |value: &Duration| (min..=max).contains(value);
-                value.filter(is_allowed).map(Value::Duration)
+                value.filter(is_allowed).map(SettingValue::Duration)
             }
             Self::Host => {
-                let host = contact::host(text).map_err(ValueError::new)?;
-                Some(Value::Text(host.to_owned()))
+                let host = contact::parse_host(text).map_err(ValueError::new)?;
+                Some(SettingValue::Text(host.to_owned()))
             }
             Self::Int { .. } if text.contains("://") => {
                 return Err(ValueError::new(
@@ -125,22 +127,26 @@ impl Kind {
             }
             Self::Int { min, max } => {
                 let is_allowed = |number: &i64| (min..=max).contains(number);
-                parse::integer(text).filter(is_allowed).map(Value::Int)
+                parse::integer(text)
+                    .filter(is_allowed)
+                    .map(SettingValue::Int)
             }
             Self::MemberId => {
                 let id = MemberId::new(text).map_err(ValueError::new)?;
-                Some(Value::Text(id.to_string()))
+                Some(SettingValue::Text(id.to_string()))
             }
-            Self::Rule(kind) => {
+            Self::IdentityRule(kind) => {
                 kind.check(text).map_err(ValueError::new)?;
-                Some(Value::Text(text.to_owned()))
+                Some(SettingValue::Text(text.to_owned()))
             }
             Self::Size { min, max } => {
                 let is_allowed = |bytes: &u64| (min..=max).contains(bytes);
-                parse::size(text).filter(is_allowed).map(Value::Size)
+                parse::size(text).filter(is_allowed).map(SettingValue::Size)
             }
-            Self::Name if text.len() > NAME_LEN_MAX => None,
-            Self::Name | Self::Path | Self::Text => Some(Value::Text(text.to_owned())),
+            Self::ClusterName if text.len() > NAME_LEN_MAX => None,
+            Self::ClusterName | Self::Path | Self::Text => {
+                Some(SettingValue::Text(text.to_owned()))
+            }
         };
         value.ok_or_else(|| ValueError::new("not allowed"))
     }
@@ -158,7 +164,7 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ValueKind {
     /// Prints the accepted values in a few words, such as `1ms to 1h`, `tcp, quic` or `path`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
@@ -166,39 +172,44 @@ impl fmt::Display for Kind {
             Self::Choice(choices) => f.write_str(&choices.join(", ")),
             Self::ContactPoint => f.write_str("host:port"),
             Self::Duration { min, max } => {
-                let (min, max) = (parse::show_duration(min), parse::show_duration(max));
+                let (min, max) = (parse::format_duration(min), parse::format_duration(max));
                 write!(f, "{min} to {max}")
             }
             Self::Host => f.write_str("host"),
             Self::Int { min, max } => write!(f, "{min} to {max}"),
             Self::MemberId => f.write_str("1 to 64 characters"),
-            Self::Name => write!(f, "1 to {NAME_LEN_MAX} bytes"),
+            Self::ClusterName => write!(f, "1 to {NAME_LEN_MAX} bytes"),
             Self::Path => f.write_str("path"),
-            Self::Rule(RuleKind::CommonName) => f.write_str("regular expression"),
-            Self::Rule(kind) => kind.fmt(f),
+            Self::IdentityRule(IdentityRuleKind::CommonName) => f.write_str("regular expression"),
+            Self::IdentityRule(kind) => kind.fmt(f),
             Self::Size { min, max } => {
-                write!(f, "{} to {}", parse::show_size(min), parse::show_size(max))
+                write!(
+                    f,
+                    "{} to {}",
+                    parse::format_size(min),
+                    parse::format_size(max)
+                )
             }
             Self::Text => f.write_str("text"),
         }
     }
 }
 
-impl fmt::Display for Value {
+impl fmt::Display for SettingValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bool(value) => value.fmt(f),
             Self::ContactPoint(point) => point.fmt(f),
-            Self::Duration(duration) => f.write_str(&parse::show_duration(*duration)),
+            Self::Duration(duration) => f.write_str(&parse::format_duration(*duration)),
             Self::Int(number) => number.fmt(f),
             Self::Secret(secret) => secret.fmt(f),
-            Self::Size(bytes) => f.write_str(&parse::show_size(*bytes)),
+            Self::Size(bytes) => f.write_str(&parse::format_size(*bytes)),
             Self::Text(text) => f.write_str(text),
         }
     }
 }
 
-impl Serialize for Value {
+impl Serialize for SettingValue {
     /// Writes truth values and whole numbers as such, and everything else as text.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -209,10 +220,10 @@ impl Serialize for Value {
     }
 }
 
-/// The longest [`Kind::Name`], in bytes.
+/// The longest [`ValueKind::ClusterName`], in bytes.
 const NAME_LEN_MAX: usize = 128;
 
-/// Returns whether `host` is `0.0.0.0` or `::`.
+/// Returns whether `parse_host` is `0.0.0.0` or `::`.
 pub(super) fn is_wildcard(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     bare.parse::<IpAddr>()
@@ -224,41 +235,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_include_both_ends() {
-        let int = Kind::Int {
+    fn setting_ranges_include_both_ends() {
+        let int = ValueKind::Int {
             min: -1,
             max: 65_535,
         };
-        let duration = Kind::Duration {
+        let duration = ValueKind::Duration {
             min: Duration::from_millis(500),
             max: Duration::from_secs(300),
         };
-        let size = Kind::Size {
+        let size = ValueKind::Size {
             min: 1_024,
             max: 1 << 30,
         };
         for (kind, text, expected) in [
-            (int, "-1", Ok(Value::Int(-1))),
-            (int, "65535", Ok(Value::Int(65_535))),
-            (int, "007", Ok(Value::Int(7))),
+            (int, "-1", Ok(SettingValue::Int(-1))),
+            (int, "65535", Ok(SettingValue::Int(65_535))),
+            (int, "007", Ok(SettingValue::Int(7))),
             (int, "-2", Err("not allowed")),
             (int, "65536", Err("not allowed")),
             (int, "1.0", Err("not allowed")),
             (
                 duration,
                 "500ms",
-                Ok(Value::Duration(Duration::from_millis(500))),
+                Ok(SettingValue::Duration(Duration::from_millis(500))),
             ),
             (
                 duration,
                 "5m",
-                Ok(Value::Duration(Duration::from_secs(300))),
+                Ok(SettingValue::Duration(Duration::from_secs(300))),
             ),
             (duration, "15", Err("Write 15s for seconds")),
             (duration, "-5s", Err("not allowed")),
             (duration, "301s", Err("not allowed")),
-            (size, "1KB", Ok(Value::Size(1_024))),
-            (size, "1GB", Ok(Value::Size(1 << 30))),
+            (size, "1KB", Ok(SettingValue::Size(1_024))),
+            (size, "1GB", Ok(SettingValue::Size(1 << 30))),
             (size, "1023", Err("not allowed")),
             (size, "-1", Err("not allowed")),
             (size, "4mb", Err("not allowed")),

@@ -8,9 +8,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::member::{Generation, Incarnation, Lineage, MemberId, MemberRecord};
+use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberRecord};
 use crate::wire::correlation::CorrelationId;
-use crate::wire::refusal::Code;
+use crate::wire::refusal::RefusalCode;
 
 macro_rules! events {
     ($(
@@ -55,7 +55,7 @@ events! {
         /// The member that had it.
         member: MemberId,
         /// The cluster that has it now, if its name is the same.
-        by: Option<Lineage>,
+        by: Option<ClusterOrigin>,
     },
     /// No contact point answers. The node is alone in its cluster for now, and keeps trying.
     Alone,
@@ -72,9 +72,9 @@ events! {
     /// This node's cluster and another one have merged, because a contact point connects them.
     ClustersMerged {
         /// The older cluster, whose identity stays.
-        older: Lineage,
+        older: ClusterOrigin,
         /// The other one.
-        newer: Lineage,
+        newer: ClusterOrigin,
         /// The address of the contact point, if this node was an end of that connection.
         contact: Option<SocketAddr>,
     },
@@ -83,9 +83,9 @@ events! {
         /// The address of the contact point.
         addr: SocketAddr,
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The reason why the contact point could not connect back, if `code` says so.
-        cause: Option<Code>,
+        cause: Option<RefusalCode>,
         /// The time until this node tries again, if it only has to wait.
         after: Option<Duration>,
         /// The address of this node that the contact point cannot reach, if that is the reason.
@@ -148,7 +148,7 @@ events! {
         /// The member id that the other end gave, if it gave one.
         id: Option<MemberId>,
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// True if this node refused.
         by_us: bool,
         /// The id of the connection in the logs of both ends, if it is known.
@@ -157,7 +157,7 @@ events! {
     /// This node ends, because its cluster refused it or a later generation has replaced it.
     Stopped {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The address of the node that refused last.
         addr: Option<SocketAddr>,
         /// The id of that connection in the logs of both ends, if it is known.
@@ -209,9 +209,9 @@ pub struct EventDetails<'a> {
     /// The version of the member's metadata.
     pub version: Option<u64>,
     /// The reason for a refusal, or for the end of the node.
-    pub code: Option<Code>,
+    pub code: Option<RefusalCode>,
     /// The reason why a contact point could not connect back.
-    pub cause: Option<Code>,
+    pub cause: Option<RefusalCode>,
     /// The time until this node tries to join again.
     pub after: Option<Duration>,
     /// True if this node refused the connection.
@@ -221,9 +221,9 @@ pub struct EventDetails<'a> {
     /// The number of members that answered the goodbye.
     pub acknowledged: Option<usize>,
     /// The cluster that another one has become a part of, or that has the address of a member.
-    pub cluster: Option<Lineage>,
+    pub cluster: Option<ClusterOrigin>,
     /// The cluster that has become a part of another one.
-    pub merged: Option<Lineage>,
+    pub merged: Option<ClusterOrigin>,
 }
 
 impl Event {
@@ -235,19 +235,19 @@ impl Event {
             Self::AddressTaken { addr, member, by } => EventDetails {
                 addr: Some(*addr),
                 cluster: *by,
-                ..row(
+                ..texts(
                     Warning,
                     "another cluster has the address of a member; this node no longer connects to it",
                     format!("another cluster has {addr}, the address of {member}"),
                 )
                 .with_member(member)
             },
-            Self::Alone => row(
+            Self::Alone => texts(
                 Warning,
                 "no contact point answers; this node is alone in its cluster and keeps trying. `phalanx doctor` tests each contact point",
                 "this node reaches no contact point",
             ),
-            Self::CertificateExpired(record) => row(
+            Self::CertificateExpired(record) => texts(
                 Warning,
                 "a member's certificate has expired; it gets no connection and no gossip key until it has a new one",
                 format!("{} has an expired certificate; it gets no connection", record.id),
@@ -256,12 +256,12 @@ impl Event {
             Self::ClusterDivided { addr, has_tls } => EventDetails {
                 addr: Some(*addr),
                 ..match has_tls {
-                    true => row(
+                    true => texts(
                         Warning,
                         "contact points have no TLS; the nodes with TLS are in a separate cluster until all have it",
                         format!("contact point {addr} speaks plaintext, and this node has TLS: they are in two clusters until it has TLS too"),
                     ),
-                    false => row(
+                    false => texts(
                         Warning,
                         "contact points have TLS; the nodes without it are in a separate cluster until all have the same setting",
                         format!("contact point {addr} has TLS, and this node speaks plaintext: they are in two clusters until it does so too"),
@@ -276,7 +276,7 @@ impl Event {
                 addr: *contact,
                 cluster: Some(*older),
                 merged: Some(*newer),
-                ..row(
+                ..texts(
                     Warning,
                     "two clusters are one now",
                     format!(
@@ -299,7 +299,7 @@ impl Event {
                 cause: *cause,
                 after: *after,
                 correlation: *correlation,
-                ..row(
+                ..texts(
                     Warning,
                     "a contact point does not let this node in",
                     match dialed_back {
@@ -310,29 +310,29 @@ impl Event {
             },
             Self::LeaveFinished { acknowledged } => EventDetails {
                 acknowledged: Some(*acknowledged),
-                ..row(Info, "left the cluster", "this node has left")
+                ..texts(Info, "left the cluster", "this node has left")
             },
             Self::MemberDied { record, by } => EventDetails {
                 by: Some(by),
-                ..row(Warning, "member died", format!("{} is dead, says {by}", record.id))
+                ..texts(Warning, "member died", format!("{} is dead, says {by}", record.id))
                     .with_record(record)
             },
             Self::MemberForgotten(id) => {
-                row(Info, "member forgotten", format!("{id} is forgotten")).with_member(id)
+                texts(Info, "member forgotten", format!("{id} is forgotten")).with_member(id)
             }
             Self::MemberJoined(record) => {
-                row(Info, "member joined", format!("{} joined", record.id)).with_record(record)
+                texts(Info, "member joined", format!("{} joined", record.id)).with_record(record)
             }
             Self::MemberLeft(record) => {
-                row(Info, "member left", format!("{} left", record.id)).with_record(record)
+                texts(Info, "member left", format!("{} left", record.id)).with_record(record)
             }
-            Self::MemberRefuted(record) => row(
+            Self::MemberRefuted(record) => texts(
                 Info,
                 "member refuted the suspicion",
                 format!("{} refuted the suspicion", record.id),
             )
             .with_record(record),
-            Self::MemberSteady(record) => row(
+            Self::MemberSteady(record) => texts(
                 Info,
                 "member steady again",
                 format!("{} is steady again", record.id),
@@ -340,20 +340,20 @@ impl Event {
             .with_record(record),
             Self::MemberSuspected { record, by } => EventDetails {
                 by: Some(by),
-                ..row(
+                ..texts(
                     Warning,
                     "member suspected",
                     format!("{} is suspected by {by}", record.id),
                 )
                 .with_record(record)
             },
-            Self::MemberUnstable(record) => row(
+            Self::MemberUnstable(record) => texts(
                 Warning,
                 "member unstable, because it dies and returns repeatedly; check its network",
                 format!("{} is unstable: it dies and returns repeatedly", record.id),
             )
             .with_record(record),
-            Self::MemberUpdated(record) => row(
+            Self::MemberUpdated(record) => texts(
                 Info,
                 "member updated",
                 format!("{} changed its record", record.id),
@@ -361,14 +361,14 @@ impl Event {
             .with_record(record),
             Self::MetadataChanged { id, version } => EventDetails {
                 version: Some(*version),
-                ..row(
+                ..texts(
                     Debug,
                     "a member's metadata has changed",
                     format!("{id} changed its metadata to version {version}"),
                 )
                 .with_member(id)
             },
-            Self::Ready => row(Info, "ready", "this node is ready"),
+            Self::Ready => texts(Info, "ready", "this node is ready"),
             Self::Refused {
                 peer,
                 id,
@@ -376,25 +376,25 @@ impl Event {
                 by_us,
                 correlation,
             } => {
-                let who = match id {
+                let remote = match id {
                     Some(id) => format!("{id} at {peer}"),
                     None => peer.to_string(),
                 };
-                let row = match (by_us, code.is_permanent()) {
-                    (true, _) => row(
+                let base = match (by_us, code.is_permanent()) {
+                    (true, _) => texts(
                         if is_noise(*code) { Debug } else { Warning },
                         "a peer is refused",
-                        format!("{who} was refused"),
+                        format!("{remote} was refused"),
                     ),
-                    (false, true) => row(
+                    (false, true) => texts(
                         Warning,
                         "a peer refuses this node",
-                        format!("{who} refused this node"),
+                        format!("{remote} refused this node"),
                     ),
-                    (false, false) => row(
+                    (false, false) => texts(
                         Info,
                         "a peer refuses this node for now",
-                        format!("{who} refused this node"),
+                        format!("{remote} refused this node"),
                     ),
                 };
                 EventDetails {
@@ -403,7 +403,7 @@ impl Event {
                     code: Some(*code),
                     by_us: Some(*by_us),
                     correlation: *correlation,
-                    ..row
+                    ..base
                 }
             }
             Self::Stopped {
@@ -414,15 +414,15 @@ impl Event {
                 addr: *addr,
                 code: Some(*code),
                 correlation: *correlation,
-                ..row(Error, "this node ends, because its cluster refused it", "this node stops for good")
+                ..texts(Error, "this node ends, because its cluster refused it", "this node stops for good")
             },
-            Self::UdpReachable(id) => row(
+            Self::UdpReachable(id) => texts(
                 Info,
                 "a member answers over UDP again",
                 format!("{id} answers over UDP again"),
             )
             .with_member(id),
-            Self::UdpUnreachable(id) => row(
+            Self::UdpUnreachable(id) => texts(
                 Warning,
                 "a member answers over TCP but not over UDP; check for a firewall",
                 format!("{id} answers over TCP but not over UDP"),
@@ -433,7 +433,7 @@ impl Event {
 }
 
 /// Returns the texts of an event, without any field.
-fn row(
+fn texts(
     severity: Severity,
     message: &'static str,
     text: impl Into<String>,
@@ -466,8 +466,8 @@ impl<'a> EventDetails<'a> {
 
 /// Returns whether any node can cause this refusal at any time, so that it has little meaning for
 /// an operator.
-const fn is_noise(code: Code) -> bool {
-    use Code::{Busy, HandshakeFailed, HandshakeTimeout, ProtocolViolation, Unreachable};
+const fn is_noise(code: RefusalCode) -> bool {
+    use RefusalCode::{Busy, HandshakeFailed, HandshakeTimeout, ProtocolViolation, Unreachable};
     matches!(
         code,
         Busy | HandshakeFailed | HandshakeTimeout | ProtocolViolation | Unreachable
@@ -479,7 +479,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_listed_by_name_and_each_has_a_meaning_of_its_own() {
+    fn event_list_is_sorted_with_unique_descriptions() {
         assert!(Event::ALL.is_sorted());
         for (at, (name, meaning)) in Event::ALL.iter().enumerate() {
             assert!(
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn only_refusals_that_strangers_cannot_cause_at_will_are_warnings() {
+    fn refusal_severity_depends_on_code_and_side() {
         let refused = |code, by_us| Event::Refused {
             peer: SocketAddr::from(([127, 0, 0, 1], 1)),
             id: None,
@@ -504,10 +504,10 @@ mod tests {
             correlation: None,
         };
         for (code, by_us, expected) in [
-            (Code::HandshakeFailed, true, Severity::Debug),
-            (Code::UnknownIssuer, true, Severity::Warning),
-            (Code::UnknownIssuer, false, Severity::Warning),
-            (Code::Busy, false, Severity::Info),
+            (RefusalCode::HandshakeFailed, true, Severity::Debug),
+            (RefusalCode::UnknownIssuer, true, Severity::Warning),
+            (RefusalCode::UnknownIssuer, false, Severity::Warning),
+            (RefusalCode::Busy, false, Severity::Info),
         ] {
             let event = refused(code, by_us);
             assert_eq!(event.details().severity, expected, "{code} {by_us}");

@@ -2,19 +2,19 @@
 
 use std::{fmt, io};
 
-use crate::wire::{Failure, Malformed, SUBJECT_LEN_MAX};
-use phalanx_gossip::wire::refusal::Code;
+use crate::wire::{RemoteFailure, SUBJECT_LEN_MAX, WireError};
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// States whether a failed message may have reached a handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Delivery {
+pub enum DeliveryStatus {
     /// No handler has seen it, and none will. It may be sent again without harm.
     NotSent,
     /// A handler may have seen it.
     Unknown,
 }
 
-impl fmt::Display for Delivery {
+impl fmt::Display for DeliveryStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotSent => "no handler has got it",
@@ -30,12 +30,12 @@ impl fmt::Display for Delivery {
 pub enum MessageError {
     /// The connection ended in the meantime. The member died or left, the connection was lost, or
     /// the member broke the protocol.
-    #[error("the connection was closed ({delivery}): {code}: {}", code.advice().line())]
+    #[error("the connection was closed ({delivery}): {code}: {}", code.help().line())]
     Closed {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// States whether a handler may have got it.
-        delivery: Delivery,
+        delivery: DeliveryStatus,
     },
     /// The handler failed or panicked.
     #[error("the handler failed: {message}")]
@@ -58,7 +58,7 @@ pub enum MessageError {
     #[error("the node has stopped ({delivery}){}{reason}", if reason.is_empty() { "" } else { ": " })]
     NodeStopped {
         /// States whether a handler may have got it.
-        delivery: Delivery,
+        delivery: DeliveryStatus,
         /// The refusal of this node, with the remedy. Empty if this node has left.
         reason: String,
     },
@@ -66,11 +66,11 @@ pub enum MessageError {
     #[error("no live member has this id; wait for it with `Node::wait_until`")]
     NotAMember,
     /// The member refuses it, or too many messages for that member already wait here
-    /// ([`Code::Busy`]).
-    #[error("refused: {code}: {}", code.advice().line())]
+    /// ([`RefusalCode::Busy`]).
+    #[error("refused: {code}: {}", code.help().line())]
     Refused {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
     },
     /// The handler's reply is longer than a message may be.
     #[error("a reply of {len} bytes, above the maximum of {max}")]
@@ -84,7 +84,7 @@ pub enum MessageError {
     #[error("timed out ({delivery}); `Messenger::request_within` allows more time")]
     TimedOut {
         /// States whether a handler may have got it.
-        delivery: Delivery,
+        delivery: DeliveryStatus,
     },
     /// The payload is longer than this node or the member permits. Nothing was sent.
     #[error("a message of {len} bytes, above the maximum of {max}")]
@@ -95,10 +95,10 @@ pub enum MessageError {
         max: usize,
     },
     /// The member does not answer at its address.
-    #[error("the member cannot be reached: {code}: {}", code.advice().line())]
+    #[error("the member cannot be reached: {code}: {}", code.help().line())]
     Unreachable {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
     },
 }
 
@@ -138,43 +138,43 @@ impl MessageError {
 
     /// Returns whether a handler may have got it.
     #[must_use]
-    pub const fn delivery(&self) -> Delivery {
+    pub const fn delivery(&self) -> DeliveryStatus {
         match self {
             Self::Closed { delivery, .. }
             | Self::NodeStopped { delivery, .. }
             | Self::TimedOut { delivery } => *delivery,
-            Self::HandlerFailed { .. } | Self::ReplyTooLarge { .. } => Delivery::Unknown,
+            Self::HandlerFailed { .. } | Self::ReplyTooLarge { .. } => DeliveryStatus::Unknown,
             Self::InvalidSubject { .. }
             | Self::NoHandler
             | Self::NotAMember
             | Self::Refused { .. }
             | Self::TooLarge { .. }
-            | Self::Unreachable { .. } => Delivery::NotSent,
+            | Self::Unreachable { .. } => DeliveryStatus::NotSent,
         }
     }
 
-    /// Converts the answer of the other end. Returns `None` for [`Failure::Cancelled`], because
+    /// Converts the answer of the other end. Returns `None` for [`RemoteFailure::Cancelled`], because
     /// only callers that have gone get this answer.
-    pub(crate) fn from_failure(failure: Failure) -> Option<Self> {
+    pub(crate) fn from_failure(failure: RemoteFailure) -> Option<Self> {
         Some(match failure {
-            Failure::HandlerFailed(message) => Self::HandlerFailed { message },
-            Failure::NoHandler => Self::NoHandler,
-            Failure::Refused(code) => Self::Refused { code },
-            Failure::ReplyTooLarge { len, max } => Self::ReplyTooLarge {
+            RemoteFailure::HandlerFailed(message) => Self::HandlerFailed { message },
+            RemoteFailure::NoHandler => Self::NoHandler,
+            RemoteFailure::Refused(code) => Self::Refused { code },
+            RemoteFailure::ReplyTooLarge { len, max } => Self::ReplyTooLarge {
                 len: len as usize,
                 max: max as usize,
             },
-            Failure::TimedOut => Self::TimedOut {
-                delivery: Delivery::Unknown,
+            RemoteFailure::TimedOut => Self::TimedOut {
+                delivery: DeliveryStatus::Unknown,
             },
-            Failure::Cancelled => return None,
+            RemoteFailure::Cancelled => return None,
         })
     }
 
     /// Converts the reason why a connection to a member could not be made.
-    pub(crate) const fn from_dial(code: Code) -> Self {
+    pub(crate) const fn from_dial(code: RefusalCode) -> Self {
         match code {
-            Code::HandshakeTimeout | Code::Unreachable => Self::Unreachable { code },
+            RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
             code => Self::Refused { code },
         }
     }
@@ -185,8 +185,8 @@ impl MessageError {
 #[non_exhaustive]
 pub enum StreamError {
     /// The connection ended before the stream did.
-    #[error("the connection was closed: {}: {}", .0, .0.advice().line())]
-    Closed(Code),
+    #[error("the connection was closed: {}: {}", .0, .0.help().line())]
+    Closed(RefusalCode),
     /// This end has finished or reset the stream.
     #[error("the stream is finished")]
     Finished,
@@ -200,10 +200,10 @@ pub enum StreamError {
 
 phalanx_time::debug_as_text! { MessageError; StreamError; }
 
-/// The violation of the protocol by the peer. The connection ends with [`Code::ProtocolViolation`].
+/// The violation of the protocol by the peer. The connection ends with [`RefusalCode::ProtocolViolation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Violation {
+pub enum ProtocolViolationError {
     /// The peer opened more calls or streams than it may.
     #[error("more than the allowed number of {0}")]
     TooMany(&'static str),
@@ -223,42 +223,42 @@ pub enum Violation {
     Unexpected(&'static str),
     /// The peer sent bytes that are not a valid frame.
     #[error("a frame that is none")]
-    Malformed(#[from] Malformed),
+    Malformed(#[from] WireError),
     /// The peer sent a message that cannot be decompressed.
     #[error("a compressed message is not what was announced")]
-    Unreadable,
+    Decompress,
 }
 
 /// The reason for the end of a message connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Cause {
+pub enum CloseCause {
     /// This end closed it.
-    Asked,
+    Local,
     /// One end drained the connection, and all requests and streams have ended.
-    Drained,
+    Shutdown,
     /// The peer closed it.
-    Farewell,
+    GoAway,
     /// The connection was lost, or the peer has sent nothing for too long.
     Lost,
     /// The peer broke the protocol.
-    Violation(Violation),
+    Violation(ProtocolViolationError),
 }
 
 /// The end of a message connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ending {
+pub struct CloseReason {
     /// The code for callers and for the peer.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The cause.
-    pub cause: Cause,
+    pub cause: CloseCause,
 }
 
-impl From<Violation> for Ending {
-    fn from(violation: Violation) -> Self {
+impl From<ProtocolViolationError> for CloseReason {
+    fn from(violation: ProtocolViolationError) -> Self {
         Self {
-            code: Code::ProtocolViolation,
-            cause: Cause::Violation(violation),
+            code: RefusalCode::ProtocolViolation,
+            cause: CloseCause::Violation(violation),
         }
     }
 }

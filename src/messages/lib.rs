@@ -1,11 +1,11 @@
 //! Messages and byte streams between Phalanx members, as state machines without I/O.
 //!
-//! The package has two machines. [`Session`] is one end of one connection. [`ConnectionPool`]
+//! The package has two machines. [`MessageSession`] is one end of one connection. [`ConnectionPool`]
 //! decides for a whole node which connection a message uses. Neither reads a clock, opens a socket
 //! or starts a task. `phalanx-node` drives both with tokio, and `phalanx-simulation` drives them in
 //! virtual time. Therefore an application gets the same replies and the same errors in both.
 //!
-//! Start with [`Session`] if you want to know the data on a connection, and with [`ConnectionPool`]
+//! Start with [`MessageSession`] if you want to know the data on a connection, and with [`ConnectionPool`]
 //! if you want to know when a connection is made or ended. `session/tests` connects two sessions
 //! and tests their behaviour together.
 //!
@@ -34,8 +34,8 @@
 //!
 //! * The caller passes the time as `now`, which never goes back.
 //! * Inputs are the methods that begin with `handle_`, and the commands of the application.
-//! * After each input, the caller takes all outputs: [`Session::poll_event`] and
-//!   [`Session::poll_transmit`], or [`ConnectionPool::poll_output`].
+//! * After each input, the caller takes all outputs: [`MessageSession::poll_event`] and
+//!   [`MessageSession::poll_transmit`], or [`ConnectionPool::poll_output`].
 //! * `next_timeout` returns when to call `handle_timeout` at the latest.
 //!
 //! The machines begin where the core ends. By then, both ends of a connection have proven who they
@@ -62,9 +62,14 @@ mod pool;
 mod session;
 pub mod wire;
 
-pub use error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
-pub use pool::{Caller, ConnectionId, ConnectionPool, NodeTask, PoolOutput, Presented};
+pub use error::{
+    CloseCause, CloseReason, DeliveryStatus, MessageError, ProtocolViolationError, StreamError,
+};
+pub use pool::{
+    CertFingerprint, ConnectionPool, PoolConnectionId, PoolNodeTask, PoolOutput, PoolWaiter,
+};
 pub use session::{
-    Budget, COMPRESSED_LEN_MIN, CallId, Called, Compression, Event, Message, NewCall, Outgoing,
-    Read, ServedId, Session, SessionOptions, StreamId, Taken, Unreadable,
+    COMPRESSED_LEN_MIN, CallId, CallReceived, Compression, DecompressError, EncodedPayload,
+    InboundCallId, MemoryBudget, MessageSession, NewCall, ReadOutcome, SendBuffer, SessionEvent,
+    SessionOptions, StreamId, WriteOutcome,
 };

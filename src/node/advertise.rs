@@ -21,7 +21,7 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::surroundings::Surroundings;
+use super::surroundings::NodeRuntime;
 use phalanx_protocol::membership::ContactPoint;
 
 /// The longest time for resolving a name.
@@ -29,7 +29,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Addresses that are reserved for documentation (RFC 5737, RFC 3849). They are routed like any
 /// other address, but no host has them.
-const ELSEWHERE: [IpAddr; 2] = [
+const ROUTE_PROBE_ADDRS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
@@ -58,47 +58,49 @@ pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
 }
 
 /// Returns the address of `host` to bind or to advertise. If the host has several, an address of
-/// the same family as `like` is preferred.
+/// the same family as `same_family_as` is preferred.
 ///
 /// # Errors
 ///
 /// As [`resolve`].
 pub(super) async fn resolve_one(
-    surroundings: &dyn Surroundings,
+    runtime: &dyn NodeRuntime,
     host: &str,
     port: u16,
-    like: Option<IpAddr>,
+    same_family_as: Option<IpAddr>,
 ) -> io::Result<SocketAddr> {
-    let addrs = surroundings.resolve(host, port).await?;
-    let wanted = |addr: &&SocketAddr| like.is_none_or(|like| like.is_ipv4() == addr.is_ipv4());
+    let addrs = runtime.resolve(host, port).await?;
+    let wanted = |addr: &&SocketAddr| {
+        same_family_as.is_none_or(|same_family_as| same_family_as.is_ipv4() == addr.is_ipv4())
+    };
     let chosen = addrs.iter().find(wanted).or_else(|| addrs.first());
     Ok(*chosen.expect("never an empty list"))
 }
 
 /// Returns the address to advertise for a socket that is bound to `bound`, if none is configured.
-pub(super) async fn computed(bound: IpAddr, contacts: &[ContactPoint]) -> IpAddr {
+pub(super) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> IpAddr {
     if !bound.is_unspecified() {
         return bound;
     }
-    let (contacts, named) = tokio::join!(resolve_all(contacts), machine_addrs());
-    let towards_contacts = contacts.into_iter().filter_map(leaving_for);
-    let elsewhere = ELSEWHERE.map(|ip| SocketAddr::new(ip, 9));
-    let from_here = named
+    let (contacts, hostname_addrs) = tokio::join!(resolve_all(contacts), machine_addrs());
+    let towards_contacts = contacts.into_iter().filter_map(source_addr_for);
+    let probe_addrs = ROUTE_PROBE_ADDRS.map(|ip| SocketAddr::new(ip, 9));
+    let local_candidates = hostname_addrs
         .into_iter()
-        .chain(elsewhere.into_iter().filter_map(leaving_for));
-    if let Some(ip) = choose(bound, towards_contacts).or_else(|| choose(bound, from_here)) {
+        .chain(probe_addrs.into_iter().filter_map(source_addr_for));
+    if let Some(ip) = choose(bound, towards_contacts).or_else(|| choose(bound, local_candidates)) {
         return ip;
     }
     let all: Vec<_> = interface_addrs().collect();
-    let own = usable(bound, all.iter().copied());
-    if let Some(ip) = the_only(&own) {
+    let own = usable_addrs(bound, all.iter().copied());
+    if let Some(ip) = unambiguous_addr(&own) {
         return ip;
     }
     let loopback = match bound {
         IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
     };
-    if own.is_empty() && !usable(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
+    if own.is_empty() && !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
         tracing::warn!(
             "other machines cannot reach this node, because this machine has only IPv6 addresses, but the node listens on {bound}, which is only for IPv4. Set host to `::`"
         );
@@ -113,7 +115,7 @@ pub(super) async fn computed(bound: IpAddr, contacts: &[ContactPoint]) -> IpAddr
 
 /// Returns the usable addresses, each once, IPv4 first, because a dual-stack socket listens on
 /// both.
-fn usable(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
+fn usable_addrs(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let mut usable = Vec::new();
     for ip in candidates.map(|ip| ip.to_canonical()) {
@@ -127,11 +129,11 @@ fn usable(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<IpAddr
 }
 
 fn choose(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
-    usable(bound, candidates).first().copied()
+    usable_addrs(bound, candidates).first().copied()
 }
 
 /// Returns the first of the usable addresses if no other one is of its family.
-fn the_only(usable: &[IpAddr]) -> Option<IpAddr> {
+fn unambiguous_addr(usable: &[IpAddr]) -> Option<IpAddr> {
     let first = usable.first()?;
     let of_family = usable.iter().filter(|ip| ip.is_ipv4() == first.is_ipv4());
     (of_family.count() == 1).then_some(*first)
@@ -152,7 +154,7 @@ async fn resolve_all(contacts: &[ContactPoint]) -> Vec<SocketAddr> {
 
 /// Returns the address from which packets to `target` leave. Connecting a datagram socket looks up
 /// the route and sends nothing.
-fn leaving_for(target: SocketAddr) -> Option<IpAddr> {
+fn source_addr_for(target: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = match target {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_advertises_what_others_can_use() {
+    fn wildcard_bind_advertises_routable_address() {
         for (bound, candidates, expected) in [
             ("0.0.0.0", &["10.0.0.7"][..], Some("10.0.0.7")),
             ("0.0.0.0", &["127.0.1.1", "10.0.0.7"], Some("10.0.0.7")),
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_of_a_family_is_beyond_doubt() {
+    fn only_address_of_family_is_chosen() {
         for (own, expected) in [
             (&["10.0.0.7"][..], Some("10.0.0.7")),
             (&["10.0.0.7", "fd77::7", "fd77::8"], Some("10.0.0.7")),
@@ -229,20 +231,20 @@ mod tests {
             (&[], None),
         ] {
             let expected = expected.map(|text| text.parse().unwrap());
-            assert_eq!(the_only(&ips(own)), expected, "{own:?}");
+            assert_eq!(unambiguous_addr(&ips(own)), expected, "{own:?}");
         }
     }
 
     #[tokio::test]
-    async fn a_bound_host_is_advertised_as_it_is() {
+    async fn specific_bind_address_is_advertised() {
         let bound = "127.0.0.9".parse().unwrap();
-        assert_eq!(computed(bound, &[]).await, bound);
+        assert_eq!(detect(bound, &[]).await, bound);
         let any = Ipv4Addr::UNSPECIFIED.into();
-        assert!(!computed(any, &[]).await.is_unspecified());
+        assert!(!detect(any, &[]).await.is_unspecified());
     }
 
     #[tokio::test]
-    async fn names_resolve_in_the_family_asked_for() {
+    async fn resolve_prefers_requested_address_family() {
         let like = Some(Ipv4Addr::UNSPECIFIED.into());
         let system = &crate::transport::tcp::SocketOptions::default();
         let addr = resolve_one(system, "localhost", 7, like).await.unwrap();

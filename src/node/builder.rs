@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use super::error::{InvalidSetting, Setting, StartError};
+use super::error::{ConfigField, ConfigFieldError, StartError};
 use super::handle::Node;
-use super::messenger::MessagingOptions;
+use super::messenger::MessagingConfig;
 #[cfg(doc)]
 use super::options::DEFAULT_CLUSTER;
 use super::options::{NodeConfig, NodeSecurity};
-use super::surroundings::Surroundings;
+use super::surroundings::NodeRuntime;
 use super::token::TokenSource;
 use crate::transport::Transport;
 use phalanx_gossip::member::{ContactPointError, MemberId, Role};
-use phalanx_gossip::swim::Params;
-use phalanx_trust::{Secret, Trust, TrustOptions};
+use phalanx_gossip::swim::SwimConfig;
+use phalanx_trust::{Secret, TlsConfig, TlsContext};
 
 impl Node {
     /// Returns a builder for a node.
@@ -28,7 +28,7 @@ impl Node {
 #[must_use]
 pub struct NodeBuilder {
     config: NodeConfig,
-    mistake: Option<StartError>,
+    error: Option<StartError>,
 }
 
 impl NodeBuilder {
@@ -39,7 +39,7 @@ impl NodeBuilder {
                 id: None,
                 ..NodeConfig::new(placeholder)
             },
-            mistake: None,
+            error: None,
         }
     }
 
@@ -48,7 +48,7 @@ impl NodeBuilder {
     pub fn member_id(mut self, id: impl ToString) -> Self {
         match MemberId::new(&id.to_string()) {
             Ok(id) => self.config.id = Some(id),
-            Err(error) => self.mistake(Setting::MemberId, error.into()),
+            Err(error) => self.record_error(ConfigField::MemberId, error.into()),
         }
         self
     }
@@ -80,7 +80,7 @@ impl NodeBuilder {
                 host.clone_into(&mut self.config.bind_host);
                 self.config.bind_port = port;
             }
-            None => self.mistake(Setting::Bind, not_host_and_port(&addr)),
+            None => self.record_error(ConfigField::Bind, not_host_and_port(&addr)),
         }
         self
     }
@@ -94,7 +94,7 @@ impl NodeBuilder {
                 self.config.advertised_host = Some(host.to_owned());
                 self.config.advertised_port = Some(port);
             }
-            None => self.mistake(Setting::AdvertisedHost, not_host_and_port(&addr)),
+            None => self.record_error(ConfigField::AdvertisedHost, not_host_and_port(&addr)),
         }
         self
     }
@@ -108,7 +108,7 @@ impl NodeBuilder {
             Ok(contact) => self.config.contact_points.push(contact),
             Err(error) => {
                 let error: ContactPointError = error;
-                self.mistake(Setting::ContactPoints, error.into());
+                self.record_error(ConfigField::ContactPoints, error.into());
             }
         }
         self
@@ -120,13 +120,13 @@ impl NodeBuilder {
     }
 
     /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
-    /// the same list. A member stays on it when it is down. See [`Node::standing`].
+    /// the same list. A member stays on it when it is down. See [`Node::quorum`].
     #[doc(alias = "quorum")]
     pub fn voters(mut self, ids: impl IntoIterator<Item: ToString>) -> Self {
         for id in ids {
             match MemberId::new(&id.to_string()) {
                 Ok(id) => self.config.voters.push(id),
-                Err(error) => self.mistake(Setting::Voters, error.into()),
+                Err(error) => self.record_error(ConfigField::Voters, error.into()),
             }
         }
         self
@@ -146,21 +146,21 @@ impl NodeBuilder {
     }
 
     /// Sets the parameters of failure detection, gossip and syncs (default: Zeebe's timings).
-    pub fn membership(mut self, params: Params) -> Self {
+    pub fn membership(mut self, params: SwimConfig) -> Self {
         self.config.membership = params;
         self
     }
 
     /// Secures all connections by TLS, with certificates from files.
-    pub fn tls(mut self, files: TrustOptions) -> Self {
+    pub fn tls(mut self, files: TlsConfig) -> Self {
         self.config.security = Some(NodeSecurity::Files(Box::new(files)));
         self
     }
 
     /// Secures all connections by TLS, with certificates that are already loaded. This is for
-    /// tests. Programs with PEM texts use [`NodeBuilder::tls`] with [`TrustOptions::inline`].
+    /// tests. Programs with PEM texts use [`NodeBuilder::tls`] with [`TlsConfig::inline`].
     #[doc(hidden)]
-    pub fn trust(mut self, trust: Trust) -> Self {
+    pub fn trust(mut self, trust: TlsContext) -> Self {
         self.config.security = Some(NodeSecurity::Loaded(trust));
         self
     }
@@ -173,13 +173,13 @@ impl NodeBuilder {
     pub fn metadata(mut self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Self {
         let value = value.as_ref();
         if let Err(error) = self.config.metadata.insert(key.as_ref(), value) {
-            self.mistake(Setting::Metadata, error.into());
+            self.record_error(ConfigField::Metadata, error.into());
         }
         self
     }
 
     /// Sets the options of messages and byte streams (default: Zeebe's limits and timings).
-    pub fn messaging(mut self, options: MessagingOptions) -> Self {
+    pub fn messaging(mut self, options: MessagingConfig) -> Self {
         self.config.messaging = options;
         self
     }
@@ -188,14 +188,14 @@ impl NodeBuilder {
     /// [`NodeConfig::token`].
     pub fn token(mut self, token: impl AsRef<str>) -> Self {
         let token = Secret::from(token.as_ref());
-        self.config.token = Some(TokenSource::Given(token));
+        self.config.token = Some(TokenSource::Inline(token));
         self
     }
 
     /// Replaces the operating system, for example by a simulation.
     #[doc(hidden)]
-    pub fn surroundings(mut self, surroundings: Arc<dyn Surroundings>) -> Self {
-        self.config.surroundings = Some(surroundings);
+    pub fn runtime(mut self, runtime: Arc<dyn NodeRuntime>) -> Self {
+        self.config.runtime = Some(runtime);
         self
     }
 
@@ -206,11 +206,11 @@ impl NodeBuilder {
     /// [`StartError::Invalid`] for the first mistake.
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
         if self.config.id.is_none() {
-            self.mistake(Setting::MemberId, InvalidSetting::Missing);
+            self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
         }
-        match self.mistake {
-            Some(mistake) => Err(mistake),
-            None => self.config.check().map(|()| self.config),
+        match self.error {
+            Some(error) => Err(error),
+            None => self.config.validate().map(|()| self.config),
         }
     }
 
@@ -223,9 +223,9 @@ impl NodeBuilder {
         Node::start(self.config()?).await
     }
 
-    fn mistake(&mut self, setting: Setting, source: InvalidSetting) {
-        self.mistake
-            .get_or_insert(StartError::Invalid { setting, source });
+    fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
+        self.error
+            .get_or_insert(StartError::Invalid { field, source });
     }
 }
 
@@ -240,8 +240,8 @@ fn host_and_port(text: &str) -> Option<(&str, u16)> {
     (!host.is_empty()).then_some((host, port.parse().ok()?))
 }
 
-fn not_host_and_port(text: &str) -> InvalidSetting {
-    InvalidSetting::NotHostAndPort {
+fn not_host_and_port(text: &str) -> ConfigFieldError {
+    ConfigFieldError::NotHostAndPort {
         text: text.to_owned(),
     }
 }
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_and_ports_are_taken_apart() {
+    fn host_and_port_splits_valid_addresses() {
         for (text, expected) in [
             ("127.0.0.1:0", Some(("127.0.0.1", 0))),
             ("[::1]:26502", Some(("::1", 26_502))),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_all_kinds_and_lists_are_taken() {
+    fn builder_accepts_strings_and_lists() {
         let (text, contacts) = (String::from("1"), "a:1,b:2");
         let builder = NodeBuilder::new().member_id(&text).cluster_name(&text);
         let builder = builder.metadata(&text, &text).metadata("port", b"80");
@@ -289,51 +289,51 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_names_its_setting() {
-        type Step = fn(NodeBuilder) -> NodeBuilder;
-        let rows: [(Step, Setting); 9] = [
-            (|builder| builder.member_id("a b"), Setting::MemberId),
-            (|builder| builder.cluster_name(""), Setting::ClusterName),
+    fn builder_error_names_invalid_field() {
+        type BuilderStep = fn(NodeBuilder) -> NodeBuilder;
+        let rows: [(BuilderStep, ConfigField); 9] = [
+            (|builder| builder.member_id("a b"), ConfigField::MemberId),
+            (|builder| builder.cluster_name(""), ConfigField::ClusterName),
             (
                 |builder| builder.cluster_id("x".repeat(129)),
-                Setting::ClusterId,
+                ConfigField::ClusterId,
             ),
-            (|builder| builder.bind("nowhere"), Setting::Bind),
+            (|builder| builder.bind("nowhere"), ConfigField::Bind),
             (
                 |builder| builder.advertise("0.0.0.0:1"),
-                Setting::AdvertisedHost,
+                ConfigField::AdvertisedHost,
             ),
             (
                 |builder| builder.advertise("host:0"),
-                Setting::AdvertisedPort,
+                ConfigField::AdvertisedPort,
             ),
             (
                 |builder| builder.contact_point("host:0"),
-                Setting::ContactPoints,
+                ConfigField::ContactPoints,
             ),
             (
                 |mut builder| {
                     builder.config.handshake_timeout = Duration::ZERO;
                     builder
                 },
-                Setting::HandshakeTimeout,
+                ConfigField::HandshakeTimeout,
             ),
             (
                 |mut builder| {
                     builder.config.id = None;
                     builder
                 },
-                Setting::MemberId,
+                ConfigField::MemberId,
             ),
         ];
-        let sound = || NodeBuilder::new().member_id("1");
-        assert!(sound().config().is_ok());
+        let valid = || NodeBuilder::new().member_id("1");
+        assert!(valid().config().is_ok());
         for (step, expected) in rows {
-            let error = step(sound()).config().unwrap_err();
-            let StartError::Invalid { setting, .. } = error else {
+            let error = step(valid()).config().unwrap_err();
+            let StartError::Invalid { field, .. } = error else {
                 panic!("{error}");
             };
-            assert_eq!(setting, expected);
+            assert_eq!(field, expected);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Clock`]: the time of a node. This module is also the only reader of the system's clock and
+//! [`NodeClock`]: the time of a node. This module is also the only reader of the system's clock and
 //! randomness.
 //!
 //! All code below the driver receives the time and its seed as arguments. Therefore a run of the
@@ -16,36 +16,36 @@ use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use tokio::time::Instant;
 
-use super::surroundings::Surroundings;
+use super::surroundings::NodeRuntime;
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// A clock that never goes back.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct NodeClock {
     anchor: Timestamp,
     started: Instant,
-    pub(crate) surroundings: Arc<dyn Surroundings>,
+    pub(crate) runtime: Arc<dyn NodeRuntime>,
 }
 
-impl Clock {
+impl NodeClock {
     /// Anchors a clock to the wall clock.
-    pub(crate) fn start(surroundings: Arc<dyn Surroundings>) -> Self {
+    pub(crate) fn start(runtime: Arc<dyn NodeRuntime>) -> Self {
         Self {
-            anchor: surroundings.wall_clock(),
+            anchor: runtime.wall_clock(),
             started: Instant::now(),
-            surroundings,
+            runtime,
         }
     }
 
     /// Returns the same certificates, for handshakes in the surroundings of the node.
-    pub(crate) fn equip(&self, trust: &Trust) -> Trust {
-        trust.within(Arc::new(self.clone()), self.surroundings.tls_random())
+    pub(crate) fn with_runtime(&self, trust: &TlsContext) -> TlsContext {
+        trust.with_runtime(Arc::new(self.clone()), self.runtime.tls_random())
     }
 
     /// Returns the present wall clock, for the dates of certificates.
     pub(crate) fn wall(&self) -> Timestamp {
-        self.surroundings.wall_clock()
+        self.runtime.wall_clock()
     }
 
     /// Returns the time of this node.
@@ -60,7 +60,7 @@ impl Clock {
 }
 
 /// TLS compares the dates of certificates with the wall clock.
-impl TimeProvider for Clock {
+impl TimeProvider for NodeClock {
     fn current_time(&self) -> Option<UnixTime> {
         let since_epoch = self.wall().saturating_since(Timestamp::ZERO);
         Some(UnixTime::since_unix_epoch(since_epoch))
@@ -91,9 +91,9 @@ mod tests {
     use crate::transport::tcp::SocketOptions;
 
     #[test]
-    fn the_clock_does_not_go_back_and_starts_at_the_wall_clock() {
+    fn clock_is_monotonic_from_wall_clock() {
         let before = wall_clock();
-        let clock = Clock::start(Arc::new(SocketOptions::default()));
+        let clock = NodeClock::start(Arc::new(SocketOptions::default()));
         let (one, two) = (clock.now(), clock.now());
         assert!(before <= one && one <= two);
         assert_eq!(clock.until(Timestamp::ZERO), Duration::ZERO);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_differ() {
+    fn entropy_differs_between_calls() {
         assert_ne!(entropy().unwrap(), entropy().unwrap());
     }
 }

@@ -1,29 +1,29 @@
-//! [`Company`]: logs a warning while a node is alone, although it should have other members.
+//! [`IsolationWarning`]: logs a warning while a node is alone, although it should have other members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::ContactPoint;
 use phalanx_time::Timestamp;
 
 /// The time that a node may be alone before the first warning, because members that start together
 /// need some time.
-const FIRST_AFTER: Duration = Duration::from_secs(15);
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(15);
 /// The time between two warnings.
-const INTERVAL: Duration = Duration::from_secs(600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The expected number of members, and the time since which this node is alone.
 #[derive(Debug)]
-pub(super) struct Company {
+pub(super) struct IsolationWarning {
     expected: usize,
     next_at: Option<Timestamp>,
     /// The last contact point that refused this node, and the code.
-    refusal: Option<(SocketAddr, Code)>,
+    refusal: Option<(SocketAddr, RefusalCode)>,
 }
 
-impl Company {
+impl IsolationWarning {
     /// Expects this number of members, including this node. With 1, there is never a warning.
     pub(super) const fn new(expected: usize) -> Self {
         Self {
@@ -34,19 +34,19 @@ impl Company {
     }
 
     /// Records that a contact point has refused this node.
-    pub(super) const fn refused(&mut self, addr: SocketAddr, code: Code) {
+    pub(super) const fn record_refusal(&mut self, addr: SocketAddr, code: RefusalCode) {
         self.refusal = Some((addr, code));
     }
 
     /// Logs a warning if this node is alone and should not be. `names` has the addresses to which
     /// the contact points resolve.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
         now: Timestamp,
         live: usize,
         names: &BTreeMap<ContactPoint, Vec<SocketAddr>>,
     ) {
-        if !self.is_missed(now, live) {
+        if !self.poll_due(now, live) {
             return;
         }
         let (expected, remedy) = (self.expected, self.remedy(names));
@@ -59,7 +59,7 @@ impl Company {
         match (&unresolved[..], self.refusal) {
             ([], None) => "no node of this cluster answers at initialContactPoints".to_owned(),
             ([], Some((addr, code))) => {
-                format!("{addr} refuses it ({code}): {}", code.advice().line())
+                format!("{addr} refuses it ({code}): {}", code.help().line())
             }
             (names, _) => format!(
                 "these names in initialContactPoints do not resolve: {}",
@@ -68,16 +68,16 @@ impl Company {
         }
     }
 
-    fn is_missed(&mut self, now: Timestamp, live: usize) -> bool {
+    fn poll_due(&mut self, now: Timestamp, live: usize) -> bool {
         if live > 1 || self.expected <= 1 {
             self.next_at = None;
             self.refusal = None;
             return false;
         }
-        let next_at = *self.next_at.get_or_insert(now + FIRST_AFTER);
+        let next_at = *self.next_at.get_or_insert(now + FIRST_WARNING_DELAY);
         let is_due = next_at <= now;
         if is_due {
-            self.next_at = Some(now + INTERVAL);
+            self.next_at = Some(now + WARNING_INTERVAL);
         }
         is_due
     }
@@ -88,8 +88,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_warns_while_it_is_alone_and_expects_others() {
-        let (mut expects_three, mut expects_none) = (Company::new(3), Company::new(1));
+    fn isolated_node_warns_at_intervals() {
+        let (mut expects_three, mut expects_none) =
+            (IsolationWarning::new(3), IsolationWarning::new(1));
         let rows = [
             (0, 1, false),
             (14, 1, false),
@@ -103,26 +104,26 @@ mod tests {
         for (secs, live, expected) in rows {
             let now = Timestamp::from_secs(1_000 + secs);
             assert_eq!(
-                expects_three.is_missed(now, live),
+                expects_three.poll_due(now, live),
                 expected,
                 "after {secs} s"
             );
-            assert!(!expects_none.is_missed(now, live));
+            assert!(!expects_none.poll_due(now, live));
         }
     }
 
     #[test]
-    fn the_warning_names_what_keeps_the_node_out() {
-        let mut company = Company::new(3);
+    fn isolation_warning_names_cause() {
+        let mut warning = IsolationWarning::new(3);
         let mut names = BTreeMap::new();
         assert!(
-            company
+            warning
                 .remedy(&names)
                 .contains("no node of this cluster answers")
         );
         let addr = "127.0.0.1:26502".parse().unwrap();
-        company.refused(addr, Code::SecurityMismatch);
-        let remedy = company.remedy(&names);
+        warning.record_refusal(addr, RefusalCode::SecurityMismatch);
+        let remedy = warning.remedy(&names);
         for words in [
             "127.0.0.1:26502",
             "SecurityMismatch",
@@ -135,8 +136,8 @@ mod tests {
             port: 1,
         };
         names.insert(contact, Vec::new());
-        assert!(company.remedy(&names).contains("a.invalid"));
-        company.is_missed(Timestamp::from_secs(1), 2);
-        assert_eq!(company.refusal, None, "it was let in");
+        assert!(warning.remedy(&names).contains("a.invalid"));
+        warning.poll_due(Timestamp::from_secs(1), 2);
+        assert_eq!(warning.refusal, None, "it was let in");
     }
 }

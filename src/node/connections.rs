@@ -1,4 +1,4 @@
-//! [`Connection`]: the facts about a node's proven connection that an application can see.
+//! [`ConnectionInfo`]: the facts about a node's proven connection that an application can see.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use phalanx_protocol::admission::LinkId;
 /// One proven connection to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Connection {
+pub struct ConnectionInfo {
     /// The member at the other end.
     pub member: MemberId,
     /// The address of the other end. If this node dialled, it is the member's advertised address.
@@ -31,11 +31,11 @@ pub struct Connection {
 /// The other end and the encryption of each open connection. The driver writes them, and handles
 /// read them.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<LinkId, Seen>>);
+pub(super) struct ConnectionTable(Mutex<BTreeMap<LinkId, ConnectionEntry>>);
 
-pub(super) type Seen = (SocketAddr, Option<TlsSession>, Transport);
+pub(super) type ConnectionEntry = (SocketAddr, Option<TlsSession>, Transport);
 
-impl Sessions {
+impl ConnectionTable {
     pub(super) fn insert(
         &self,
         link: LinkId,
@@ -50,7 +50,7 @@ impl Sessions {
         self.lock().remove(&link);
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<LinkId, Seen>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<LinkId, ConnectionEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

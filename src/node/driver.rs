@@ -9,7 +9,7 @@
 //!   deadline ─┘
 //! ```
 //!
-//! Separate tasks do all slow work, and report an [`Outcome`]. The loop itself never waits for
+//! Separate tasks do all slow work, and report an [`TaskResult`]. The loop itself never waits for
 //! another node.
 //!
 //! **Late wakeups.** After a pause of the process, the timers are due first, but the answers that
@@ -24,10 +24,10 @@ mod rehearsing;
 mod renewal;
 mod spans;
 
-use links::{Dial, Link};
-use rehearsing::Rehearsals;
-use renewal::Renewal;
-use spans::Spans;
+use links::{OpenLink, PendingDial};
+use rehearsing::DryRunTracker;
+use renewal::RenewalProgress;
+use spans::ConnectionSpans;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -41,69 +41,69 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::clock::Clock;
-use super::command::{Command, ExaminationAnswer};
-use super::company::Company;
-use super::error::Ended;
-use super::expiry::Notices;
-use super::log::Log;
-use super::reload::Keeper;
-use super::shared::Shared;
-use super::surroundings::Surroundings;
-use super::work::{self, Dialling, Outcome};
+use super::clock::NodeClock;
+use super::command::{ConnectivityReply, DriverCommand};
+use super::company::IsolationWarning;
+use super::error::StopReason;
+use super::expiry::ExpiryWarnings;
+use super::log::NodeLog;
+use super::reload::CertReloader;
+use super::shared::NodeState;
+use super::surroundings::NodeRuntime;
+use super::work::{self, DialConfig, TaskResult};
 use crate::transport::link::LinkEvent;
-use crate::transport::messages::Budgets;
-use crate::transport::tcp::Listener;
-use crate::transport::udp::{DATAGRAM_LEN_MAX, Udp};
+use crate::transport::messages::KeyBudgets;
+use crate::transport::tcp::ClusterListener;
+use crate::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use crate::transport::{LINGER, LinkError};
 use phalanx_gossip::wire::hello::Side;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_messages::NodeTask;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::PoolNodeTask;
 use phalanx_protocol::admission::{LinkChange, LinkId};
 use phalanx_protocol::membership::{ContactPoint, FailedHandshake, Membership, Output};
-use phalanx_time::{Chain, Timestamp, WallClock};
+use phalanx_time::{ErrorChain, Timestamp, WallClock};
 
 /// The most datagrams that are read after a late wake. A socket's buffer holds fewer by default.
 const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
 /// The time that the tasks of the links get to read after a late wake.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(10);
+const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
 /// The longest wait for acknowledgements that the node leaves, if its last handle was dropped.
-const FAREWELL: Duration = Duration::from_secs(5);
+const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most link events that wait for the loop. If there is no room, the node reads nothing more
 /// from the link.
 const LINK_EVENTS_MAX: usize = 256;
 /// The most outcomes that wait for the loop. If there is no room, the task waits.
-const OUTCOMES_MAX: usize = 256;
+const TASK_RESULTS_MAX: usize = 256;
 
 /// The number of sources that [`Driver::wait`] waits for.
-const SOURCES: usize = 7;
+const INPUT_SOURCES: usize = 7;
 
 /// Everything that can wake the loop.
-enum Input {
+enum DriverInput {
     /// `None` means that no handle exists any more.
-    Command(Option<Command>),
+    Command(Option<DriverCommand>),
     Datagram {
         from: SocketAddr,
         len: usize,
     },
-    Due,
+    Timer,
     Link((LinkId, LinkEvent)),
-    Outcome(Outcome),
+    TaskResult(TaskResult),
     /// A request from the pool of message connections.
-    Task(NodeTask),
+    PoolTask(PoolNodeTask),
 }
 
 /// Everything that the loop needs at its start.
-pub(super) struct Setup {
-    pub(super) shared: Arc<Shared>,
-    pub(super) clock: Clock,
-    pub(super) listener: Listener,
-    pub(super) udp: Option<Udp>,
-    pub(super) dialling: Dialling,
-    pub(super) commands: mpsc::Receiver<Command>,
-    pub(super) node_tasks: mpsc::UnboundedReceiver<NodeTask>,
+pub(super) struct DriverSetup {
+    pub(super) shared: Arc<NodeState>,
+    pub(super) clock: NodeClock,
+    pub(super) listener: ClusterListener,
+    pub(super) udp: Option<GossipSocket>,
+    pub(super) dial_config: DialConfig,
+    pub(super) commands: mpsc::Receiver<DriverCommand>,
+    pub(super) node_tasks: mpsc::UnboundedReceiver<PoolNodeTask>,
     /// Loads certificates again, if they come from files.
-    pub(super) keeper: Option<Keeper>,
+    pub(super) reloader: Option<CertReloader>,
     /// Other tasks that run as long as the node.
     pub(super) background: JoinSet<()>,
     /// The pause before members are asked about a new certificate again.
@@ -111,123 +111,123 @@ pub(super) struct Setup {
     /// The expected number of members.
     pub(super) cluster_size: usize,
     /// The least delay of a wakeup after which the loop reads the sockets first.
-    pub(super) slack: Duration,
+    pub(super) late_threshold: Duration,
 }
 
 /// The state of the loop: the sockets, the links, and the work that is not complete.
 pub(super) struct Driver {
-    shared: Arc<Shared>,
-    clock: Clock,
+    shared: Arc<NodeState>,
+    clock: NodeClock,
     wall_clock: WallClock,
-    renewal: Renewal,
+    renewal: RenewalProgress,
     /// The caller that waits for an examination.
-    examining: Option<ExaminationAnswer>,
+    connectivity_reply: Option<ConnectivityReply>,
     /// `Some` only in a node that rehearses joins.
-    rehearsals: Option<Rehearsals>,
-    udp: Option<Udp>,
-    dialling: Dialling,
-    commands: mpsc::Receiver<Command>,
+    dry_run: Option<DryRunTracker>,
+    udp: Option<GossipSocket>,
+    dial_config: DialConfig,
+    commands: mpsc::Receiver<DriverCommand>,
     /// The requests of the pool of message connections.
-    node_tasks: mpsc::UnboundedReceiver<NodeTask>,
+    node_tasks: mpsc::UnboundedReceiver<PoolNodeTask>,
     has_handles: bool,
-    slack: Duration,
-    outcomes: mpsc::Receiver<Outcome>,
-    report: mpsc::Sender<Outcome>,
+    late_threshold: Duration,
+    results: mpsc::Receiver<TaskResult>,
+    result_sender: mpsc::Sender<TaskResult>,
     link_events: mpsc::Receiver<(LinkId, LinkEvent)>,
-    link_report: mpsc::Sender<(LinkId, LinkEvent)>,
+    link_event_sender: mpsc::Sender<(LinkId, LinkEvent)>,
     /// Other tasks that run as long as the node.
     background: JoinSet<()>,
     /// Tasks that end by themselves.
     tasks: JoinSet<()>,
-    links: BTreeMap<LinkId, Link>,
+    links: BTreeMap<LinkId, OpenLink>,
     /// The links that carry messages. Each has the handle that stops its task.
     handed_over: BTreeMap<LinkId, AbortHandle>,
-    budgets: Budgets,
-    dials: BTreeMap<LinkId, Dial>,
+    budgets: KeyBudgets,
+    dials: BTreeMap<LinkId, PendingDial>,
     /// The last addresses of the contact points.
-    names: BTreeMap<ContactPoint, Vec<SocketAddr>>,
-    company: Company,
-    log: Log,
-    notices: Notices,
+    resolved: BTreeMap<ContactPoint, Vec<SocketAddr>>,
+    isolation: IsolationWarning,
+    log: NodeLog,
+    expiry_warnings: ExpiryWarnings,
     accepted: u64,
     overflowed: Vec<LinkId>,
     wakeup: Option<Timestamp>,
     /// The source from which the last input came.
-    turn: usize,
-    ended: Option<Ended>,
+    last_source: usize,
+    stop_reason: Option<StopReason>,
     buffer: Vec<u8>,
 }
 
 impl Driver {
     /// Creates the driver, and starts to accept connections.
-    pub(super) fn new(setup: Setup) -> Self {
-        let Setup {
+    pub(super) fn new(setup: DriverSetup) -> Self {
+        let DriverSetup {
             shared,
             clock,
             listener,
             udp,
-            dialling,
+            dial_config,
             commands,
             node_tasks,
-            slack,
+            late_threshold,
             cluster_size,
-            keeper,
+            reloader,
             mut background,
             reload_interval,
         } = setup;
-        let (report, outcomes) = mpsc::channel(OUTCOMES_MAX);
-        let (link_report, link_events) = mpsc::channel(LINK_EVENTS_MAX);
+        let (result_sender, results) = mpsc::channel(TASK_RESULTS_MAX);
+        let (link_event_sender, link_events) = mpsc::channel(LINK_EVENTS_MAX);
         background.spawn(work::accept(
             listener,
-            dialling.security.subscribe(),
-            dialling.deadline,
-            report.clone(),
+            dial_config.security.subscribe(),
+            dial_config.handshake_timeout,
+            result_sender.clone(),
         ));
-        if let Some(quic) = &dialling.quic {
+        if let Some(quic) = &dial_config.quic {
             background.spawn(work::accept_quic(
                 quic.endpoint().clone(),
-                dialling.security.subscribe(),
-                dialling.deadline,
-                report.clone(),
+                dial_config.security.subscribe(),
+                dial_config.handshake_timeout,
+                result_sender.clone(),
             ));
         }
-        background.spawn(Arc::clone(&shared.messaging).tend());
-        if let Some(keeper) = keeper {
-            background.spawn(keeper.run(report.clone()));
+        background.spawn(Arc::clone(&shared.messaging).run_timers());
+        if let Some(reloader) = reloader {
+            background.spawn(reloader.run(result_sender.clone()));
         }
-        let log = Log::new(shared.core().local().id().clone());
+        let log = NodeLog::new(shared.core().local().id().clone());
         Self {
             shared,
             clock,
             wall_clock: WallClock::default(),
-            renewal: Renewal::new(reload_interval),
-            examining: None,
-            rehearsals: None,
+            renewal: RenewalProgress::new(reload_interval),
+            connectivity_reply: None,
+            dry_run: None,
             udp,
-            dialling,
+            dial_config,
             commands,
             node_tasks,
-            slack,
-            outcomes,
-            report,
+            late_threshold,
+            results,
+            result_sender,
             link_events,
-            link_report,
+            link_event_sender,
             background,
             tasks: JoinSet::new(),
             has_handles: true,
             links: BTreeMap::new(),
             handed_over: BTreeMap::new(),
-            budgets: Budgets::default(),
+            budgets: KeyBudgets::default(),
             dials: BTreeMap::new(),
-            names: BTreeMap::new(),
-            company: Company::new(cluster_size),
+            resolved: BTreeMap::new(),
+            isolation: IsolationWarning::new(cluster_size),
             log,
-            notices: Notices::default(),
+            expiry_warnings: ExpiryWarnings::default(),
             accepted: 0,
             overflowed: Vec::new(),
             wakeup: None,
-            turn: 0,
-            ended: None,
+            last_source: 0,
+            stop_reason: None,
             buffer: vec![0; DATAGRAM_LEN_MAX],
         }
     }
@@ -236,30 +236,30 @@ impl Driver {
     /// for the end.
     pub(super) async fn run(mut self, start: impl FnOnce(&mut Membership, Timestamp)) {
         self.feed(start);
-        while self.ended.is_none() {
+        while self.stop_reason.is_none() {
             let input = self.wait().await;
-            let is_late = self.is_overdue_by(self.slack);
-            self.follow_wall_clock();
-            self.take(input);
+            let is_late = self.is_overdue_by(self.late_threshold);
+            self.check_wall_clock();
+            self.handle_input(input);
             if is_late {
                 self.catch_up().await;
             }
             if self.is_overdue_by(Duration::ZERO) {
                 self.feed(Membership::handle_timeout);
             }
-            self.log.catch_up(self.clock.now());
-            self.follow_renewal();
-            self.notices
-                .give(self.clock.wall(), self.shared.trust().as_ref());
+            self.log.report_suppressed(self.clock.now());
+            self.report_renewal();
+            self.expiry_warnings
+                .check(self.clock.wall(), self.shared.tls().as_ref());
             let live = self.shared.core().swim().view().live_len();
-            self.company.look(self.clock.now(), live, &self.names);
+            self.isolation.check(self.clock.now(), live, &self.resolved);
         }
         self.close().await;
     }
 
     /// Waits for the next input. The sources take turns, so that a flood from one of them does not
     /// delay the others. The same inputs always come in the same order.
-    async fn wait(&mut self) -> Input {
+    async fn wait(&mut self) -> DriverInput {
         let Self {
             clock,
             udp,
@@ -267,17 +267,17 @@ impl Driver {
             wakeup,
             link_events,
             node_tasks,
-            outcomes,
+            results,
             commands,
             tasks,
-            turn,
+            last_source,
             ..
         } = self;
         let mut datagram = pin!(async {
             match udp {
                 Some(udp) => {
                     let (from, len) = udp.receive(buffer).await;
-                    Input::Datagram { from, len }
+                    DriverInput::Datagram { from, len }
                 }
                 None => std::future::pending().await,
             }
@@ -287,19 +287,29 @@ impl Driver {
                 Some(at) => sleep(clock.until(at)).await,
                 None => std::future::pending().await,
             }
-            Input::Due
+            DriverInput::Timer
         });
         poll_fn(|cx| {
-            for _ in 0..SOURCES {
-                *turn = (*turn + 1) % SOURCES;
-                let input = match *turn {
+            for _ in 0..INPUT_SOURCES {
+                *last_source = (*last_source + 1) % INPUT_SOURCES;
+                let input = match *last_source {
                     0 => datagram.as_mut().poll(cx).map(Some),
-                    1 => link_events.poll_recv(cx).map(|it| it.map(Input::Link)),
-                    2 => node_tasks.poll_recv(cx).map(|it| it.map(Input::Task)),
-                    3 => outcomes.poll_recv(cx).map(|it| it.map(Input::Outcome)),
+                    1 => link_events
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::Link)),
+                    2 => node_tasks
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::PoolTask)),
+                    3 => results
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::TaskResult)),
                     4 if !self.has_handles => Poll::Pending,
-                    4 => commands.poll_recv(cx).map(|it| Some(Input::Command(it))),
-                    5 => tasks.poll_join_next(cx).map(|it| it.map(|_| Input::Due)),
+                    4 => commands
+                        .poll_recv(cx)
+                        .map(|it| Some(DriverInput::Command(it))),
+                    5 => tasks
+                        .poll_join_next(cx)
+                        .map(|it| it.map(|_| DriverInput::Timer)),
                     _ => due.as_mut().poll(cx).map(Some),
                 };
                 if let Poll::Ready(Some(input)) = input {
@@ -312,50 +322,50 @@ impl Driver {
     }
 
     /// Handles one input.
-    fn take(&mut self, input: Input) {
+    fn handle_input(&mut self, input: DriverInput) {
         match input {
-            Input::Command(Some(command)) => self.take_command(command),
-            Input::Command(None) => {
+            DriverInput::Command(Some(command)) => self.handle_command(command),
+            DriverInput::Command(None) => {
                 self.has_handles = false;
-                self.leave(FAREWELL);
+                self.leave(DROP_LEAVE_TIMEOUT);
             }
-            Input::Datagram { from, len } => self.take_datagram(from, len),
-            Input::Due => {}
-            Input::Link((link, event)) => self.take_link_event(link, event),
-            Input::Outcome(outcome) => {
-                self.take_outcome(outcome);
-                self.log.forget_fault();
+            DriverInput::Datagram { from, len } => self.handle_datagram(from, len),
+            DriverInput::Timer => {}
+            DriverInput::Link((link, event)) => self.handle_link_event(link, event),
+            DriverInput::TaskResult(task_result) => {
+                self.handle_task_result(task_result);
+                self.log.clear_pending_error();
             }
-            Input::Task(task) => self.take_node_task(task),
+            DriverInput::PoolTask(task) => self.handle_node_task(task),
         }
     }
 
-    fn take_command(&mut self, command: Command) {
+    fn handle_command(&mut self, command: DriverCommand) {
         match command {
-            Command::Abort => self.ended = Some(Ended::Aborted),
-            Command::Act(act, done) => {
-                self.feed(act);
+            DriverCommand::Abort => self.stop_reason = Some(StopReason::Aborted),
+            DriverCommand::Run(apply, done) => {
+                self.feed(apply);
                 // The caller may have stopped waiting.
                 let _ = done.send(());
             }
-            Command::Examine(chain, answer) => self.examine(chain, answer),
-            Command::Leave(patience) => self.leave(patience),
+            DriverCommand::CheckConnectivity(chain, reply) => self.check_connectivity(chain, reply),
+            DriverCommand::Leave(drain_timeout) => self.leave(drain_timeout),
         }
     }
 
-    fn examine(&mut self, chain: Option<Vec<Vec<u8>>>, answer: ExaminationAnswer) {
+    fn check_connectivity(&mut self, chain: Option<Vec<Vec<u8>>>, reply: ConnectivityReply) {
         let mut started = Ok(());
         // The caller must be stored before the result can come, because that may happen at once.
-        let former = self.examining.replace(answer);
-        self.feed(|core, now| started = core.examine(now, chain));
+        let previous = self.connectivity_reply.replace(reply);
+        self.feed(|core, now| started = core.check_connectivity(now, chain));
         if let Err(error) = started
-            && let Some(answer) = std::mem::replace(&mut self.examining, former)
+            && let Some(reply) = std::mem::replace(&mut self.connectivity_reply, previous)
         {
-            let _ = answer.send(Err(error));
+            let _ = reply.send(Err(error));
         }
     }
 
-    fn take_datagram(&mut self, from: SocketAddr, len: usize) {
+    fn handle_datagram(&mut self, from: SocketAddr, len: usize) {
         let buffer = std::mem::take(&mut self.buffer);
         self.feed(|core, now| {
             // The state machine counts errors. They get no answer.
@@ -364,41 +374,44 @@ impl Driver {
         self.buffer = buffer;
     }
 
-    fn take_outcome(&mut self, outcome: Outcome) {
-        match outcome {
-            Outcome::AcceptFailed(error) => self.log.accept_failed(self.clock.now(), &error),
-            Outcome::Accepted {
+    fn handle_task_result(&mut self, task_result: TaskResult) {
+        match task_result {
+            TaskResult::AcceptFailed(error) => self.log.accept_failed(self.clock.now(), &error),
+            TaskResult::Accepted {
                 peer,
                 secured,
-                place,
+                permit,
             } => {
                 self.accepted += 1;
                 let id = LinkId::accepted(self.accepted);
-                let spans = Spans::new(id, peer, None);
-                self.open(id, peer, Side::Listener, secured, Some(place), spans);
+                let spans = ConnectionSpans::new(id, peer, None);
+                self.open(id, peer, Side::Listener, secured, Some(permit), spans);
             }
-            Outcome::ChainJudged(id, fault) => {
-                self.feed(|core, now| core.handle_chain_judged(now, id, fault));
+            TaskResult::ChainVerified(id, failure) => {
+                self.feed(|core, now| core.handle_chain_verified(now, id, failure));
             }
-            Outcome::Dialled(id, result) => {
-                let Some(Dial { addr, spans, .. }) = self.dials.remove(&id) else {
+            TaskResult::Dialed(id, result) => {
+                let Some(PendingDial { addr, spans, .. }) = self.dials.remove(&id) else {
                     return;
                 };
                 let span = spans.innermost().clone();
-                let _within = span.enter();
-                if let Some(rehearsals) = &mut self.rehearsals {
-                    rehearsals.note_dial(self.clock.wall(), addr, &result);
+                let _entered = span.enter();
+                if let Some(dry_run) = &mut self.dry_run {
+                    dry_run.record_dial(self.clock.wall(), addr, &result);
                 }
                 match result {
                     Ok(secured) => self.open(id, addr, Side::Dialer, secured, None, spans),
                     Err(error) => {
                         self.log.dial_failed(self.clock.now(), addr, &error);
                         let code = error.code;
-                        self.shared.handshakes.failed(Side::Dialer, code);
+                        self.shared.handshakes.record_failure(Side::Dialer, code);
                         let rejection = error.certificate_error().map(ToString::to_string);
                         self.feed(|core, now| {
-                            core.note_failure(id, rejection, error.correlation);
-                            if !matches!(code, Code::HandshakeTimeout | Code::Unreachable) {
+                            core.record_dial_failure(id, rejection, error.correlation);
+                            if !matches!(
+                                code,
+                                RefusalCode::HandshakeTimeout | RefusalCode::Unreachable
+                            ) {
                                 core.handle_refused(
                                     now,
                                     failed_handshake(Side::Dialer, addr, &error),
@@ -409,33 +422,35 @@ impl Driver {
                     }
                 }
             }
-            Outcome::Refused { peer, error } => {
+            TaskResult::Refused { peer, error } => {
                 if let Some(source) = &error.source {
-                    self.log.note_fault(Chain(source));
+                    self.log.set_pending_error(ErrorChain(source));
                 }
-                self.shared.handshakes.failed(Side::Listener, error.code);
+                self.shared
+                    .handshakes
+                    .record_failure(Side::Listener, error.code);
                 self.feed(|core, now| {
                     core.handle_refused(now, failed_handshake(Side::Listener, peer, &error))
                 });
             }
-            Outcome::MessagesEnded(link, closed) => self.messages_ended(link, closed),
-            Outcome::PortChecked(check, state) => {
+            TaskResult::MessagesClosed(link, closed) => self.handle_messages_closed(link, closed),
+            TaskResult::PortChecked(check, state) => {
                 self.feed(|core, now| core.handle_port(now, check, state));
             }
-            Outcome::Resolved(contact, addrs) => {
-                self.names.insert(contact.clone(), addrs.clone());
+            TaskResult::Resolved(contact, addrs) => {
+                self.resolved.insert(contact.clone(), addrs.clone());
                 self.feed(|core, now| core.handle_resolved(now, &contact, &addrs));
             }
-            Outcome::TrustChanged(result, answer) => self.take_trust(result, answer),
-            Outcome::Signed(introduction) => self.take_introduction(introduction),
-            Outcome::Verified(id, result) => {
+            TaskResult::TlsReloaded(result, reply) => self.handle_reload(result, reply),
+            TaskResult::Signed(identity) => self.handle_signed_identity(identity),
+            TaskResult::Verified(id, result) => {
                 let rejected = result.as_ref().err();
                 if let Some(source) = rejected.and_then(|rejected| rejected.source.as_ref()) {
-                    self.log.note_fault(source);
+                    self.log.set_pending_error(source);
                 }
                 let result = result.map_err(|rejected| rejected.code);
                 self.feed(|core, now| core.handle_verified(now, id, result));
-                self.log.introduction_refused(self.clock.now());
+                self.log.identity_refused(self.clock.now());
             }
         }
     }
@@ -452,25 +467,25 @@ impl Driver {
                 None => None,
             };
             let Some((from, len)) = received else { break };
-            self.take_datagram(from, len);
+            self.handle_datagram(from, len);
         }
         if !self.links.is_empty() {
-            sleep(CATCH_UP_PAUSE).await;
+            sleep(CATCH_UP_DELAY).await;
         }
         for _ in 0..LINK_EVENTS_MAX {
             let Ok((link, event)) = self.link_events.try_recv() else {
                 break;
             };
-            self.take_link_event(link, event);
+            self.handle_link_event(link, event);
         }
     }
 
-    fn surroundings(&self) -> Arc<dyn Surroundings> {
-        Arc::clone(&self.clock.surroundings)
+    fn runtime(&self) -> Arc<dyn NodeRuntime> {
+        Arc::clone(&self.clock.runtime)
     }
 
-    fn is_overdue_by(&self, slack: Duration) -> bool {
-        self.wakeup.is_some_and(|at| self.clock.now() >= at + slack)
+    fn is_overdue_by(&self, delay: Duration) -> bool {
+        self.wakeup.is_some_and(|at| self.clock.now() >= at + delay)
     }
 
     /// Gives the core one input, and carries out all outputs.
@@ -481,24 +496,24 @@ impl Driver {
         input(&mut core, now);
         loop {
             let output = core.poll_output();
-            shared.live.follow(&core, &output);
+            shared.live.update_from(&core, &output);
             match output {
                 Output::Wait(wakeup) => {
-                    shared.follow_standing(&core);
+                    shared.update_quorum(&core);
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);
                 }
-                output => self.act(&core, output),
+                output => self.handle_output(&core, output),
             }
         }
         drop(core);
         for id in std::mem::take(&mut self.overflowed) {
-            self.cut(id, LinkChange::Closed(Code::Overflow));
+            self.close_link(id, LinkChange::Closed(RefusalCode::Overflow));
         }
     }
 
     /// Tells other members without a runtime that this node leaves. It uses datagrams, and does not
     /// wait for acknowledgements.
-    fn say_goodbye(&self, udp: &Udp) {
+    fn send_leave_datagrams(&self, udp: &GossipSocket) {
         let (mut core, now) = (self.shared.core(), self.clock.now());
         core.leave(now, now);
         loop {
@@ -514,14 +529,14 @@ impl Driver {
     /// is aborted.
     async fn close(mut self) {
         self.udp = None;
-        let ended = self.ended.take().unwrap_or(Ended::Aborted);
-        self.shared.messaging.stop(&ended);
+        let reason = self.stop_reason.take().unwrap_or(StopReason::Aborted);
+        self.shared.messaging.stop(&reason);
         self.background.shutdown().await;
         self.link_events.close();
-        self.outcomes.close();
+        self.results.close();
         self.links.clear();
         self.dials.values().for_each(|dial| dial.task.abort());
-        if ended != Ended::Aborted {
+        if reason != StopReason::Aborted {
             let all = async { while self.tasks.join_next().await.is_some() {} };
             if timeout(2 * LINGER, all).await.is_err() {
                 tracing::debug!(
@@ -531,20 +546,20 @@ impl Driver {
             }
         }
         self.tasks.shutdown().await;
-        if let Some(quic) = self.dialling.quic.take().and_then(Arc::into_inner) {
+        if let Some(quic) = self.dial_config.quic.take().and_then(Arc::into_inner) {
             quic.close(LINGER).await;
         }
-        self.shared.set_ended(ended);
+        self.shared.set_stopped(reason);
     }
 }
 
 fn failed_handshake(side: Side, peer: SocketAddr, error: &LinkError) -> FailedHandshake {
     // If only one side has TLS, the listener refuses and the dialer is refused.
-    let is_ours = side == Side::Listener && error.code == Code::SecurityMismatch;
+    let is_ours = side == Side::Listener && error.code == RefusalCode::SecurityMismatch;
     FailedHandshake {
         peer,
         code: error.code,
-        by_us: is_ours || !error.is_peers_word(),
+        by_us: is_ours || !error.is_peer_alert(),
         correlation: error.correlation,
     }
 }
@@ -557,9 +572,9 @@ impl Drop for Driver {
         if let Some(udp) = self.udp.take()
             && !std::thread::panicking()
         {
-            self.say_goodbye(&udp);
+            self.send_leave_datagrams(&udp);
         }
-        self.shared.messaging.stop(&Ended::Aborted);
-        self.shared.set_ended(Ended::Aborted);
+        self.shared.messaging.stop(&StopReason::Aborted);
+        self.shared.set_stopped(StopReason::Aborted);
     }
 }

@@ -9,18 +9,18 @@ use super::token::TokenLoadError;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::member::MemberIdError;
 use phalanx_gossip::member::{ContactPointError, MetadataError};
-use phalanx_gossip::swim::ParamsError;
-use phalanx_gossip::wire::advice::Advice;
+use phalanx_gossip::swim::SwimConfigError;
+use phalanx_gossip::wire::advice::RefusalHelp;
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::membership::ExamineError;
-use phalanx_time::Chain;
-use phalanx_trust::LoadError;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::ConnectivityCheckError;
+use phalanx_time::ErrorChain;
+use phalanx_trust::CertLoadError;
 
 /// A setting of [`super::NodeConfig`], with its name in errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Setting {
+pub enum ConfigField {
     /// The host at which others reach the node.
     AdvertisedHost,
     /// The port at which others reach the node.
@@ -61,7 +61,7 @@ pub enum Setting {
     Voters,
 }
 
-impl Setting {
+impl ConfigField {
     /// Returns the name in the builder.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -88,15 +88,15 @@ impl Setting {
         }
     }
 
-    pub(super) fn invalid(self) -> impl FnOnce(InvalidSetting) -> StartError {
+    pub(super) fn invalid(self) -> impl FnOnce(ConfigFieldError) -> StartError {
         move |source| StartError::Invalid {
-            setting: self,
+            field: self,
             source,
         }
     }
 }
 
-impl fmt::Display for Setting {
+impl fmt::Display for ConfigField {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -105,7 +105,7 @@ impl fmt::Display for Setting {
 /// The mistake in a setting.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-pub enum InvalidSetting {
+pub enum ConfigFieldError {
     /// The text is not a contact point.
     #[error(transparent)]
     ContactPoint(#[from] ContactPointError),
@@ -114,7 +114,7 @@ pub enum InvalidSetting {
     Empty,
     /// The time limit of heartbeats is shorter than the time until the next one.
     #[error("it must be longer than the heartbeat interval")]
-    HeartbeatTooLate,
+    HeartbeatTimeoutTooShort,
     /// The text is not a member id.
     #[error(transparent)]
     MemberId(#[from] MemberIdError),
@@ -136,7 +136,7 @@ pub enum InvalidSetting {
     #[error(
         "others cannot reach {ip}, because the node listens on {bound}. Set host to `::`, which is for both IPv4 and IPv6"
     )]
-    OtherFamily {
+    AddressFamilyMismatch {
         /// The address.
         ip: IpAddr,
         /// The address on which the node listens.
@@ -144,7 +144,7 @@ pub enum InvalidSetting {
     },
     /// Some parameters contradict each other.
     #[error(transparent)]
-    Params(#[from] ParamsError),
+    Swim(#[from] SwimConfigError),
     /// The node uses a simulated network, which has no QUIC.
     #[error("a simulated network does not support QUIC. Use tcp")]
     QuicSimulated,
@@ -160,10 +160,10 @@ pub enum InvalidSetting {
         max: usize,
     },
     /// The value is too large.
-    #[error("{is}, more than {max}")]
-    TooMuch {
+    #[error("{value}, more than {max}")]
+    TooLarge {
         /// The value.
-        is: u64,
+        value: u64,
         /// The largest value.
         max: u64,
     },
@@ -189,14 +189,14 @@ pub enum StartError {
     /// A setting is not valid.
     Invalid {
         /// The setting.
-        setting: Setting,
+        field: ConfigField,
         /// The mistake.
-        source: InvalidSetting,
+        source: ConfigFieldError,
     },
     /// A host name has no address.
     Resolve {
         /// The setting with the name.
-        setting: Setting,
+        field: ConfigField,
         /// The name.
         host: String,
         /// The error of the resolver.
@@ -205,7 +205,7 @@ pub enum StartError {
     /// The join token cannot be used.
     Token(TokenLoadError),
     /// A certificate or key cannot be used.
-    Trust(LoadError),
+    Tls(CertLoadError),
 }
 
 impl fmt::Display for StartError {
@@ -216,22 +216,22 @@ impl fmt::Display for StartError {
                 f.write_str("the system has no random bytes: ")?;
                 error
             }
-            Self::Invalid { setting, source } => {
-                write!(f, "the {setting} cannot be used: ")?;
+            Self::Invalid { field, source } => {
+                write!(f, "the {field} cannot be used: ")?;
                 source
             }
             Self::Resolve {
-                setting,
+                field,
                 host,
                 source,
             } => {
-                write!(f, "the {setting} `{host}` cannot be resolved: ")?;
+                write!(f, "the {field} `{host}` cannot be resolved: ")?;
                 source
             }
             Self::Token(error) => error,
-            Self::Trust(error) => error,
+            Self::Tls(error) => error,
         };
-        Chain(cause).fmt(f)
+        ErrorChain(cause).fmt(f)
     }
 }
 
@@ -250,23 +250,23 @@ impl From<TokenLoadError> for StartError {
     }
 }
 
-impl From<LoadError> for StartError {
-    fn from(error: LoadError) -> Self {
-        Self::Trust(error)
+impl From<CertLoadError> for StartError {
+    fn from(error: CertLoadError) -> Self {
+        Self::Tls(error)
     }
 }
 
 impl StartError {
-    /// Returns the wrong setting if it is in [`super::NodeConfig`]. [`LoadError`] names the
+    /// Returns the wrong setting if it is in [`super::NodeConfig`]. [`CertLoadError`] names the
     /// settings of TLS.
     #[must_use]
-    pub const fn setting(&self) -> Option<Setting> {
+    pub const fn field(&self) -> Option<ConfigField> {
         match self {
-            Self::Bind(_) => Some(Setting::Bind),
-            Self::BindQuic(_) => Some(Setting::QuicPort),
-            Self::Invalid { setting, .. } | Self::Resolve { setting, .. } => Some(*setting),
-            Self::Token(_) => Some(Setting::Token),
-            Self::Entropy(_) | Self::Trust(_) => None,
+            Self::Bind(_) => Some(ConfigField::Bind),
+            Self::BindQuic(_) => Some(ConfigField::QuicPort),
+            Self::Invalid { field, .. } | Self::Resolve { field, .. } => Some(*field),
+            Self::Token(_) => Some(ConfigField::Token),
+            Self::Entropy(_) | Self::Tls(_) => None,
         }
     }
 
@@ -292,11 +292,11 @@ impl StartError {
             ),
             Self::Token(_) => Some("make one with `openssl rand -hex 32`"),
             Self::Invalid {
-                setting: Setting::MemberId,
-                source: InvalidSetting::Missing,
+                field: ConfigField::MemberId,
+                source: ConfigFieldError::Missing,
             } => Some("set it with `NodeBuilder::member_id`. No other member may have it"),
             // The text of an error in the files has the remedy.
-            Self::Trust(_) | Self::Entropy(_) | Self::Invalid { .. } => None,
+            Self::Tls(_) | Self::Entropy(_) | Self::Invalid { .. } => None,
         }
     }
 }
@@ -304,7 +304,7 @@ impl StartError {
 /// The end of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Ended {
+pub enum StopReason {
     /// The node was stopped without a message to others, or its runtime has ended.
     Aborted,
     /// The node has left the cluster.
@@ -316,7 +316,7 @@ pub enum Ended {
     /// its member id is running.
     Refused {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The other end of the last connection that was refused.
         addr: Option<SocketAddr>,
         /// True if this node refused the other end.
@@ -328,9 +328,9 @@ pub enum Ended {
     },
 }
 
-/// Prints one line. For [`Ended::Refused`], it has both nodes, the code, its meaning, the remedy,
+/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, its meaning, the remedy,
 /// and the id of the connection in the log of the other node.
-impl fmt::Display for Ended {
+impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Refused {
             code,
@@ -350,9 +350,9 @@ impl fmt::Display for Ended {
             (Some(addr), false) => write!(f, "{addr} refused this node")?,
             (None, _) => f.write_str("the cluster refused this node")?,
         }
-        let Advice {
+        let RefusalHelp {
             meaning, remedy, ..
-        } = code.advice();
+        } = code.help();
         write!(f, ": {code}: {meaning}")?;
         if let Some(detail) = detail {
             write!(f, " ({detail})")?;
@@ -366,14 +366,14 @@ impl fmt::Display for Ended {
 }
 
 /// Returns the explanation of an `UnknownIssuer` refusal by another node.
-pub(super) fn lacks_authority(authority: &str) -> String {
+pub(super) fn unknown_issuer_detail(authority: &str) -> String {
     format!("the other node does not trust {authority}, which signed this node's certificate")
 }
 
 /// The node has ended, so nothing can be waited for.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node has ended: {0}")]
-pub struct JoinError(pub Ended);
+pub struct NodeStopped(pub StopReason);
 
 /// The reason why certificates were not loaded again. The node keeps its old ones.
 #[derive(thiserror::Error)]
@@ -381,14 +381,14 @@ pub struct JoinError(pub Ended);
 pub enum ReloadError {
     /// The files cannot be used.
     #[error("the new certificates cannot be loaded, so the node keeps its old ones")]
-    Load(#[from] LoadError),
+    Load(#[from] CertLoadError),
     /// The node would no longer trust any member, because of the new files or rules. They are
     /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the
     /// node.
     #[error(
         "the node would no longer trust any of the {members} members, so nothing has changed. Do not use --files-alone, and keep the old rules of peerIdentity with the new ones, until all nodes have the new files"
     )]
-    LocksEverybodyOut {
+    WouldDistrustAllMembers {
         /// The number of members.
         members: usize,
     },
@@ -403,13 +403,13 @@ pub enum ReloadError {
 /// The reason why certificates were not tested. No member was asked.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
-pub enum RehearseError {
+pub enum CertCheckError {
     /// The members cannot be examined now.
     #[error(transparent)]
-    Examine(#[from] ExamineError),
+    ConnectivityCheck(#[from] ConnectivityCheckError),
     /// The certificates cannot be used.
     #[error(transparent)]
-    Load(#[from] LoadError),
+    Load(#[from] CertLoadError),
     /// The node uses plaintext.
     #[error("this node has no certificates, because it has no TLS")]
     Plaintext,
@@ -417,10 +417,10 @@ pub enum RehearseError {
 
 phalanx_time::debug_as_text! {
     StartError, remedy;
-    InvalidSetting;
-    JoinError;
+    ConfigFieldError;
+    NodeStopped;
     ReloadError;
-    RehearseError;
+    CertCheckError;
 }
 
 #[cfg(test)]
@@ -429,7 +429,7 @@ mod tests {
     use crate::Node;
 
     #[tokio::test]
-    async fn the_text_of_a_failed_start_has_its_cause_once() {
+    async fn start_error_prints_cause_once() {
         let error = Node::builder().start().await.unwrap_err();
         let text = "the member id cannot be used: it is not set, and has no default";
         assert_eq!(error.to_string(), text);
@@ -445,10 +445,10 @@ mod tests {
     }
 
     #[test]
-    fn the_line_names_who_what_and_how_to_mend_it() {
-        let id = CorrelationId::of(b"");
-        let refused = |by_us| Ended::Refused {
-            code: Code::SecurityMismatch,
+    fn refusal_message_names_peer_code_and_remedy() {
+        let id = CorrelationId::from_random(b"");
+        let refused = |by_us| StopReason::Refused {
+            code: RefusalCode::SecurityMismatch,
             addr: "127.0.0.1:1".parse().ok(),
             by_us,
             detail: Some("a detail".to_owned()),
@@ -466,7 +466,7 @@ mod tests {
         );
         assert!(line.contains(" (a detail); "), "{line}");
         let line = refused(true).to_string();
-        let who = "this node cannot join, because it refuses 127.0.0.1:1: SecurityMismatch: ";
-        assert!(line.starts_with(who), "{line}");
+        let prefix = "this node cannot join, because it refuses 127.0.0.1:1: SecurityMismatch: ";
+        assert!(line.starts_with(prefix), "{line}");
     }
 }

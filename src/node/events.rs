@@ -11,7 +11,7 @@ use futures_core::Stream;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
-use super::shared::Shared;
+use super::shared::NodeState;
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::Event;
 use phalanx_time::Timestamp;
@@ -19,13 +19,13 @@ use phalanx_time::Timestamp;
 /// An event for the application.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum NodeEvent {
+pub enum StreamItem {
     /// An event of the cluster.
-    Happened(Event),
+    Event(Event),
     /// The reader was too slow, and missed this number of events. A snapshot follows.
-    Missed(u64),
+    Lagged(u64),
     /// All members that the node knows, like [`Node::members`](super::Node::members). This is the
-    /// first event, and it follows each [`NodeEvent::Missed`].
+    /// first event, and it follows each [`StreamItem::Lagged`].
     Snapshot(Arc<[Member]>),
 }
 
@@ -35,18 +35,19 @@ pub enum NodeEvent {
 /// It is also a [`Stream`], for programs that combine streams.
 pub struct EventStream {
     /// `None` while `next` has the reader.
-    reader: Option<Reader>,
-    next: Option<Next>,
+    reader: Option<EventReceiver>,
+    next: Option<NextItemFuture>,
     position: u64,
     at: Timestamp,
 }
 
 /// The next event, and the reader.
-type Next = Pin<Box<dyn Future<Output = (Option<NodeEvent>, Reader)> + Send + Sync>>;
+type NextItemFuture =
+    Pin<Box<dyn Future<Output = (Option<StreamItem>, EventReceiver)> + Send + Sync>>;
 
 #[derive(Debug)]
-struct Reader {
-    shared: Arc<Shared>,
+struct EventReceiver {
+    shared: Arc<NodeState>,
     events: broadcast::Receiver<(Timestamp, Event)>,
     snapshot: Option<Arc<[Member]>>,
     position: u64,
@@ -55,9 +56,9 @@ struct Reader {
 
 impl EventStream {
     /// Returns a stream that begins with a snapshot, followed by all new events.
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<NodeState>) -> Self {
         let core = shared.core();
-        let reader = Reader {
+        let reader = EventReceiver {
             snapshot: Some(shared.snapshot(&core)),
             events: shared.subscribe(),
             position: shared.position(),
@@ -75,12 +76,12 @@ impl EventStream {
 
     /// Returns the next event, or `None` after the node has ended and all events were read.
     /// [`Node::stopped`](super::Node::stopped) then returns the reason. This method is cancel-safe.
-    pub async fn next(&mut self) -> Option<NodeEvent> {
+    pub async fn next(&mut self) -> Option<StreamItem> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
     /// Returns the number of events that the node had reported up to the last returned event, or up
-    /// to the last [`NodeEvent::Snapshot`].
+    /// to the last [`StreamItem::Snapshot`].
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
@@ -94,9 +95,9 @@ impl EventStream {
 }
 
 impl Stream for EventStream {
-    type Item = NodeEvent;
+    type Item = StreamItem;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<NodeEvent>> {
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<StreamItem>> {
         let this = self.get_mut();
         if let Some(mut reader) = this.reader.take() {
             this.next = Some(Box::pin(async move { (reader.next().await, reader) }));
@@ -118,16 +119,16 @@ impl fmt::Debug for EventStream {
     }
 }
 
-impl Reader {
-    async fn next(&mut self) -> Option<NodeEvent> {
+impl EventReceiver {
+    async fn next(&mut self) -> Option<StreamItem> {
         if let Some(snapshot) = self.snapshot.take() {
-            return Some(NodeEvent::Snapshot(snapshot));
+            return Some(StreamItem::Snapshot(snapshot));
         }
-        let mut progress = self.shared.progress.subscribe();
+        let mut progress = self.shared.status.subscribe();
         let received = tokio::select! {
             biased;
             received = self.events.recv() => received,
-            _ = progress.wait_for(|progress| progress.ended.is_some()) => {
+            _ = progress.wait_for(|progress| progress.stop_reason.is_some()) => {
                 self.events.try_recv().map_err(|error| match error {
                     TryRecvError::Lagged(count) => RecvError::Lagged(count),
                     TryRecvError::Closed | TryRecvError::Empty => RecvError::Closed,
@@ -138,7 +139,7 @@ impl Reader {
             Ok((at, event)) => {
                 self.position += 1;
                 self.at = at;
-                Some(NodeEvent::Happened(event))
+                Some(StreamItem::Event(event))
             }
             Err(RecvError::Closed) => None,
             Err(RecvError::Lagged(count)) => {
@@ -148,7 +149,7 @@ impl Reader {
                 self.events = self.events.resubscribe();
                 self.snapshot = Some(self.shared.snapshot(&core));
                 self.position = self.shared.position();
-                Some(NodeEvent::Missed(count + buffered))
+                Some(StreamItem::Lagged(count + buffered))
             }
         }
     }

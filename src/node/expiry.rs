@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::Fault;
+use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_protocol::membership::SoonestExpiry;
-use phalanx_time::{Timestamp, Utc};
-use phalanx_trust::{Fingerprint, FormerAnchor, Trust};
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::{Fingerprint, PreviousAnchor, TlsContext};
 
 /// The times before the end of a node's own certificate. The node warns once at each of them. The
 /// last one is the end itself.
-const NOTICES: [Duration; 7] = [
+const WARNING_THRESHOLDS: [Duration; 7] = [
     Duration::from_secs(30 * 86_400),
     Duration::from_secs(14 * 86_400),
     Duration::from_secs(7 * 86_400),
@@ -36,11 +36,11 @@ pub struct CertificateStatus {
     /// The certificate that the files name, if the node does not present it yet.
     pub next: Option<NextCertificate>,
     /// The trusted certificates that are not in the files any more, but still count.
-    pub former: Vec<FormerAnchor>,
+    pub previous_anchors: Vec<PreviousAnchor>,
     /// The members that need these certificates, as far as the node knows.
-    pub former_needed_by: Vec<MemberId>,
+    pub previous_needed_by: Vec<MemberId>,
     /// The latest time at which the trust in them ends.
-    pub former_ends: Option<Timestamp>,
+    pub overlap_deadline: Option<Timestamp>,
 }
 
 /// A certificate that waits until the members would trust it.
@@ -54,50 +54,53 @@ pub struct NextCertificate {
     /// The last second at which it is valid.
     pub not_after: Timestamp,
     /// The latest time at which it is presented.
-    pub latest: Timestamp,
+    pub deadline: Timestamp,
     /// The members that did not trust it when they were last asked, and the reasons.
-    pub doubted_by: BTreeMap<MemberId, Fault>,
+    pub distrusted_by: BTreeMap<MemberId, PeerCheckFailure>,
 }
 
 /// The warnings that were already given for a certificate.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
-    about: Option<Timestamp>,
-    given: usize,
+pub(super) struct ExpiryWarnings {
+    not_after: Option<Timestamp>,
+    thresholds_passed: usize,
 }
 
-impl Notices {
+impl ExpiryWarnings {
     /// Logs a warning if one of these times has passed since the last call. Earlier times were
     /// reported when the certificate was loaded.
-    pub(super) fn give(&mut self, now: Timestamp, trust: Option<&Trust>) {
-        let Some(trust) = trust else {
+    pub(super) fn check(&mut self, now: Timestamp, tls: Option<&TlsContext>) {
+        let Some(tls) = tls else {
             return;
         };
-        let not_after = trust.not_after();
-        let Some(left) = self.pass(now, not_after) else {
+        let not_after = tls.not_after();
+        let Some(remaining) = self.crossed_threshold(now, not_after) else {
             return;
         };
-        let subject = trust.subject();
-        match left {
+        let subject = tls.subject();
+        match remaining {
             Duration::ZERO => {
-                let since = Utc(not_after);
+                let since = UtcDateTime(not_after);
                 tracing::error!(%subject, %since, "this node's certificate has expired by the clock of this machine, so other nodes refuse it; replace it");
             }
-            left => {
-                let until = Utc(not_after);
-                let hours = left.as_secs() / 3_600;
+            remaining => {
+                let until = UtcDateTime(not_after);
+                let hours = remaining.as_secs() / 3_600;
                 tracing::warn!(%subject, %until, hours, "this node's certificate expires soon");
             }
         }
     }
 
     /// Returns the latest of these times that has passed since the last call.
-    fn pass(&mut self, now: Timestamp, not_after: Timestamp) -> Option<Duration> {
-        let left = not_after.saturating_since(now);
-        let passed = NOTICES.iter().filter(|notice| left <= **notice).count();
-        let is_new = self.about.replace(not_after) != Some(not_after);
-        let before = std::mem::replace(&mut self.given, passed);
-        (!is_new && passed > before).then(|| NOTICES[passed - 1])
+    fn crossed_threshold(&mut self, now: Timestamp, not_after: Timestamp) -> Option<Duration> {
+        let remaining = not_after.saturating_since(now);
+        let passed = WARNING_THRESHOLDS
+            .iter()
+            .filter(|threshold| remaining <= **threshold)
+            .count();
+        let is_new = self.not_after.replace(not_after) != Some(not_after);
+        let before = std::mem::replace(&mut self.thresholds_passed, passed);
+        (!is_new && passed > before).then(|| WARNING_THRESHOLDS[passed - 1])
     }
 }
 
@@ -106,10 +109,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_threshold_is_told_once_and_a_new_certificate_begins_anew() {
+    fn expiry_threshold_warns_once_per_certificate() {
         let day = Duration::from_secs(86_400);
         let end = Timestamp::from_secs(1_800_000_000);
-        let mut notices = Notices::default();
+        let mut warnings = ExpiryWarnings::default();
         let rows = [
             (40 * day, end, None),
             (31 * day, end, None),
@@ -120,9 +123,13 @@ mod tests {
             (Duration::ZERO, end, None),
             (day * 2, end + 90 * day, None),
         ];
-        for (left, not_after, expected) in rows {
-            let now = end - left;
-            assert_eq!(notices.pass(now, not_after), expected, "{left:?} before");
+        for (remaining, not_after, expected) in rows {
+            let now = end - remaining;
+            assert_eq!(
+                warnings.crossed_threshold(now, not_after),
+                expected,
+                "{remaining:?} before"
+            );
         }
     }
 }

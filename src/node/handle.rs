@@ -7,25 +7,25 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::command::{Command, ReloadRequest, TrustReload};
-use super::connections::Connection;
-use super::error::{Ended, JoinError, ReloadError};
+use super::command::{DriverCommand, ReloadOutcome, ReloadRequest};
+use super::connections::ConnectionInfo;
+use super::error::{NodeStopped, ReloadError, StopReason};
 use super::events::EventStream;
 use super::messenger::Messenger;
-use super::shared::{Shared, ended};
+use super::shared::{NodeState, wait_stopped};
 use phalanx_gossip::member::{MemberId, MetadataError};
 use phalanx_gossip::swim::Member;
 #[cfg(doc)]
 use phalanx_protocol::membership::Event;
-use phalanx_protocol::membership::{MemberMetadata, Membership, Refusal};
+use phalanx_protocol::membership::{MemberMetadata, Membership, RefusalStats};
 use phalanx_time::Timestamp;
-use phalanx_trust::TrustOptions;
+use phalanx_trust::TlsConfig;
 
 /// The pause before files are checked again that would exclude all members. The news of other
 /// members' new certificates may still be on the way.
-const ALONE_PAUSE: Duration = Duration::from_secs(1);
+const NO_OVERLAP_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The number of such pauses.
-const ALONE_RETRIES: u32 = 3;
+const NO_OVERLAP_RETRIES: u32 = 3;
 
 /// A running node. Clones are cheap, and all of them are the same node.
 ///
@@ -39,12 +39,12 @@ const ALONE_RETRIES: u32 = 3;
 #[doc(alias = "memberlist")]
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub(super) shared: Arc<Shared>,
-    pub(super) commands: mpsc::Sender<Command>,
+    pub(super) shared: Arc<NodeState>,
+    pub(super) commands: mpsc::Sender<DriverCommand>,
 }
 
 impl Node {
-    pub(super) fn new(shared: Arc<Shared>, commands: mpsc::Sender<Command>) -> Self {
+    pub(super) fn new(shared: Arc<NodeState>, commands: mpsc::Sender<DriverCommand>) -> Self {
         Self { shared, commands }
     }
 
@@ -58,15 +58,15 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`JoinError`] if the node has ended first, mostly because it was refused for good.
-    pub async fn joined(&self) -> Result<(), JoinError> {
-        let mut progress = self.shared.progress.subscribe();
+    /// [`NodeStopped`] if the node has ended first, mostly because it was refused for good.
+    pub async fn joined(&self) -> Result<(), NodeStopped> {
+        let mut progress = self.shared.status.subscribe();
         let progress = progress
-            .wait_for(|progress| progress.is_ready || progress.ended.is_some())
+            .wait_for(|progress| progress.is_ready || progress.stop_reason.is_some())
             .await
             .expect("the sender is in `shared`");
-        match (progress.is_ready, progress.ended.clone()) {
-            (false, Some(ended)) => Err(JoinError(ended)),
+        match (progress.is_ready, progress.stop_reason.clone()) {
+            (false, Some(reason)) => Err(NodeStopped(reason)),
             _ => Ok(()),
         }
     }
@@ -129,24 +129,24 @@ impl Node {
 
     /// Returns the refusals by this node and by others, by code.
     #[must_use]
-    pub fn refusals(&self) -> Vec<Refusal> {
+    pub fn refusals(&self) -> Vec<RefusalStats> {
         self.shared.core().connections().refusals()
     }
 
     /// Returns the proven connections to other members and their encryption, by member.
     #[must_use]
-    pub fn connections(&self) -> Vec<Connection> {
+    pub fn connections(&self) -> Vec<ConnectionInfo> {
         let core = self.shared.core();
-        let sessions = self.shared.sessions.lock();
+        let sessions = self.shared.connections.lock();
         let links = core
             .connections()
             .members()
             .map(|(link, member)| (link, member, false));
         let with_messages = core.connections().messages();
         let links = links.chain(with_messages.map(|(link, member)| (link, member, true)));
-        let seen = links.filter_map(|(link, member, has_messages)| {
+        let infos = links.filter_map(|(link, member, has_messages)| {
             let (peer, session, transport) = *sessions.get(&link)?;
-            Some(Connection {
+            Some(ConnectionInfo {
                 member: member.clone(),
                 peer,
                 is_dialed: link.is_dialed(),
@@ -155,7 +155,7 @@ impl Node {
                 has_messages,
             })
         });
-        let mut connections: Vec<_> = seen.collect();
+        let mut connections: Vec<_> = infos.collect();
         connections.sort_by(|one, other| one.member.cmp(&other.member));
         connections
     }
@@ -214,7 +214,7 @@ impl Node {
     ) -> Result<u64, MetadataError> {
         let key = key.to_owned();
         let change = move |core: &mut Membership, now| core.set_metadata(now, &key, value);
-        let changed = self.act(change).await;
+        let changed = self.run_on_driver(change).await;
         changed.unwrap_or(Err(MetadataError::NotRunning))
     }
 
@@ -226,69 +226,68 @@ impl Node {
     /// # Errors
     ///
     /// [`ReloadError`]. Nothing has changed.
-    pub async fn reload_trust(&self) -> Result<TrustReload, ReloadError> {
+    pub async fn reload_tls(&self) -> Result<ReloadOutcome, ReloadError> {
         self.reload(None, false).await
     }
 
-    /// Like [`Node::reload_trust`], but the node at once trusts only the certificates in its files,
+    /// Like [`Node::reload_tls`], but the node at once trusts only the certificates in its files,
     /// and presents its new one. Call this if the key of a CA has leaked.
     ///
     /// # Errors
     ///
     /// [`ReloadError`]. Nothing has changed.
-    pub async fn reload_trust_alone(&self) -> Result<TrustReload, ReloadError> {
+    pub async fn reload_tls_without_overlap(&self) -> Result<ReloadOutcome, ReloadError> {
         // The members are asked first, because a member with such files will soon present another
         // certificate.
         self.reload(None, false).await?;
-        for _ in 0..ALONE_RETRIES {
+        for _ in 0..NO_OVERLAP_RETRIES {
             match self.reload(None, true).await {
-                Err(ReloadError::LocksEverybodyOut { .. }) => sleep(ALONE_PAUSE).await,
+                Err(ReloadError::WouldDistrustAllMembers { .. }) => {
+                    sleep(NO_OVERLAP_RETRY_DELAY).await
+                }
                 result => return result,
             }
         }
         self.reload(None, true).await
     }
 
-    /// Like [`Node::reload_trust`], but with new settings, such as other paths or other identity
+    /// Like [`Node::reload_tls`], but with new settings, such as other paths or other identity
     /// rules. The new rules apply at once to all members and new connections.
     ///
     /// # Errors
     ///
     /// [`ReloadError`]. The node keeps its settings and certificates.
-    pub async fn reload_trust_with(
-        &self,
-        options: TrustOptions,
-    ) -> Result<TrustReload, ReloadError> {
+    pub async fn reload_tls_with(&self, options: TlsConfig) -> Result<ReloadOutcome, ReloadError> {
         self.reload(Some(Box::new(options)), false).await
     }
 
     async fn reload(
         &self,
-        options: Option<Box<TrustOptions>>,
-        is_alone: bool,
-    ) -> Result<TrustReload, ReloadError> {
-        self.shared.reload_asked.notify_waiters();
+        options: Option<Box<TlsConfig>>,
+        without_overlap: bool,
+    ) -> Result<ReloadOutcome, ReloadError> {
+        self.shared.reload_signal.notify_waiters();
         let reloads = self.shared.reloads.as_ref().ok_or(ReloadError::NoFiles)?;
-        let (answer, answered) = oneshot::channel();
+        let (reply, outcome) = oneshot::channel();
         let request = ReloadRequest {
             options,
-            is_alone,
-            answer: Some(answer),
+            without_overlap,
+            reply: Some(reply),
         };
         let _ = reloads.send(request).await;
-        answered.await.unwrap_or(Err(ReloadError::NotRunning))
+        outcome.await.unwrap_or(Err(ReloadError::NotRunning))
     }
 
     /// Waits until the loop of the node has run once. Returns `false` if the node has ended. This
     /// is for watchdogs, because it does not return while the loop is blocked.
-    pub async fn responds(&self) -> bool {
-        self.act(|_, _| ()).await.is_some()
+    pub async fn health_check(&self) -> bool {
+        self.run_on_driver(|_, _| ()).await.is_some()
     }
 
     /// Finishes open work, leaves the cluster and stops. Returns how the node has ended. The result
-    /// is not [`Ended::Left`] if the node was already ending for another reason.
+    /// is not [`StopReason::Left`] if the node was already ending for another reason.
     ///
-    /// Handlers, requests and streams in both directions can go on for up to `patience`. After
+    /// Handlers, requests and streams in both directions can go on for up to `timeout`. After
     /// that, they are cut off. In the meantime, other members give this node no new work, but its
     /// handlers can still send requests to others. Then the node tells the other members that it
     /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
@@ -297,33 +296,34 @@ impl Node {
     /// instead.
     #[doc(alias = "shutdown")]
     #[doc(alias = "goodbye")]
-    pub async fn leave(&self, patience: Duration) -> Ended {
-        let _ = self.commands.send(Command::Leave(patience)).await;
+    pub async fn leave(&self, timeout: Duration) -> StopReason {
+        let _ = self.commands.send(DriverCommand::Leave(timeout)).await;
         self.stopped().await
     }
 
     /// Stops without a message to other members, like a crash. The others will declare the node
     /// dead. This is for tests and emergencies.
-    pub async fn abort(&self) -> Ended {
-        let _ = self.commands.send(Command::Abort).await;
+    pub async fn abort(&self) -> StopReason {
+        let _ = self.commands.send(DriverCommand::Abort).await;
         self.stopped().await
     }
 
     /// Waits until the node has ended, and returns the reason. Its ports are then free.
-    pub async fn stopped(&self) -> Ended {
-        ended(&mut self.shared.progress.subscribe()).await
+    pub async fn stopped(&self) -> StopReason {
+        wait_stopped(&mut self.shared.status.subscribe()).await
     }
 
     /// Gives the state machine a command, and waits until all its outputs are carried out.
     /// Therefore the caller sees the effect in every view. Returns `None` if the node has ended.
-    pub(super) async fn act<T: Send + 'static>(
+    pub(super) async fn run_on_driver<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Membership, Timestamp) -> T + Send + 'static,
     ) -> Option<T> {
         let (sender, result) = oneshot::channel();
         let (done, finished) = oneshot::channel();
-        let act = Box::new(move |core: &mut Membership, now| drop(sender.send(command(core, now))));
-        let _ = self.commands.send(Command::Act(act, done)).await;
+        let apply =
+            Box::new(move |core: &mut Membership, now| drop(sender.send(command(core, now))));
+        let _ = self.commands.send(DriverCommand::Run(apply, done)).await;
         finished.await.ok()?;
         result.await.ok()
     }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::transport::session::TlsSession;
 use phalanx_gossip::wire::hello::Side;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The number of handshakes with the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,23 +14,23 @@ pub struct HandshakeCount {
     /// True if this node opened the connection.
     pub is_dialed: bool,
     /// The reason of a failure, or `None`.
-    pub code: Option<Code>,
+    pub code: Option<RefusalCode>,
     /// The key exchange of TLS, such as `X25519MLKEM768`. `None` after a failure, and without TLS.
     pub key_exchange: Option<&'static str>,
     /// The number since the start.
     pub count: u64,
 }
 
-type Outcome = (bool, Option<Code>, Option<&'static str>);
+type HandshakeKey = (bool, Option<RefusalCode>, Option<&'static str>);
 
 /// The handshakes by result. Each handshake takes the lock once, and data on the connection never
 /// does.
 #[derive(Debug, Default)]
-pub(super) struct Handshakes(Mutex<BTreeMap<Outcome, u64>>);
+pub(super) struct HandshakeStats(Mutex<BTreeMap<HandshakeKey, u64>>);
 
-impl Handshakes {
+impl HandshakeStats {
     /// Counts a successful handshake.
-    pub(super) fn succeeded(&self, side: Side, session: Option<&TlsSession>) {
+    pub(super) fn record_success(&self, side: Side, session: Option<&TlsSession>) {
         self.count((
             side == Side::Dialer,
             None,
@@ -39,15 +39,15 @@ impl Handshakes {
     }
 
     /// Counts a failed handshake.
-    pub(super) fn failed(&self, side: Side, code: Code) {
+    pub(super) fn record_failure(&self, side: Side, code: RefusalCode) {
         self.count((side == Side::Dialer, Some(code), None));
     }
 
     /// Returns one entry for each result that has occurred.
     pub(super) fn list(&self) -> Vec<HandshakeCount> {
         let counted = self.lock();
-        let entries = counted.iter().map(|(outcome, count)| {
-            let (is_dialed, code, key_exchange) = *outcome;
+        let entries = counted.iter().map(|(key, count)| {
+            let (is_dialed, code, key_exchange) = *key;
             HandshakeCount {
                 is_dialed,
                 code,
@@ -58,11 +58,11 @@ impl Handshakes {
         entries.collect()
     }
 
-    fn count(&self, outcome: Outcome) {
-        *self.lock().entry(outcome).or_default() += 1;
+    fn count(&self, key: HandshakeKey) {
+        *self.lock().entry(key).or_default() += 1;
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Outcome, u64>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<HandshakeKey, u64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -82,23 +82,23 @@ mod work;
 
 pub use builder::NodeBuilder;
 pub use clock::wall_clock;
-pub use command::TrustReload;
-pub use connections::Connection;
+pub use command::ReloadOutcome;
+pub use connections::ConnectionInfo;
 pub use error::{
-    Ended, InvalidSetting, JoinError, RehearseError, ReloadError, Setting, StartError,
+    CertCheckError, ConfigField, ConfigFieldError, NodeStopped, ReloadError, StartError, StopReason,
 };
-pub use events::{EventStream, NodeEvent};
+pub use events::{EventStream, StreamItem};
 pub use expiry::{CertificateStatus, NextCertificate};
 pub use handle::Node;
 pub use handshakes::HandshakeCount;
-pub use live::{LiveViews, Retired};
+pub use live::{DrainResult, LiveViewReceiver};
 #[cfg(feature = "http")]
 pub use messenger::http;
 pub use messenger::{
-    CallOutcomes, HandlerError, IncomingStream, MESSAGE_LEN_MAX, MessageError, MessagingOptions,
-    MessagingStats, Messenger, Registration, Reply, Request,
+    HandlerError, HandlerGuard, IncomingStream, IntoReply, MESSAGE_LEN_MAX, MessageError,
+    MessagingConfig, MessagingStats, Messenger, Request, RequestStats,
 };
-pub use operating::{NodeStats, Operator};
+pub use operating::{AdminHandle, NodeStats};
 pub use options::{
     DEFAULT_CLUSTER, DEFAULT_HANDSHAKE_TIMEOUT, DEFAULT_KEY_ROTATION, DEFAULT_PORT,
     DEFAULT_RELOAD_INTERVAL, DEFAULT_TRUST_AGE_MAX, DEFAULT_TRUST_OVERLAP, NodeConfig,

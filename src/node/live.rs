@@ -12,31 +12,31 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::error::JoinError;
+use super::error::NodeStopped;
 use super::handle::Node;
 use super::messenger::MessageError;
-use super::shared::{Newest, Progress, Shared, ended};
+use super::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::membership::{LiveView, Membership, NOTICE_SUBJECT, Notice};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::{BARRIER_SUBJECT, LiveView, Membership, PropagationBarrier};
 
 /// The time that a member has to answer before it is asked again.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a member that did not know the news is asked again. It doubles each time.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// The result of [`Node::retire`].
+/// The result of [`Node::drain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Retired {
+pub struct DrainResult {
     /// The number of live members that know that the node retires.
     pub acknowledged: usize,
     /// The live members that did not confirm it in time. They may still see this node as the owner
     /// of a key. If the list has the node itself, the node could not ask any member, because it did
     /// not join in time or has ended.
-    pub silent: Vec<MemberId>,
+    pub unconfirmed: Vec<MemberId>,
 }
 
 impl Node {
@@ -55,7 +55,7 @@ impl Node {
     /// running.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::JoinError> {
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
     /// let mut views = node.watch();
     /// loop {
     ///     views.changed().await?;
@@ -65,17 +65,17 @@ impl Node {
     /// ```
     #[doc(alias = "subscribe")]
     #[must_use]
-    pub fn watch(&self) -> LiveViews {
-        let mut newest = self.shared.live.subscribe();
-        newest.mark_changed();
-        let progress = self.shared.progress.subscribe();
-        LiveViews { newest, progress }
+    pub fn watch(&self) -> LiveViewReceiver {
+        let mut latest = self.shared.live.subscribe();
+        latest.mark_changed();
+        let progress = self.shared.status.subscribe();
+        LiveViewReceiver { latest, progress }
     }
 
     /// Waits until the condition holds for the live members. Returns the view for which it holds.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::JoinError> {
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
     /// let view = node.wait_until(|view| view.with("role", "api").count() >= 3).await?;
     /// # Ok(())
     /// # }
@@ -83,19 +83,19 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`JoinError`] if the node has ended, or ends first.
+    /// [`NodeStopped`] if the node has ended, or ends first.
     pub async fn wait_until(
         &self,
-        mut holds: impl FnMut(&LiveView) -> bool,
-    ) -> Result<Arc<LiveView>, JoinError> {
+        mut condition: impl FnMut(&LiveView) -> bool,
+    ) -> Result<Arc<LiveView>, NodeStopped> {
         let mut views = self.watch();
         loop {
             views.changed().await?;
             let view = views.borrow_and_update();
-            if self.shared.live.has_ended() {
-                return Err(JoinError(self.stopped().await));
+            if self.shared.live.is_stopped() {
+                return Err(NodeStopped(self.stopped().await));
             }
-            if holds(&view) {
+            if condition(&view) {
                 return Ok(view);
             }
         }
@@ -110,16 +110,16 @@ impl Node {
     /// `live().owner` returns it, because this node is in no view any more.
     ///
     /// Members that die or leave in the meantime do not count. If some members do not confirm
-    /// within `patience`, they are in [`Retired::silent`]. You can then call this again to go on
+    /// within `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to go on
     /// waiting. If you drop the future, the node retires all the same.
     ///
     /// If the node has not joined yet, it joins first. See [`Node::joined`].
-    #[doc(alias = "drain")]
     #[doc(alias = "decommission")]
-    pub async fn retire(&self, patience: Duration) -> Retired {
+    pub async fn drain(&self, timeout: Duration) -> DrainResult {
         // There is nothing to do if the node has ended.
-        let _ = self.act(Membership::retire).await;
-        self.announce(Notice::Retiring, patience).await
+        let _ = self.run_on_driver(Membership::drain).await;
+        self.wait_propagated(PropagationBarrier::Draining, timeout)
+            .await
     }
 
     /// Waits until all live members have this version of this node's metadata, or a later one.
@@ -128,60 +128,63 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// The live members that have not confirmed it within `patience`, or the node itself, as in
-    /// [`Retired::silent`].
-    pub async fn metadata_known(
+    /// The live members that have not confirmed it within `timeout`, or the node itself, as in
+    /// [`DrainResult::unconfirmed`].
+    pub async fn wait_metadata_propagated(
         &self,
         version: u64,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Vec<MemberId>> {
-        let Retired { silent, .. } = self.announce(Notice::Metadata(version), patience).await;
-        match silent.is_empty() {
+        let DrainResult { unconfirmed, .. } = self
+            .wait_propagated(PropagationBarrier::Metadata(version), timeout)
+            .await;
+        match unconfirmed.is_empty() {
             true => Ok(()),
-            false => Err(silent),
+            false => Err(unconfirmed),
         }
     }
 
     /// Waits until all live members know this, including members that join in the meantime.
-    async fn announce(&self, notice: Notice, patience: Duration) -> Retired {
-        let late = sleep(patience);
-        tokio::pin!(late);
+    async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
+        let expiry = sleep(timeout);
+        tokio::pin!(expiry);
         // Before it has joined, the node has no member to ask.
         let has_joined = tokio::select! {
             biased;
             joined = self.joined() => joined.is_ok(),
-            () = &mut late => false,
+            () = &mut expiry => false,
         };
-        let mut asking = JoinSet::new();
-        let mut asked = BTreeSet::new();
+        let mut requests = JoinSet::new();
+        let mut requested = BTreeSet::new();
         let mut confirmed = BTreeSet::new();
         loop {
-            let live: Vec<_> = Notice::members(&self.shared.core()).collect();
+            let live: Vec<_> = PropagationBarrier::members(&self.shared.core()).collect();
             for member in &live {
-                if asked.insert(member.clone()) {
-                    asking.spawn(confirm(Arc::clone(&self.shared), notice, member.clone()));
+                if requested.insert(member.clone()) {
+                    requests.spawn(confirm(Arc::clone(&self.shared), barrier, member.clone()));
                 }
             }
-            let is_silent = |member: &&_| !confirmed.contains(*member);
-            let silent: Vec<_> = live.iter().filter(is_silent).collect();
-            let is_unsure = !has_joined || self.shared.live.has_ended();
-            if silent.is_empty() || late.is_elapsed() || is_unsure {
-                let acknowledged = live.len() - silent.len();
-                let mut silent: Vec<_> = silent.into_iter().map(|(id, _)| id.clone()).collect();
-                if is_unsure {
-                    silent.push(self.local().id().clone());
+            let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
+            let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
+            let is_unknown = !has_joined || self.shared.live.is_stopped();
+            if unconfirmed.is_empty() || expiry.is_elapsed() || is_unknown {
+                let acknowledged = live.len() - unconfirmed.len();
+                let mut unconfirmed: Vec<_> =
+                    unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
+                if is_unknown {
+                    unconfirmed.push(self.local().id().clone());
                 }
-                return Retired {
+                return DrainResult {
                     acknowledged,
-                    silent,
+                    unconfirmed,
                 };
             }
             tokio::select! {
                 biased;
-                Some(Ok(member)) = asking.join_next() => drop(confirmed.insert(member)),
-                () = &mut late => {}
+                Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
+                () = &mut expiry => {}
                 // Members may have died or joined in the meantime.
-                () = sleep(PAUSE_MAX) => {}
+                () = sleep(RETRY_DELAY_MAX) => {}
             }
         }
     }
@@ -191,75 +194,76 @@ impl Node {
 ///
 /// A slow reader may miss earlier views, but never the newest one.
 #[derive(Clone, Debug)]
-pub struct LiveViews {
-    newest: watch::Receiver<Newest>,
-    progress: watch::Receiver<Progress>,
+pub struct LiveViewReceiver {
+    latest: watch::Receiver<LatestView>,
+    progress: watch::Receiver<NodeStatus>,
 }
 
-impl LiveViews {
+impl LiveViewReceiver {
     /// Waits until there is a view that was not read yet. The first call returns at once. This
     /// method is cancel-safe.
     ///
     /// # Errors
     ///
-    /// [`JoinError`] has the reason why the node has ended. Before that error, the reader gets the
+    /// [`NodeStopped`] has the reason why the node has ended. Before that error, the reader gets the
     /// last view, which is empty.
-    pub async fn changed(&mut self) -> Result<(), JoinError> {
+    pub async fn changed(&mut self) -> Result<(), NodeStopped> {
         tokio::select! {
             biased;
-            Ok(()) = self.newest.changed() => Ok(()),
-            ended = ended(&mut self.progress) => Err(JoinError(ended)),
+            Ok(()) = self.latest.changed() => Ok(()),
+            ended = wait_stopped(&mut self.progress) => Err(NodeStopped(ended)),
         }
     }
 
     /// Returns the newest view.
     #[must_use]
     pub fn borrow(&self) -> Arc<LiveView> {
-        Arc::clone(&self.newest.borrow().view)
+        Arc::clone(&self.latest.borrow().view)
     }
 
     /// Returns the newest view, and marks it as read.
     #[must_use]
     pub fn borrow_and_update(&mut self) -> Arc<LiveView> {
-        Arc::clone(&self.newest.borrow_and_update().view)
+        Arc::clone(&self.latest.borrow_and_update().view)
     }
 }
 
 /// Asks a member until it confirms that it knows this, or answers that it leaves. A member that
 /// leaves begins no new work, so it need not know. Returns the member.
 async fn confirm(
-    shared: Arc<Shared>,
-    notice: Notice,
+    shared: Arc<NodeState>,
+    barrier: PropagationBarrier,
     member: (MemberId, Generation),
 ) -> (MemberId, Generation) {
     let messenger = shared.messaging.messenger();
-    let mut pause = PAUSE;
+    let mut delay = RETRY_DELAY;
     loop {
-        let question = notice.question(&shared.core());
-        let answer = messenger.request_within(ANSWER_TIMEOUT, &member.0, NOTICE_SUBJECT, question);
-        let is_done = match answer.await {
-            Ok(answer) => Notice::is_confirmed(&shared.core(), &answer),
+        let request = barrier.request(&shared.core());
+        let reply =
+            messenger.request_with_timeout(CONFIRM_TIMEOUT, &member.0, BARRIER_SUBJECT, request);
+        let is_done = match reply.await {
+            Ok(reply) => PropagationBarrier::is_confirmed(&shared.core(), &reply),
             Err(error) => {
                 error
                     == MessageError::Refused {
-                        code: Code::Leaving,
+                        code: RefusalCode::Leaving,
                     }
             }
         };
         if is_done {
             return member;
         }
-        sleep(pause).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        sleep(delay).await;
+        delay = RETRY_DELAY_MAX.min(delay * 2);
     }
 }
 
 /// Answers other members that ask whether this node knows their news.
-pub(super) fn answer_notices(shared: &Arc<Shared>) {
+pub(super) fn serve_barrier_requests(shared: &Arc<NodeState>) {
     let weak = Arc::downgrade(shared);
-    let answer = move |from: &MemberId, question: &[u8]| match weak.upgrade() {
-        Some(shared) => Notice::answer(&shared.core(), from, question),
+    let reply = move |from: &MemberId, request: &[u8]| match weak.upgrade() {
+        Some(shared) => PropagationBarrier::reply(&shared.core(), from, request),
         None => Vec::new(),
     };
-    shared.messaging.answer(NOTICE_SUBJECT, answer);
+    shared.messaging.handle_reserved(BARRIER_SUBJECT, reply);
 }

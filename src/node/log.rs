@@ -2,20 +2,20 @@
 //! and docs.
 //!
 //! Others can cause some lines at any time. Strangers can connect, and members can suspect each
-//! other. The [`Limiter`] limits these lines and the events for readers. Counters are not limited.
+//! other. The [`LogLimiter`] limits these lines and the events for readers. Counters are not limited.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::{fmt, io};
 
-use super::limiter::Limiter;
+use super::limiter::LogLimiter;
 use crate::transport::LinkError;
-use crate::transport::tcp::remedy_of_shortage;
+use crate::transport::tcp::resource_limit_remedy;
 use phalanx_gossip::event::{Event, EventDetails, Severity};
 use phalanx_gossip::member::{Generation, Incarnation, MemberId};
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_time::{Chain, Timestamp};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::{ErrorChain, Timestamp};
 use tracing::field::display;
 
 /// The most stored refusals. One attempt at all contact points causes fewer.
@@ -23,66 +23,66 @@ const REFUSALS_MAX: usize = 64;
 
 /// The log of one node.
 #[derive(Debug)]
-pub(super) struct Log {
+pub(super) struct NodeLog {
     /// The id of the node. Each line about an event has it, because a program can run several
     /// nodes.
     node: MemberId,
-    limiter: Limiter<(&'static str, Code)>,
+    limiter: LogLimiter<(&'static str, RefusalCode)>,
     /// Counts the suspicions of each member.
-    suspicions: Limiter<MemberId>,
+    suspicions: LogLimiter<MemberId>,
     /// The fault at one of the two ends. It is stored until the refusal is logged that it explains.
-    fault: Option<String>,
+    pending_error: Option<String>,
     /// The latest refusals by this node and by others.
-    refusals: VecDeque<Refusal>,
+    refusals: VecDeque<LoggedRefusal>,
     /// The codes with which contact points have refused this node, and whose remedies were already
     /// logged.
-    explained: BTreeSet<Code>,
+    explained: BTreeSet<RefusalCode>,
 }
 
 /// A refusal, with the data that the last line of a node needs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Refusal {
+pub(super) struct LoggedRefusal {
     correlation: Option<CorrelationId>,
     /// True if this node refused the other end.
     pub(super) by_us: bool,
     /// The exact fault, if this node knows it.
-    pub(super) fault: Option<String>,
+    pub(super) detail: Option<String>,
 }
 
-impl Log {
+impl NodeLog {
     pub(super) fn new(node: MemberId) -> Self {
         Self {
             node,
-            limiter: Limiter::new(),
-            suspicions: Limiter::new(),
-            fault: None,
+            limiter: LogLimiter::new(),
+            suspicions: LogLimiter::new(),
+            pending_error: None,
             refusals: VecDeque::new(),
             explained: BTreeSet::new(),
         }
     }
 
     /// Stores the reason of the next refusal, so that one line has both.
-    pub(super) fn note_fault(&mut self, fault: impl fmt::Display) {
-        self.fault = Some(fault.to_string());
+    pub(super) fn set_pending_error(&mut self, detail: impl fmt::Display) {
+        self.pending_error = Some(detail.to_string());
     }
 
     /// Drops the stored reason, because no refusal was reported.
-    pub(super) fn forget_fault(&mut self) {
-        self.fault = None;
+    pub(super) fn clear_pending_error(&mut self) {
+        self.pending_error = None;
     }
 
     /// Stores the error of the socket or of TLS after a failed dial. Logs errors that no refusal
     /// will report.
     pub(super) fn dial_failed(&mut self, now: Timestamp, addr: SocketAddr, error: &LinkError) {
         if let Some(source) = &error.source {
-            self.note_fault(Chain(source));
-            if let Some(remedy) = remedy_of_shortage(source) {
-                return self.shortage(now, "cannot dial", source, remedy);
+            self.set_pending_error(ErrorChain(source));
+            if let Some(remedy) = resource_limit_remedy(source) {
+                return self.resource_exhausted(now, "cannot dial", source, remedy);
             }
         }
-        let (chain, correlation) = (Chain(error), error.correlation.map(display));
-        if error.code == Code::HandshakeTimeout
-            && self.admits(now, "cannot open a link", error.code)
+        let (chain, correlation) = (ErrorChain(error), error.correlation.map(display));
+        if error.code == RefusalCode::HandshakeTimeout
+            && self.allow(now, "cannot open a link", error.code)
         {
             tracing::info!(%addr, error = %chain, correlation, "cannot open a link");
         } else {
@@ -92,9 +92,14 @@ impl Log {
 
     /// Logs a warning if a node that advertises loopback dials another machine, because that
     /// machine cannot dial back.
-    pub(super) fn dialling(&mut self, now: Timestamp, addr: SocketAddr, advertised: SocketAddr) {
+    pub(super) fn warn_if_loopback_advertised(
+        &mut self,
+        now: Timestamp,
+        addr: SocketAddr,
+        advertised: SocketAddr,
+    ) {
         let is_cut_off = advertised.ip().is_loopback() && !addr.ip().is_loopback();
-        let kind = ("loopback is advertised", Code::OwnAddress);
+        let kind = ("loopback is advertised", RefusalCode::OwnAddress);
         if is_cut_off && self.limiter.is_first(now, kind) {
             let remedy = match addr.is_ipv6() && advertised.is_ipv4() {
                 true => "set host to `::`",
@@ -111,14 +116,20 @@ impl Log {
 
     /// Logs that the system could not accept a connection.
     pub(super) fn accept_failed(&mut self, now: Timestamp, error: &io::Error) {
-        let remedy = remedy_of_shortage(error).unwrap_or("it is tried again ten times a second");
-        self.shortage(now, "cannot accept connections", error, remedy);
+        let remedy = resource_limit_remedy(error).unwrap_or("it is tried again ten times a second");
+        self.resource_exhausted(now, "cannot accept connections", error, remedy);
     }
 
     /// Logs an error that repeats until an operator fixes it, once a minute.
-    fn shortage(&mut self, now: Timestamp, what: &'static str, error: &io::Error, remedy: &str) {
-        self.catch_up(now);
-        if self.limiter.is_first(now, (what, Code::Unspecified)) {
+    fn resource_exhausted(
+        &mut self,
+        now: Timestamp,
+        what: &'static str,
+        error: &io::Error,
+        remedy: &str,
+    ) {
+        self.report_suppressed(now);
+        if self.limiter.is_first(now, (what, RefusalCode::Unspecified)) {
             tracing::warn!(%error, remedy, "{what}");
         }
     }
@@ -126,7 +137,7 @@ impl Log {
     /// Logs that the loop was woken late. A pause of the process can cause that, and also a flood
     /// of messages.
     pub(super) fn woken_late(&mut self, now: Timestamp) {
-        if self.admits(now, "woken late", Code::Unspecified) {
+        if self.allow(now, "woken late", RefusalCode::Unspecified) {
             tracing::info!(
                 "the process stood still, so the node reads the waiting messages before it judges others"
             );
@@ -134,12 +145,12 @@ impl Log {
     }
 
     /// Logs why an introduction is refused, unless a refusal has already reported that.
-    pub(super) fn introduction_refused(&mut self, now: Timestamp) {
-        if let Some(error) = self.fault.take()
-            && self.admits(
+    pub(super) fn identity_refused(&mut self, now: Timestamp) {
+        if let Some(error) = self.pending_error.take()
+            && self.allow(
                 now,
                 "an introduction was refused",
-                Code::CertificateRejected,
+                RefusalCode::CertificateRejected,
             )
         {
             tracing::warn!(error, "an introduction was refused");
@@ -149,71 +160,71 @@ impl Log {
     /// Logs an event. Returns false if other nodes have caused too many such events. Such an event
     /// is not logged, and must not be reported.
     pub(super) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
-        self.note_refusal(event);
+        self.record_refusal(event);
         let details = event.details();
-        let is_admitted = match event {
+        let is_allowed = match event {
             Event::MemberSuspected { record, .. } => {
-                self.catch_up(now);
-                self.suspicions.admits(now, record.id.clone())
+                self.report_suppressed(now);
+                self.suspicions.allow(now, record.id.clone())
             }
             // If the suspicion was reported, its end must be reported too.
-            Event::MemberRefuted(record) => self.suspicions.has_admitted(&record.id),
-            Event::Refused { code, .. } => self.admits(now, details.message, *code),
+            Event::MemberRefuted(record) => self.suspicions.was_allowed(&record.id),
+            Event::Refused { code, .. } => self.allow(now, details.message, *code),
             _ => true,
         };
-        if !is_admitted {
+        if !is_allowed {
             return false;
         }
         let refused = matches!(event, Event::JoinRefused { .. });
         let code = details.code.filter(|_| refused);
-        let code = code.map(|code| code.to_mend(details.cause));
+        let code = code.map(|code| code.root_cause(details.cause));
         let remedy = code.filter(|code| self.explained.insert(*code));
         self.write(&details, remedy);
         true
     }
 
     /// Logs an event that the application does not receive.
-    pub(super) fn unheard(&mut self, event: &Event) {
-        self.note_refusal(event);
+    pub(super) fn suppressed_event(&mut self, event: &Event) {
+        self.record_refusal(event);
         let mut details = event.details();
         details.severity = Severity::Debug;
         self.write(&details, None);
     }
 
     /// Returns the known facts about the refusal of a connection.
-    pub(super) fn refusal(&self, correlation: Option<CorrelationId>) -> Refusal {
+    pub(super) fn refusal(&self, correlation: Option<CorrelationId>) -> LoggedRefusal {
         let mut refusals = self.refusals.iter();
         let found = refusals.find(|refusal| refusal.correlation == correlation);
         found.cloned().unwrap_or_default()
     }
 
-    fn note_refusal(&mut self, event: &Event) {
+    fn record_refusal(&mut self, event: &Event) {
         let dialed_back = match event {
             Event::Refused {
                 by_us, correlation, ..
             } => {
                 self.refusals.truncate(REFUSALS_MAX);
-                return self.refusals.push_front(Refusal {
+                return self.refusals.push_front(LoggedRefusal {
                     correlation: *correlation,
                     by_us: *by_us,
-                    fault: self.fault.take(),
+                    detail: self.pending_error.take(),
                 });
             }
             Event::JoinRefused { dialed_back, .. } => *dialed_back,
             _ => None,
         };
         if let (Some(addr), Some(refusal)) = (dialed_back, self.refusals.front_mut()) {
-            let fault = format!("the contact point cannot reach this node at {addr}");
-            refusal.fault.get_or_insert(fault);
+            let detail = format!("the contact point cannot reach this node at {addr}");
+            refusal.detail.get_or_insert(detail);
         }
     }
 
     /// Logs how many lines were left out, after their time has ended.
-    pub(super) fn catch_up(&mut self, now: Timestamp) {
-        for ((what, code), lines) in self.limiter.ended(now) {
+    pub(super) fn report_suppressed(&mut self, now: Timestamp) {
+        for ((what, code), lines) in self.limiter.take_suppressed(now) {
             tracing::warn!(lines, %code, "suppressed lines in the last minute: {what}");
         }
-        for (member, suspicions) in self.suspicions.ended(now) {
+        for (member, suspicions) in self.suspicions.take_suppressed(now) {
             tracing::warn!(
                 suspicions,
                 %member,
@@ -222,17 +233,17 @@ impl Log {
         }
     }
 
-    fn admits(&mut self, now: Timestamp, what: &'static str, code: Code) -> bool {
-        self.catch_up(now);
-        self.limiter.admits(now, (what, code))
+    fn allow(&mut self, now: Timestamp, what: &'static str, code: RefusalCode) -> bool {
+        self.report_suppressed(now);
+        self.limiter.allow(now, (what, code))
     }
 
     /// Writes one line with the fields of the event, and with the remedy for `refused`.
-    fn write(&self, details: &EventDetails<'_>, refused: Option<Code>) {
-        let remedy = refused.map(|code| code.advice().remedy_and_command());
+    fn write(&self, details: &EventDetails<'_>, refused: Option<RefusalCode>) {
+        let remedy = refused.map(|code| code.help().remedy_and_command());
         let error = details
             .code
-            .and_then(|_| self.refusal(details.correlation).fault);
+            .and_then(|_| self.refusal(details.correlation).detail);
         macro_rules! line {
             ($level:ident) => {
                 tracing::$level!(

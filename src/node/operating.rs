@@ -5,27 +5,27 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::{Notify, oneshot};
 
-use super::command::Command;
-use super::error::RehearseError;
+use super::command::DriverCommand;
+use super::error::CertCheckError;
 use super::expiry::{CertificateStatus, NextCertificate};
 use super::handle::Node;
 use super::handshakes::HandshakeCount;
 use super::messenger::MessagingStats;
-use super::shared::Counters;
+use super::shared::DriverCounters;
 use crate::transport::introduction;
-use phalanx_gossip::member::{Cluster, MemberId, MemberState};
+use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{
-    ExamineError, Examined, ForgetError, Introduced, KeyStatus, Membership, PairHealth,
-    RotateError, Stats, Tally, UntrustedMember,
+    ConnectivityCheckError, ForgetError, KeyStatus, Membership, MembershipStats, PeerCheckReport,
+    PeerProbeStats, QuorumCount, RotateError, UntrustedMember, VerifiedIdentity,
 };
-use phalanx_trust::{LoadError, Trust};
+use phalanx_trust::{CertLoadError, TlsContext};
 
 /// Functions for the management port and for tests, which applications do not need.
 ///
 /// The package `phalanx` does not export it, so that its own interface stays small.
 #[derive(Clone, Copy, Debug)]
-pub struct Operator<'a>(&'a Node);
+pub struct AdminHandle<'a>(&'a Node);
 
 impl Node {
     /// Returns whether the node is ready. See [`Node::joined`].
@@ -35,7 +35,7 @@ impl Node {
     }
 }
 
-impl<'a> Operator<'a> {
+impl<'a> AdminHandle<'a> {
     /// Returns the functions for this node.
     #[must_use]
     pub const fn new(node: &'a Node) -> Self {
@@ -44,20 +44,15 @@ impl<'a> Operator<'a> {
 
     /// Returns a signal that asks for a reload of the node's files.
     #[must_use]
-    pub fn reload_asked(&self) -> Arc<Notify> {
-        Arc::clone(&self.0.shared.reload_asked)
+    pub fn reload_signal(&self) -> Arc<Notify> {
+        Arc::clone(&self.0.shared.reload_signal)
     }
 
     /// Returns the results of this node's own probes of a member, or `None` before the first one
     /// has ended.
     #[must_use]
-    pub fn pair_health(&self, id: &MemberId) -> Option<PairHealth> {
-        self.0
-            .shared
-            .core()
-            .swim()
-            .probing()
-            .pair_health(id.as_str())
+    pub fn probe_stats(&self, id: &MemberId) -> Option<PeerProbeStats> {
+        self.0.shared.core().swim().prober().peer_stats(id.as_str())
     }
 
     /// Returns the suspect members by id, each with the members that suspect it.
@@ -80,7 +75,7 @@ impl<'a> Operator<'a> {
     /// Returns the introductions of the other live members, each with its certificates, by id.
     /// Without TLS, there are none.
     #[must_use]
-    pub fn introduced(&self) -> Vec<Arc<Introduced>> {
+    pub fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
         self.0
             .shared
             .core()
@@ -93,8 +88,8 @@ impl<'a> Operator<'a> {
     /// Returns the node's own certificate and those above it, in DER. Without TLS, there are none.
     #[must_use]
     pub fn own_chain(&self) -> Vec<Vec<u8>> {
-        let trust = self.0.shared.trust();
-        let chain = trust.as_ref().map(Trust::chain).unwrap_or_default();
+        let tls = self.0.shared.tls();
+        let chain = tls.as_ref().map(TlsContext::chain).unwrap_or_default();
         chain.iter().map(|one| one.to_vec()).collect()
     }
 
@@ -102,9 +97,8 @@ impl<'a> Operator<'a> {
     /// setting. Before you remove an old rule, check that no member needs it.
     #[must_use]
     pub fn matching_rules(&self, certificate: &[u8], id: &MemberId) -> Vec<String> {
-        let trust = self.0.shared.trust();
-        trust
-            .map(|trust| trust.matching_rules(certificate, id.as_str()))
+        let tls = self.0.shared.tls();
+        tls.map(|tls| tls.matching_rules(certificate, id.as_str()))
             .unwrap_or_default()
     }
 
@@ -117,7 +111,10 @@ impl<'a> Operator<'a> {
     /// [`ForgetError`]. Nothing has changed. A node that has ended knows no members.
     pub async fn forget(&self, id: &MemberId) -> Result<(), ForgetError> {
         let id = id.clone();
-        let forgotten = self.0.act(move |core, now| core.forget(now, &id)).await;
+        let forgotten = self
+            .0
+            .run_on_driver(move |core, now| core.forget(now, &id))
+            .await;
         forgotten.unwrap_or(Err(ForgetError::Unknown))
     }
 
@@ -129,15 +126,15 @@ impl<'a> Operator<'a> {
 
     /// Returns the cluster that this node belongs to.
     #[must_use]
-    pub fn cluster(&self) -> Cluster {
+    pub fn cluster(&self) -> ClusterInfo {
         self.0.shared.core().joining().cluster()
     }
 
     /// Returns how many voters answer. `None` if the node does not ask them.
     #[must_use]
-    pub fn tally(&self) -> Option<Tally> {
+    pub fn quorum_count(&self) -> Option<QuorumCount> {
         let shared = &self.0.shared;
-        shared.core().voters().tally(shared.clock.now())
+        shared.core().quorum().count(shared.clock.now())
     }
 
     /// Returns members that others see, but that this node does not trust, by id.
@@ -152,16 +149,16 @@ impl<'a> Operator<'a> {
     pub fn certificate_status(&self) -> Option<CertificateStatus> {
         let shared = &self.0.shared;
         let core = shared.core();
-        let succession = shared.succession();
-        let held = succession.as_ref()?;
-        let (subject, not_after) = (held.trust().subject(), held.trust().not_after());
-        let waiting = core.certificates().waiting().zip(held.offered());
+        let guard = shared.rotation();
+        let rotation = guard.as_ref()?;
+        let (subject, not_after) = (rotation.current().subject(), rotation.current().not_after());
+        let waiting = core.certificates().pending().zip(rotation.offered());
         let next = waiting.map(|(waiting, files)| NextCertificate {
             subject: files.subject(),
             fingerprint: files.leaf_sha256(),
             not_after: files.not_after(),
-            latest: waiting.latest,
-            doubted_by: waiting.doubted_by.clone(),
+            deadline: waiting.latest,
+            distrusted_by: waiting.rejected_by.clone(),
         });
         Some(CertificateStatus {
             subject,
@@ -169,9 +166,9 @@ impl<'a> Operator<'a> {
             remaining: not_after.saturating_since(shared.clock.wall()),
             soonest: core.certificates().soonest_expiry(),
             next,
-            former: held.trust().former_anchors().collect(),
-            former_needed_by: held.needed_by().to_vec(),
-            former_ends: held.former_ends(),
+            previous_anchors: rotation.current().previous_anchors().collect(),
+            previous_needed_by: rotation.needed_by().to_vec(),
+            overlap_deadline: rotation.overlap_deadline(),
         })
     }
 
@@ -189,7 +186,7 @@ impl<'a> Operator<'a> {
     ///
     /// [`RotateError`]. Nothing has changed.
     pub async fn rotate_keys(&self) -> Result<KeyStatus, RotateError> {
-        let rotated = self.0.act(Membership::rotate_keys).await;
+        let rotated = self.0.run_on_driver(Membership::rotate_keys).await;
         rotated.unwrap_or(Err(RotateError::NotRunning))
     }
 
@@ -198,9 +195,9 @@ impl<'a> Operator<'a> {
     ///
     /// # Errors
     ///
-    /// [`ExamineError`]. No member was asked.
-    pub async fn examine(&self) -> Result<Vec<Examined>, ExamineError> {
-        self.ask_members(None).await
+    /// [`ConnectivityCheckError`]. No member was asked.
+    pub async fn check_connectivity(&self) -> Result<Vec<PeerCheckReport>, ConnectivityCheckError> {
+        self.request_peer_checks(None).await
     }
 
     /// Asks all live members to verify the certificates of a chain file that is not in use yet, as
@@ -209,23 +206,23 @@ impl<'a> Operator<'a> {
     ///
     /// # Errors
     ///
-    /// [`RehearseError`]. No member was asked.
-    pub async fn rehearse_certificates(
+    /// [`CertCheckError`]. No member was asked.
+    pub async fn check_certificates(
         &self,
         pem: Vec<u8>,
-    ) -> Result<Vec<Examined>, RehearseError> {
+    ) -> Result<Vec<PeerCheckReport>, CertCheckError> {
         let shared = &self.0.shared;
-        let trust = shared.trust().ok_or(RehearseError::Plaintext)?;
+        let tls = shared.tls().ok_or(CertCheckError::Plaintext)?;
         let (own, members) = {
             let core = shared.core();
             (core.local().id().clone(), core.certificates().presented())
         };
         let now = shared.clock.wall();
-        let read = move || -> Result<_, LoadError> {
-            let candidate = trust.candidate(&pem, now)?;
-            let found = members.into_iter().map(|member| Examined {
+        let read = move || -> Result<_, CertLoadError> {
+            let candidate = tls.candidate(&pem, now)?;
+            let found = members.into_iter().map(|member| PeerCheckReport {
                 from: own.clone(),
-                fault: introduction::judge_by(
+                fault: introduction::check_chain_with_candidate(
                     &candidate,
                     (&member.id, &member.advertised),
                     &member.chain,
@@ -237,26 +234,32 @@ impl<'a> Operator<'a> {
             let chain = candidate.chain().iter().map(|one| one.to_vec());
             Ok((chain.collect(), found))
         };
-        let read = shared.clock.surroundings.result_of(read).await;
-        let (chain, found) = read.ok_or(ExamineError::NotRunning)??;
-        let mut examined = self.ask_members(Some(chain)).await?;
-        examined.extend(found);
-        Ok(examined)
+        let read = shared.clock.runtime.run_blocking(read).await;
+        let (chain, found) = read.ok_or(ConnectivityCheckError::NotRunning)??;
+        let mut reports = self.request_peer_checks(Some(chain)).await?;
+        reports.extend(found);
+        Ok(reports)
     }
 
-    async fn ask_members(
+    async fn request_peer_checks(
         &self,
         chain: Option<Vec<Vec<u8>>>,
-    ) -> Result<Vec<Examined>, ExamineError> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.0.commands.send(Command::Examine(chain, answer)).await;
-        answered.await.unwrap_or(Err(ExamineError::NotRunning))
+    ) -> Result<Vec<PeerCheckReport>, ConnectivityCheckError> {
+        let (reply, result) = oneshot::channel();
+        let _ = self
+            .0
+            .commands
+            .send(DriverCommand::CheckConnectivity(chain, reply))
+            .await;
+        result
+            .await
+            .unwrap_or(Err(ConnectivityCheckError::NotRunning))
     }
 
     /// Returns counters since the start, and present values.
     #[must_use]
     pub fn stats(&self) -> NodeStats {
-        let Counters {
+        let DriverCounters {
             late_wakes,
             overflows,
             datagram_errors,
@@ -278,7 +281,7 @@ impl<'a> Operator<'a> {
 #[non_exhaustive]
 pub struct NodeStats {
     /// The counters of the state machine.
-    pub membership: Stats,
+    pub membership: MembershipStats,
     /// The errors of the datagram socket. In most cases, a datagram was lost before it was sent.
     pub datagram_errors: u64,
     /// The number of wakeups that were late by more than a quarter of the probe interval, because

@@ -1,27 +1,27 @@
 //! [`NodeConfig`]: all settings of a node.
 //!
-//! [`NodeConfig::check`] checks all settings before anything is opened. A [`StartError`] names the
+//! [`NodeConfig::validate`] checks all settings before anything is opened. A [`StartError`] names the
 //! wrong setting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::{InvalidSetting, Setting, StartError};
-use super::messenger::{MESSAGE_LEN_MAX, MessagingOptions};
-use super::surroundings::Surroundings;
+use super::error::{ConfigField, ConfigFieldError, StartError};
+use super::messenger::{MESSAGE_LEN_MAX, MessagingConfig};
+use super::surroundings::NodeRuntime;
 use super::token::TokenSource;
 use crate::transport::Transport;
 use crate::transport::tcp::SocketOptions;
 use phalanx_gossip::member::{MemberId, Metadata, Role};
-use phalanx_gossip::swim::Params;
+use phalanx_gossip::swim::SwimConfig;
 use phalanx_gossip::wire::hello::CLUSTER_NAME_LEN_MAX;
-use phalanx_protocol::admission::DialBack;
+use phalanx_protocol::admission::DialBackPolicy;
 use phalanx_protocol::membership::{
-    ContactPoint, ExpiredMember, LocalCertificate, LocalMember, Options, VOTERS_MAX,
+    CertExpiryPolicy, ContactPoint, LocalCertificate, LocalMember, MembershipOptions, VOTERS_MAX,
 };
 use phalanx_protocol::seal::JoinToken;
-use phalanx_trust::{Trust, TrustOptions};
+use phalanx_trust::{TlsConfig, TlsContext};
 
 /// The default port of the cluster, for TCP and UDP.
 pub const DEFAULT_PORT: u16 = 26_502;
@@ -74,7 +74,7 @@ pub struct NodeConfig {
     pub join_retry_refused: bool,
     /// True if plaintext is an explicit setting and not only the default. If so, a rolling update
     /// from TLS to plaintext can go on in the same way. This has no effect with TLS.
-    pub is_plaintext_meant: bool,
+    pub explicit_plaintext: bool,
     /// The number of live members that the node must know before it is ready for the first time,
     /// itself included.
     pub ready_members: usize,
@@ -96,7 +96,7 @@ pub struct NodeConfig {
     /// The buffers of all sockets.
     pub sockets: SocketOptions,
     /// The parameters of failure detection, gossip and syncs.
-    pub membership: Params,
+    pub membership: SwimConfig,
     /// The certificates for TLS on all connections. `None` means plaintext on all connections.
     pub security: Option<NodeSecurity>,
     /// The interval at which certificate files are checked for changes. Not zero.
@@ -109,22 +109,22 @@ pub struct NodeConfig {
     /// The address at which a contact point connects back to a joining node. `None` means any
     /// address with TLS. Without TLS, it means only the host from which the node connects, because
     /// an unproven node could name any address.
-    pub dial_back: Option<DialBack>,
+    pub dial_back: Option<DialBackPolicy>,
     /// The time for which a gossip key is used before a new one is created. With `None`, this
-    /// happens only on request ([`super::Operator::rotate_keys`]). It should be many times
-    /// [`Params::sync_interval`], because keys are distributed in syncs. This has no effect without
+    /// happens only on request ([`super::AdminHandle::rotate_keys`]). It should be many times
+    /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect without
     /// TLS.
     pub key_rotation: Option<Duration>,
     /// The treatment of members whose certificates have expired. Their connections are closed in
     /// any case. This has no effect without TLS.
-    pub expired_member: ExpiredMember,
+    pub expired_member: CertExpiryPolicy,
     /// The time after which the certificates of members are verified again. `None` means only when
     /// new certificates are loaded. This has no effect without TLS.
     pub trust_age_max: Option<Duration>,
     /// The first metadata of the node. See [`super::Node::set_metadata`].
     pub metadata: Metadata,
     /// The options of messages and byte streams.
-    pub messaging: MessagingOptions,
+    pub messaging: MessagingConfig,
     /// A secret that every node of the cluster knows. A joining node needs it in addition to its
     /// certificate. Both ends prove that they know it, and never send it. Without TLS, it excludes
     /// strangers who cannot read the traffic. Others can try to guess a weak token.
@@ -132,7 +132,7 @@ pub struct NodeConfig {
     /// A replacement for the operating system, for example a simulation. `None` means the operating
     /// system.
     #[doc(hidden)]
-    pub surroundings: Option<Arc<dyn Surroundings>>,
+    pub runtime: Option<Arc<dyn NodeRuntime>>,
 }
 
 /// The source of a node's certificates.
@@ -140,11 +140,11 @@ pub struct NodeConfig {
 #[non_exhaustive]
 pub enum NodeSecurity {
     /// The certificates are in files, which the node reads at its start.
-    Files(Box<TrustOptions>),
+    Files(Box<TlsConfig>),
     /// The certificates are already loaded. This is for tests. Programs with PEM texts use
-    /// [`TrustOptions::inline`].
+    /// [`TlsConfig::inline`].
     #[doc(hidden)]
-    Loaded(Trust),
+    Loaded(TlsContext),
 }
 
 impl NodeConfig {
@@ -163,7 +163,7 @@ impl NodeConfig {
             advertised_port: None,
             contact_points: Vec::new(),
             join_retry_refused: false,
-            is_plaintext_meant: false,
+            explicit_plaintext: false,
             ready_members: 1,
             cluster_size: 1,
             voters: Vec::new(),
@@ -171,31 +171,31 @@ impl NodeConfig {
             transport: Transport::Tcp,
             quic_port: None,
             sockets: SocketOptions::default(),
-            membership: Params::lan(),
+            membership: SwimConfig::lan(),
             security: None,
             reload_interval: DEFAULT_RELOAD_INTERVAL,
             trust_overlap: DEFAULT_TRUST_OVERLAP,
             handshake_timeout: DEFAULT_HANDSHAKE_TIMEOUT,
             dial_back: None,
             key_rotation: Some(DEFAULT_KEY_ROTATION),
-            expired_member: ExpiredMember::Keep,
+            expired_member: CertExpiryPolicy::Keep,
             trust_age_max: Some(DEFAULT_TRUST_AGE_MAX),
             metadata: Metadata::default(),
-            messaging: MessagingOptions::default(),
+            messaging: MessagingConfig::default(),
             token: None,
-            surroundings: None,
+            runtime: None,
         }
     }
 
     /// Returns the interface to the operating system, or its replacement.
-    pub(super) fn surroundings(&self) -> Arc<dyn Surroundings> {
-        let given = self.surroundings.clone();
-        given.unwrap_or_else(|| Arc::new(self.sockets))
+    pub(super) fn runtime(&self) -> Arc<dyn NodeRuntime> {
+        let custom = self.runtime.clone();
+        custom.unwrap_or_else(|| Arc::new(self.sockets))
     }
 
     /// Returns the settings of TLS, if the node uses TLS with certificates from files.
     #[must_use]
-    pub fn trust_options(&self) -> Option<&TrustOptions> {
+    pub fn tls_config(&self) -> Option<&TlsConfig> {
         match &self.security {
             Some(NodeSecurity::Files(options)) => Some(options),
             _ => None,
@@ -207,42 +207,47 @@ impl NodeConfig {
     /// # Errors
     ///
     /// [`StartError::Invalid`] for the first wrong setting.
-    pub fn check(&self) -> Result<(), StartError> {
+    pub fn validate(&self) -> Result<(), StartError> {
         let name = |text: &str| match text.len() {
-            0 => Err(InvalidSetting::Empty),
-            len if len > CLUSTER_NAME_LEN_MAX => Err(InvalidSetting::TooLong {
+            0 => Err(ConfigFieldError::Empty),
+            len if len > CLUSTER_NAME_LEN_MAX => Err(ConfigFieldError::TooLong {
                 len,
                 max: CLUSTER_NAME_LEN_MAX,
             }),
             _ => Ok(()),
         };
-        name(&self.cluster).map_err(Setting::ClusterName.invalid())?;
+        name(&self.cluster).map_err(ConfigField::ClusterName.invalid())?;
         let cluster_id = self.cluster_id.as_deref();
         cluster_id
             .map_or(Ok(()), name)
-            .map_err(Setting::ClusterId.invalid())?;
-        not_empty(&self.bind_host).map_err(Setting::Bind.invalid())?;
+            .map_err(ConfigField::ClusterId.invalid())?;
+        not_empty(&self.bind_host).map_err(ConfigField::Bind.invalid())?;
         if let Some(host) = &self.advertised_host {
-            advertisable(host).map_err(Setting::AdvertisedHost.invalid())?;
+            validate_advertised_host(host).map_err(ConfigField::AdvertisedHost.invalid())?;
         }
-        not_zero(self.advertised_port != Some(0)).map_err(Setting::AdvertisedPort.invalid())?;
+        not_zero(self.advertised_port != Some(0)).map_err(ConfigField::AdvertisedPort.invalid())?;
         if self.transport == Transport::Quic && self.security.is_none() {
-            return Err(Setting::Transport.invalid()(InvalidSetting::QuicWithoutTls));
+            return Err(ConfigField::Transport.invalid()(
+                ConfigFieldError::QuicWithoutTls,
+            ));
         }
-        if self.transport == Transport::Quic && self.surroundings.is_some() {
-            return Err(Setting::Transport.invalid()(InvalidSetting::QuicSimulated));
+        if self.transport == Transport::Quic && self.runtime.is_some() {
+            return Err(ConfigField::Transport.invalid()(
+                ConfigFieldError::QuicSimulated,
+            ));
         }
-        not_zero(!self.handshake_timeout.is_zero()).map_err(Setting::HandshakeTimeout.invalid())?;
+        not_zero(!self.handshake_timeout.is_zero())
+            .map_err(ConfigField::HandshakeTimeout.invalid())?;
         if self.voters.len() > VOTERS_MAX {
-            return Err(Setting::Voters.invalid()(InvalidSetting::TooMuch {
-                is: self.voters.len() as u64,
+            return Err(ConfigField::Voters.invalid()(ConfigFieldError::TooLarge {
+                value: self.voters.len() as u64,
                 max: VOTERS_MAX as u64,
             }));
         }
         self.membership
-            .check()
-            .map_err(|error| Setting::Membership.invalid()(error.into()))?;
-        let MessagingOptions {
+            .validate()
+            .map_err(|error| ConfigField::Membership.invalid()(error.into()))?;
+        let MessagingConfig {
             message_len_max,
             heartbeat_interval,
             heartbeat_timeout,
@@ -250,21 +255,22 @@ impl NodeConfig {
             idle_timeout,
             ..
         } = self.messaging;
-        not_zero(message_len_max != 0).map_err(Setting::MessageLenMax.invalid())?;
+        not_zero(message_len_max != 0).map_err(ConfigField::MessageLenMax.invalid())?;
         if message_len_max > MESSAGE_LEN_MAX {
-            let too_much = InvalidSetting::TooMuch {
-                is: message_len_max,
+            let too_large = ConfigFieldError::TooLarge {
+                value: message_len_max,
                 max: MESSAGE_LEN_MAX,
             };
-            return Err(Setting::MessageLenMax.invalid()(too_much));
+            return Err(ConfigField::MessageLenMax.invalid()(too_large));
         }
-        not_zero(!heartbeat_interval.is_zero()).map_err(Setting::HeartbeatInterval.invalid())?;
-        not_zero(!request_timeout.is_zero()).map_err(Setting::RequestTimeout.invalid())?;
-        not_zero(!idle_timeout.is_zero()).map_err(Setting::IdleTimeout.invalid())?;
+        not_zero(!heartbeat_interval.is_zero())
+            .map_err(ConfigField::HeartbeatInterval.invalid())?;
+        not_zero(!request_timeout.is_zero()).map_err(ConfigField::RequestTimeout.invalid())?;
+        not_zero(!idle_timeout.is_zero()).map_err(ConfigField::IdleTimeout.invalid())?;
         match heartbeat_timeout > heartbeat_interval {
             true => Ok(()),
-            false => Err(Setting::HeartbeatTimeout.invalid()(
-                InvalidSetting::HeartbeatTooLate,
+            false => Err(ConfigField::HeartbeatTimeout.invalid()(
+                ConfigFieldError::HeartbeatTimeoutTooShort,
             )),
         }
     }
@@ -275,10 +281,10 @@ impl NodeConfig {
 pub fn membership_options(
     config: NodeConfig,
     advertised: SocketAddr,
-    trust: Option<&Trust>,
+    tls: Option<&TlsContext>,
     token: Option<JoinToken>,
-) -> Options {
-    Options {
+) -> MembershipOptions {
+    MembershipOptions {
         local: LocalMember {
             id: config.id.expect("the driver chooses one if there is none"),
             role: config.role,
@@ -292,19 +298,20 @@ pub fn membership_options(
         },
         cluster: config.cluster,
         cluster_id: config.cluster_id,
-        certificate: trust.map(LocalCertificate::from),
-        params: Params {
-            tagged: trust.is_some(),
+        certificate: tls.map(LocalCertificate::from),
+        params: SwimConfig {
+            tagged: tls.is_some(),
             ..config.membership
         },
         handshake_timeout: config.handshake_timeout,
-        dial_back: config.dial_back.unwrap_or(match trust {
-            Some(_) => DialBack::Any,
-            None => DialBack::SameHost,
+        dial_back: config.dial_back.unwrap_or(match tls {
+            Some(_) => DialBackPolicy::Any,
+            None => DialBackPolicy::SameHost,
         }),
         key_rotation: config.key_rotation,
         join_retry_refused: config.join_retry_refused,
-        ready_apart: config.join_retry_refused && (trust.is_some() || config.is_plaintext_meant),
+        ready_on_tls_mismatch: config.join_retry_refused
+            && (tls.is_some() || config.explicit_plaintext),
         ready_members: config.ready_members,
         expired_member: config.expired_member,
         trust_age_max: config.trust_age_max,
@@ -313,24 +320,24 @@ pub fn membership_options(
     }
 }
 
-fn not_empty(text: &str) -> Result<(), InvalidSetting> {
+fn not_empty(text: &str) -> Result<(), ConfigFieldError> {
     match text.is_empty() {
-        true => Err(InvalidSetting::Empty),
+        true => Err(ConfigFieldError::Empty),
         false => Ok(()),
     }
 }
 
-fn not_zero(holds: bool) -> Result<(), InvalidSetting> {
-    match holds {
+fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
+    match is_nonzero {
         true => Ok(()),
-        false => Err(InvalidSetting::Zero),
+        false => Err(ConfigFieldError::Zero),
     }
 }
 
-fn advertisable(host: &str) -> Result<(), InvalidSetting> {
+fn validate_advertised_host(host: &str) -> Result<(), ConfigFieldError> {
     not_empty(host)?;
     match host.parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => Err(InvalidSetting::Wildcard),
+        Ok(ip) if ip.is_unspecified() => Err(ConfigFieldError::Wildcard),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! [`Quic`]: decides which connections for messages use QUIC. If QUIC does not reach a member, they
+//! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a member, they
 //! use TCP.
 //!
 //! ```text
@@ -16,102 +16,102 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::transport::LinkError;
-use crate::transport::door::{Secured, Target};
-use crate::transport::quic::{self, Endpoint};
+use crate::transport::door::{DialTarget, SecuredStream};
+use crate::transport::quic::{self, QuicEndpoint};
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::{Hello, Purpose};
-use phalanx_time::Chain;
-use phalanx_trust::Trust;
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
+use phalanx_time::ErrorChain;
+use phalanx_trust::TlsContext;
 
 /// The longest time for a QUIC handshake before TCP is tried. It is enough for a few round trips
 /// and a lost datagram.
-const PATIENCE: Duration = Duration::from_secs(3);
+const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which QUIC is tried again if it did not work. It doubles each time, because each
-/// attempt costs up to [`PATIENCE`].
-const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// attempt costs up to [`QUIC_HANDSHAKE_TIMEOUT`].
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The longest such time.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
 /// The most members remembered as unreachable over QUIC. Others are tried each time.
 const BLOCKED_MAX: usize = 1_024;
 
 /// The endpoint, and the members that it does not reach.
-pub(super) struct Quic {
-    endpoint: Endpoint,
+pub(super) struct QuicDialer {
+    endpoint: QuicEndpoint,
     /// The members that QUIC does not reach, by advertised address.
-    blocked: Mutex<BTreeMap<SocketAddr, Blocked>>,
-    seen: Arc<QuicSeen>,
+    blocked: Mutex<BTreeMap<SocketAddr, QuicBackoff>>,
+    stats: Arc<QuicStats>,
 }
 
 /// A member that QUIC does not reach.
 #[derive(Clone, Copy, Debug)]
-struct Blocked {
+struct QuicBackoff {
     retry_at: Instant,
     /// The pause after the last attempt, or zero if the member has no QUIC.
-    pause: Duration,
+    delay: Duration,
 }
 
 /// The state for handles. It does not have the endpoint, because this would keep the port open.
 #[derive(Debug)]
-pub(super) struct QuicSeen {
+pub(super) struct QuicStats {
     /// The UDP port.
     pub(super) port: u16,
     fallbacks: AtomicU64,
 }
 
-impl QuicSeen {
+impl QuicStats {
     /// Returns the number of connections that use TCP instead of QUIC.
     pub(super) fn fallbacks(&self) -> u64 {
         self.fallbacks.load(Ordering::Relaxed)
     }
 }
 
-impl Quic {
-    pub(super) fn new(endpoint: Endpoint) -> Self {
-        let seen = QuicSeen {
+impl QuicDialer {
+    pub(super) fn new(endpoint: QuicEndpoint) -> Self {
+        let stats = QuicStats {
             port: endpoint.port(),
             fallbacks: AtomicU64::new(0),
         };
         Self {
             endpoint,
             blocked: Mutex::default(),
-            seen: Arc::new(seen),
+            stats: Arc::new(stats),
         }
     }
 
-    pub(super) fn endpoint(&self) -> &Endpoint {
+    pub(super) fn endpoint(&self) -> &QuicEndpoint {
         &self.endpoint
     }
 
-    pub(super) fn seen(&self) -> Arc<QuicSeen> {
-        Arc::clone(&self.seen)
+    pub(super) fn stats(&self) -> Arc<QuicStats> {
+        Arc::clone(&self.stats)
     }
 
-    /// Closes the endpoint. See [`Endpoint::close`].
-    pub(super) async fn close(self, patience: Duration) {
-        self.endpoint.close(patience).await;
+    /// Closes the endpoint. See [`QuicEndpoint::close`].
+    pub(super) async fn close(self, timeout: Duration) {
+        self.endpoint.close(timeout).await;
     }
 
     /// Dials a member at its advertised port. Returns `None` if the connection must use TCP.
     pub(super) async fn dial(
         &self,
-        target: &Target,
+        target: &DialTarget,
         port: Option<u16>,
-        trust: &Trust,
-        deadline: Duration,
-    ) -> Option<Secured> {
+        tls: &TlsContext,
+        timeout: Duration,
+    ) -> Option<SecuredStream> {
         let member = target.addr;
         let Some(port) = port else {
             self.fall_back(member, None, None);
             return None;
         };
         if self.retry_at(member).is_some_and(|at| Instant::now() < at) {
-            self.seen.fallbacks.fetch_add(1, Ordering::Relaxed);
+            self.stats.fallbacks.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         let addr = quic::address(member, port, target.source);
-        let deadline = PATIENCE.min(deadline / 2);
-        let dialled = self.endpoint.dial(addr, &target.hosts, trust, deadline);
-        match dialled.await {
+        let timeout = QUIC_HANDSHAKE_TIMEOUT.min(timeout / 2);
+        let dialed = self.endpoint.dial(addr, &target.hosts, tls, timeout);
+        match dialed.await {
             Ok(secured) => {
                 if self.lock().remove(&member).is_some() {
                     tracing::info!(peer = %member, port, "QUIC works again with this member");
@@ -127,17 +127,17 @@ impl Quic {
 
     /// Counts a connection that uses TCP instead. Logs a warning for the first one to a member.
     fn fall_back(&self, member: SocketAddr, port: Option<u16>, error: Option<&LinkError>) {
-        self.seen.fallbacks.fetch_add(1, Ordering::Relaxed);
+        self.stats.fallbacks.fetch_add(1, Ordering::Relaxed);
         let mut blocked = self.lock();
-        let former = blocked.get(&member).map(|blocked| blocked.pause);
-        let is_known = former.is_some();
-        let pause = match port {
-            Some(_) => next_pause(former.unwrap_or_default()),
+        let previous = blocked.get(&member).map(|blocked| blocked.delay);
+        let is_known = previous.is_some();
+        let delay = match port {
+            Some(_) => next_delay(previous.unwrap_or_default()),
             None => Duration::ZERO,
         };
         if is_known || blocked.len() < BLOCKED_MAX {
-            let retry_at = Instant::now() + pause;
-            blocked.insert(member, Blocked { retry_at, pause });
+            let retry_at = Instant::now() + delay;
+            blocked.insert(member, QuicBackoff { retry_at, delay });
         }
         drop(blocked);
         match (port, error) {
@@ -145,11 +145,11 @@ impl Quic {
                 tracing::debug!(peer = %member, "messages to this member still use TCP")
             }
             (Some(port), Some(error)) => {
-                let error = Chain(error);
+                let error = ErrorChain(error);
                 tracing::warn!(
                     peer = %member, port, %error,
                     "this member cannot be reached over QUIC, perhaps because a firewall blocks UDP; messages to it use TCP, and QUIC is tried again after {} s",
-                    pause.as_secs()
+                    delay.as_secs()
                 );
             }
             _ => tracing::warn!(
@@ -163,22 +163,22 @@ impl Quic {
         self.lock().get(&member).map(|blocked| blocked.retry_at)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Blocked>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, QuicBackoff>> {
         self.blocked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the pause after another failed attempt.
-fn next_pause(former: Duration) -> Duration {
-    (former * 2).clamp(RETRY_AFTER, RETRY_AFTER_MAX)
+fn next_delay(previous: Duration) -> Duration {
+    (previous * 2).clamp(RETRY_DELAY, RETRY_DELAY_MAX)
 }
 
 /// Returns whether a frame is permitted on a QUIC connection. QUIC carries only handshakes for
 /// messages. Joins, syncs and probes use TCP.
-pub(super) fn may_carry(frame: &Frame) -> bool {
+pub(super) fn is_allowed_over_quic(frame: &Frame) -> bool {
     match frame {
         Frame::Hello { hello, .. } => {
-            Hello::decode(hello).is_ok_and(|hello| hello.purpose == Purpose::Messages)
+            Hello::decode(hello).is_ok_and(|hello| hello.purpose == LinkPurpose::Messages)
         }
         frame => frame.is_handshake(),
     }
@@ -189,11 +189,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quic_is_tried_less_and_less_often_where_it_does_not_get_through() {
-        let mut pause = Duration::ZERO;
+    fn quic_retry_backs_off_exponentially() {
+        let mut delay = Duration::ZERO;
         let minutes = std::iter::from_fn(|| {
-            pause = next_pause(pause);
-            Some(pause.as_secs() / 60)
+            delay = next_delay(delay);
+            Some(delay.as_secs() / 60)
         });
         let expected = [1, 2, 4, 8, 16, 32, 60, 60];
         assert!(minutes.take(expected.len()).eq(expected));

@@ -1,4 +1,4 @@
-//! [`Shared`]: the data that the driver and all handles of a node share.
+//! [`NodeState`]: the data that the driver and all handles of a node share.
 //!
 //! The state machine is in a mutex. Therefore views are exact, and a handle need not ask the
 //! driver. The lock is held for one input or one view, and never across an `await`.
@@ -8,53 +8,53 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 
-use super::clock::Clock;
+use super::clock::NodeClock;
 use super::command::ReloadRequest;
-use super::connections::Sessions;
-use super::error::Ended;
-use super::handshakes::Handshakes;
-use super::messenger::Messaging;
-use super::quic::QuicSeen;
-use super::standing::NewestStanding;
-use super::succession::Succession;
+use super::connections::ConnectionTable;
+use super::error::StopReason;
+use super::handshakes::HandshakeStats;
+use super::messenger::MessagingState;
+use super::quic::QuicStats;
+use super::standing::QuorumPublisher;
+use super::succession::CertRotation;
 use phalanx_gossip::member::MemberVersion;
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::{Event, Introduced, LiveView, Membership, Output};
+use phalanx_protocol::membership::{Event, LiveView, Membership, Output, VerifiedIdentity};
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// The most events that wait for a reader. A slower reader misses some.
 pub const EVENTS_MAX: usize = 1_024;
 
 /// The state that the driver and all handles share.
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) clock: Clock,
+pub(super) struct NodeState {
+    pub(super) clock: NodeClock,
     core: Mutex<Membership>,
     events: broadcast::Sender<(Timestamp, Event)>,
     /// The number of events so far. It changes only while the state machine is locked.
     published: AtomicU64,
-    pub(super) progress: watch::Sender<Progress>,
-    pub(super) counters: Counters,
-    pub(super) sessions: Sessions,
-    pub(super) handshakes: Handshakes,
-    pub(super) messaging: Arc<Messaging>,
-    pub(super) live: Live,
-    pub(super) standing: NewestStanding,
+    pub(super) status: watch::Sender<NodeStatus>,
+    pub(super) counters: DriverCounters,
+    pub(super) connections: ConnectionTable,
+    pub(super) handshakes: HandshakeStats,
+    pub(super) messaging: Arc<MessagingState>,
+    pub(super) live: LiveViewPublisher,
+    pub(super) quorum: QuorumPublisher,
     /// `None` if QUIC is not configured.
-    pub(super) quic: Option<Arc<QuicSeen>>,
+    pub(super) quic: Option<Arc<QuicStats>>,
     /// The certificates that the node trusts and presents, or `None` without TLS. If you need both
     /// locks, lock the core first.
-    pub(super) succession: Mutex<Option<Succession>>,
+    pub(super) rotation: Mutex<Option<CertRotation>>,
     /// Requests to load certificates again, if they come from files.
     pub(super) reloads: Option<mpsc::Sender<ReloadRequest>>,
     /// Notifies all tasks that read other files.
-    pub(super) reload_asked: Arc<Notify>,
+    pub(super) reload_signal: Arc<Notify>,
 }
 
 /// The counters of the driver.
 #[derive(Debug, Default)]
-pub(super) struct Counters {
+pub(super) struct DriverCounters {
     pub(super) late_wakes: AtomicU64,
     pub(super) overflows: AtomicU64,
     /// The errors of the socket, or 0 without UDP.
@@ -63,38 +63,38 @@ pub(super) struct Counters {
 
 /// The progress of the node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct NodeStatus {
     pub(super) is_ready: bool,
-    pub(super) ended: Option<Ended>,
+    pub(super) stop_reason: Option<StopReason>,
 }
 
-impl Shared {
+impl NodeState {
     pub(super) fn new(
-        clock: Clock,
+        clock: NodeClock,
         core: Membership,
         datagram_errors: Arc<AtomicU64>,
-        quic: Option<Arc<QuicSeen>>,
-        messaging: Arc<Messaging>,
+        quic: Option<Arc<QuicStats>>,
+        messaging: Arc<MessagingState>,
     ) -> Self {
         Self {
             clock,
             messaging,
             quic,
-            live: Live::new(&core),
-            standing: NewestStanding::default(),
+            live: LiveViewPublisher::new(&core),
+            quorum: QuorumPublisher::default(),
             core: Mutex::new(core),
-            counters: Counters {
+            counters: DriverCounters {
                 datagram_errors,
-                ..Counters::default()
+                ..DriverCounters::default()
             },
             events: broadcast::Sender::new(EVENTS_MAX),
             published: AtomicU64::new(0),
-            progress: watch::Sender::default(),
-            sessions: Sessions::default(),
-            handshakes: Handshakes::default(),
-            succession: Mutex::default(),
+            status: watch::Sender::default(),
+            connections: ConnectionTable::default(),
+            handshakes: HandshakeStats::default(),
+            rotation: Mutex::default(),
             reloads: None,
-            reload_asked: Arc::default(),
+            reload_signal: Arc::default(),
         }
     }
 
@@ -103,20 +103,18 @@ impl Shared {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn succession(&self) -> MutexGuard<'_, Option<Succession>> {
-        self.succession
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn rotation(&self) -> MutexGuard<'_, Option<CertRotation>> {
+        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the present trust, or `None` without TLS.
-    pub(super) fn trust(&self) -> Option<Trust> {
-        let succession = self.succession();
-        succession.as_ref().map(|held| held.trust().clone())
+    pub(super) fn tls(&self) -> Option<TlsContext> {
+        let guard = self.rotation();
+        guard.as_ref().map(|rotation| rotation.current().clone())
     }
 
     /// Returns the verified introductions of all members that the node remembers.
-    pub(super) fn introduced(&self) -> Vec<Arc<Introduced>> {
+    pub(super) fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
         self.core().certificates().all().cloned().collect()
     }
 
@@ -137,16 +135,15 @@ impl Shared {
     }
 
     pub(super) fn set_ready(&self) {
-        self.progress
-            .send_modify(|progress| progress.is_ready = true);
+        self.status.send_modify(|status| status.is_ready = true);
     }
 
-    pub(super) fn set_ended(&self, ended: Ended) {
-        self.live.end();
-        self.progress.send_modify(|progress| {
-            progress.ended.get_or_insert(ended);
+    pub(super) fn set_stopped(&self, reason: StopReason) {
+        self.live.stop();
+        self.status.send_modify(|status| {
+            status.stop_reason.get_or_insert(reason);
         });
-        self.standing.end();
+        self.quorum.stop();
     }
 
     pub(super) fn snapshot(&self, core: &Membership) -> Arc<[Member]> {
@@ -157,41 +154,41 @@ impl Shared {
 }
 
 /// Waits until the node has ended, and returns how.
-pub(super) async fn ended(progress: &mut watch::Receiver<Progress>) -> Ended {
-    let progress = progress.wait_for(|progress| progress.ended.is_some()).await;
+pub(super) async fn wait_stopped(status: &mut watch::Receiver<NodeStatus>) -> StopReason {
+    let status = status.wait_for(|status| status.stop_reason.is_some()).await;
     // If the sender is gone, the end was not recorded.
-    let ended = progress.ok().and_then(|progress| progress.ended.clone());
-    ended.unwrap_or(Ended::Aborted)
+    let reason = status.ok().and_then(|status| status.stop_reason.clone());
+    reason.unwrap_or(StopReason::Aborted)
 }
 
 /// The newest view, for all handles of a node.
 #[derive(Debug)]
-pub(super) struct Live(watch::Sender<Newest>);
+pub(super) struct LiveViewPublisher(watch::Sender<LatestView>);
 
 /// The newest view, and whether it is current.
 #[derive(Clone, Debug)]
-pub(super) struct Newest {
+pub(super) struct LatestView {
     pub(super) view: Arc<LiveView>,
     /// The version of this node's record in the view.
     version: MemberVersion,
     /// True if the view has the effect of the present input.
     is_current: bool,
-    has_ended: bool,
+    is_stopped: bool,
 }
 
-impl Live {
+impl LiveViewPublisher {
     pub(super) fn new(core: &Membership) -> Self {
-        let newest = Newest {
+        let latest = LatestView {
             view: Arc::new(LiveView::new(core)),
             version: core.local().version(),
             is_current: false,
-            has_ended: false,
+            is_stopped: false,
         };
-        Self(watch::Sender::new(newest))
+        Self(watch::Sender::new(latest))
     }
 
     /// Returns a receiver for the newest view and each later one.
-    pub(super) fn subscribe(&self) -> watch::Receiver<Newest> {
+    pub(super) fn subscribe(&self) -> watch::Receiver<LatestView> {
         self.0.subscribe()
     }
 
@@ -200,43 +197,43 @@ impl Live {
         Arc::clone(&self.0.borrow().view)
     }
 
-    pub(super) fn has_ended(&self) -> bool {
-        self.0.borrow().has_ended
+    pub(super) fn is_stopped(&self) -> bool {
+        self.0.borrow().is_stopped
     }
 
     /// Creates a new view if an input may have changed it. The driver passes each output to this
     /// function before it carries the output out. Therefore every reader of an event finds its
     /// effect in the view.
-    pub(super) fn follow(&self, core: &Membership, output: &Output) {
+    pub(super) fn update_from(&self, core: &Membership, output: &Output) {
         let is_last = matches!(output, Output::Wait(_));
-        let is_news = match output {
-            Output::Event(event) | Output::Unheard(event) => is_about_members(event),
+        let is_change = match output {
+            Output::Event(event) | Output::SuppressedEvent(event) => affects_live_view(event),
             _ => false,
         };
-        if !is_last && !is_news {
+        if !is_last && !is_change {
             return;
         }
         let version = core.local().version();
-        self.0.send_if_modified(|newest| {
+        self.0.send_if_modified(|latest| {
             // No event reports changes of this node itself.
-            let may_differ = is_news || newest.version != version;
-            let is_due = may_differ && !newest.is_current && !newest.has_ended;
-            newest.version = version;
-            newest.is_current = !is_last;
-            is_due && newest.replace(LiveView::new(core))
+            let may_differ = is_change || latest.version != version;
+            let is_due = may_differ && !latest.is_current && !latest.is_stopped;
+            latest.version = version;
+            latest.is_current = !is_last;
+            is_due && latest.replace(LiveView::new(core))
         });
     }
 
     /// Publishes a last, empty view, because the node is about to end.
-    pub(super) fn end(&self) {
-        self.0.send_if_modified(|newest| {
-            newest.replace(LiveView::default());
-            !std::mem::replace(&mut newest.has_ended, true)
+    pub(super) fn stop(&self) {
+        self.0.send_if_modified(|latest| {
+            latest.replace(LiveView::default());
+            !std::mem::replace(&mut latest.is_stopped, true)
         });
     }
 }
 
-impl Newest {
+impl LatestView {
     /// Returns whether anything differs. If not, the former view stays, so that no reader is woken
     /// without need.
     fn replace(&mut self, view: LiveView) -> bool {
@@ -250,7 +247,7 @@ impl Newest {
 
 /// Returns whether an event may change the set of live members or their metadata. Events that
 /// strangers can cause never do that.
-const fn is_about_members(event: &Event) -> bool {
+const fn affects_live_view(event: &Event) -> bool {
     matches!(
         event,
         Event::MemberDied { .. }
@@ -271,13 +268,15 @@ mod tests {
 
     use super::*;
     use crate::transport::tcp::SocketOptions;
-    use crate::{JoinError, MessagingOptions, Node, NodeEvent};
+    use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
     use phalanx_gossip::member::{MemberId, Metadata, Role};
-    use phalanx_protocol::membership::{DialBack, LocalMember, Options, Params};
+    use phalanx_protocol::membership::{
+        DialBackPolicy, LocalMember, MembershipOptions, SwimConfig,
+    };
     use phalanx_protocol::seal::Seed;
 
-    fn shared() -> Arc<Shared> {
-        let options = Options {
+    fn shared() -> Arc<NodeState> {
+        let options = MembershipOptions {
             local: LocalMember {
                 id: MemberId::new("1").unwrap(),
                 role: Role::Broker,
@@ -290,46 +289,46 @@ mod tests {
             cluster: "test".to_owned(),
             cluster_id: None,
             certificate: None,
-            params: Params::lan(),
+            params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(1),
-            dial_back: DialBack::Any,
+            dial_back: DialBackPolicy::Any,
             key_rotation: None,
             join_retry_refused: false,
-            ready_apart: false,
+            ready_on_tls_mismatch: false,
             ready_members: 1,
             token: None,
-            expired_member: phalanx_protocol::membership::ExpiredMember::Keep,
+            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
         };
         let core = Membership::new(Timestamp::from_secs(1), options, Seed::new([1; 32]));
-        let (id, options) = (core.local().id().clone(), MessagingOptions::default());
-        let clock = Clock::start(Arc::new(SocketOptions::default()));
-        let (messaging, _) = Messaging::new(id, None, options, clock.clone());
-        Arc::new(Shared::new(clock, core, Arc::default(), None, messaging))
+        let (id, options) = (core.local().id().clone(), MessagingConfig::default());
+        let clock = NodeClock::start(Arc::new(SocketOptions::default()));
+        let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
+        Arc::new(NodeState::new(clock, core, Arc::default(), None, messaging))
     }
 
     #[tokio::test]
-    async fn a_slow_reader_is_told_what_it_missed_and_given_a_new_snapshot() {
+    async fn lagging_event_reader_gets_new_snapshot() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         let mut events = node.events();
         let sent = EVENTS_MAX as u64 + 10;
         (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
-        assert!(matches!(events.next().await, Some(NodeEvent::Snapshot(_))));
-        let Some(NodeEvent::Missed(count)) = events.next().await else {
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        let Some(StreamItem::Lagged(count)) = events.next().await else {
             panic!("more was sent than is kept");
         };
         assert_eq!(count, sent);
-        assert!(matches!(events.next().await, Some(NodeEvent::Snapshot(_))));
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
         shared.publish(Timestamp::ZERO, Event::Alone);
-        let Some(NodeEvent::Happened(Event::Alone)) = events.next().await else {
+        let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
             panic!("what comes after the snapshot is not missed");
         };
     }
 
     #[tokio::test]
-    async fn no_event_is_lost_with_a_reader_that_stops_waiting() {
+    async fn event_stream_next_is_cancel_safe() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         let mut events = node.events();
@@ -338,37 +337,37 @@ mod tests {
             let waited = tokio::time::timeout(Duration::ZERO, events.next()).await;
             assert!(waited.is_err(), "nothing has happened");
             shared.publish(Timestamp::ZERO, event.clone());
-            let Some(NodeEvent::Happened(told)) = events.next().await else {
+            let Some(StreamItem::Event(received)) = events.next().await else {
                 panic!("it has happened");
             };
-            assert_eq!(told, event);
+            assert_eq!(received, event);
         }
         assert_eq!(events.position(), 2);
     }
 
     #[tokio::test]
-    async fn the_stream_ends_with_the_node_but_not_before_its_last_event() {
+    async fn event_stream_ends_after_last_event() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         let mut events = node.events();
         events.next().await;
         shared.publish(Timestamp::ZERO, Event::Alone);
-        shared.set_ended(Ended::Aborted);
+        shared.set_stopped(StopReason::Aborted);
         assert!(matches!(
             events.next().await,
-            Some(NodeEvent::Happened(Event::Alone))
+            Some(StreamItem::Event(Event::Alone))
         ));
         assert!(events.next().await.is_none());
-        assert_eq!(node.joined().await, Err(JoinError(Ended::Aborted)));
-        assert_eq!(node.stopped().await, Ended::Aborted);
+        assert_eq!(node.joined().await, Err(NodeStopped(StopReason::Aborted)));
+        assert_eq!(node.stopped().await, StopReason::Aborted);
     }
 
     #[tokio::test]
-    async fn a_node_that_was_ready_stays_so_for_whoever_asks_late() {
+    async fn joined_succeeds_after_ready_node_stops() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         shared.set_ready();
-        shared.set_ended(Ended::Left { acknowledged: 1 });
+        shared.set_stopped(StopReason::Left { acknowledged: 1 });
         assert_eq!(node.joined().await, Ok(()));
     }
 }

@@ -9,28 +9,28 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::advertise;
-use super::clock::Clock;
-use super::driver::{Driver, Setup};
-use super::error::{InvalidSetting, Setting, StartError};
+use super::clock::NodeClock;
+use super::driver::{Driver, DriverSetup};
+use super::error::{ConfigField, ConfigFieldError, StartError};
 use super::events::EventStream;
 use super::handle::Node;
 use super::live;
-use super::messenger::Messaging;
+use super::messenger::MessagingState;
 use super::options::{NodeConfig, NodeSecurity, membership_options};
-use super::quic::Quic;
-use super::reload::{Keeper, REQUESTS_MAX, SETTLED};
-use super::shared::Shared;
-use super::succession::Succession;
-use super::surroundings::Surroundings;
-use super::work::Dialling;
-use crate::transport::quic::Endpoint;
-use crate::transport::tcp::{BindError, Listener};
-use crate::transport::udp::Udp;
-use crate::transport::{Security, Transport, tcp};
+use super::quic::QuicDialer;
+use super::reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
+use super::shared::NodeState;
+use super::succession::CertRotation;
+use super::surroundings::NodeRuntime;
+use super::work::DialConfig;
+use crate::transport::quic::QuicEndpoint;
+use crate::transport::tcp::{BindError, ClusterListener};
+use crate::transport::udp::GossipSocket;
+use crate::transport::{Transport, TransportSecurity, tcp};
 use phalanx_gossip::member::{MemberId, Role};
-use phalanx_protocol::membership::{Changed, LocalMember, Membership, Options};
+use phalanx_protocol::membership::{EnvironmentChange, LocalMember, Membership, MembershipOptions};
 use phalanx_protocol::seal::Seed;
-use phalanx_trust::{Claim, LoadError, Trust, VerifyError};
+use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
 /// The most commands that wait for the driver.
 const COMMANDS_MAX: usize = 8;
@@ -52,78 +52,81 @@ impl Node {
     /// # Errors
     ///
     /// As [`Node::start`].
-    pub async fn start_watched(config: NodeConfig) -> Result<(Self, EventStream), StartError> {
+    pub async fn start_with_events(config: NodeConfig) -> Result<(Self, EventStream), StartError> {
         start(config).await
     }
 }
 
 /// The sockets and other resources of a node.
-pub(super) struct Ground {
-    pub(super) clock: Clock,
-    pub(super) trust: Option<Trust>,
+pub(super) struct BoundResources {
+    pub(super) clock: NodeClock,
+    pub(super) tls: Option<TlsContext>,
     /// The SHA-256 of the contents of the certificate files, if there are such files.
     pub(super) files_sha256: Option<[u8; 32]>,
     pub(super) seed: Seed,
-    pub(super) listener: Listener,
-    pub(super) udp: Option<Udp>,
+    pub(super) listener: ClusterListener,
+    pub(super) udp: Option<GossipSocket>,
     /// The address on which the node listens.
     pub(super) bound: SocketAddr,
-    pub(super) dialling: Dialling,
-    pub(super) options: Options,
+    pub(super) dial_config: DialConfig,
+    pub(super) options: MembershipOptions,
 }
 
 /// Loads the files, binds the sockets, and finds the address to advertise.
-pub(super) async fn prepare(mut config: NodeConfig) -> Result<Ground, StartError> {
-    config.check()?;
-    let surroundings = config.surroundings();
+pub(super) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, StartError> {
+    config.validate()?;
+    let runtime = config.runtime();
     if config.id.is_none() {
-        config.id = Some(random_id(&*surroundings, config.role)?);
+        config.id = Some(random_id(&*runtime, config.role)?);
     }
-    let clock = Clock::start(Arc::clone(&surroundings));
-    let (trust, files_sha256) = load_trust(&config, &clock).await?;
+    let clock = NodeClock::start(Arc::clone(&runtime));
+    let (tls, files_sha256) = load_tls(&config, &clock).await?;
     let token = config.token.as_ref();
     let token = token
         .map(|token| token.load("the join token"))
         .transpose()?;
-    let seed = Seed::new(surroundings.random_bytes().map_err(StartError::Entropy)?);
+    let seed = Seed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
     let host = (&*config.bind_host, config.bind_port);
-    let bind = resolve(&*surroundings, Setting::Bind, host, None).await?;
-    let (listener, udp) = tcp::bind(bind, config.udp, &*surroundings)?;
+    let bind = resolve(&*runtime, ConfigField::Bind, host, None).await?;
+    let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
     let bound = listener.local_addr().map_err(|source| BindError {
         protocol: "TCP",
         addr: bind,
         source,
     })?;
-    let advertised = advertised(&*surroundings, &config, bound).await?;
-    if let Some(trust) = &trust {
-        warn_of_own_names(trust, &config, advertised.ip());
+    let advertised = advertised(&*runtime, &config, bound).await?;
+    if let Some(tls) = &tls {
+        warn_if_identity_mismatch(tls, &config, advertised.ip());
     }
-    let quic = bind_quic(&config, bound, trust.as_ref())?;
-    let dialling = Dialling {
+    let quic = bind_quic(&config, bound, tls.as_ref())?;
+    let dial_config = DialConfig {
         quic: quic.clone(),
         source: bind.ip(),
-        surroundings,
-        security: watch::Sender::new(trust.clone().map_or(Security::Plain, Security::Tls)),
-        deadline: config.handshake_timeout,
+        runtime,
+        security: watch::Sender::new(
+            tls.clone()
+                .map_or(TransportSecurity::Plain, TransportSecurity::Tls),
+        ),
+        handshake_timeout: config.handshake_timeout,
     };
-    let mut options = membership_options(config, advertised, trust.as_ref(), token);
-    options.local.quic = quic.map(|quic| quic.seen().port);
-    Ok(Ground {
+    let mut options = membership_options(config, advertised, tls.as_ref(), token);
+    options.local.quic = quic.map(|quic| quic.stats().port);
+    Ok(BoundResources {
         clock,
-        trust,
+        tls,
         files_sha256,
         seed,
         listener,
         udp,
         bound,
-        dialling,
+        dial_config,
         options,
     })
 }
 
 /// Returns an id that no other node has, such as `gateway-qkzvbmat`.
-fn random_id(surroundings: &dyn Surroundings, role: Role) -> Result<MemberId, StartError> {
-    let random = surroundings.random_bytes().map_err(StartError::Entropy)?;
+fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartError> {
+    let random = runtime.random_bytes().map_err(StartError::Entropy)?;
     let letters = random
         .iter()
         .take(8)
@@ -134,8 +137,8 @@ fn random_id(surroundings: &dyn Surroundings, role: Role) -> Result<MemberId, St
 
 /// Starts a node. The event stream exists before the node does anything.
 pub(super) async fn start(config: NodeConfig) -> Result<(Node, EventStream), StartError> {
-    let ground = prepare(config.clone()).await?;
-    let (node, driver) = assemble(&config, ground);
+    let resources = prepare(config.clone()).await?;
+    let (node, driver) = assemble(&config, resources);
     let events = node.events();
     let contacts = config.contact_points;
     tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
@@ -143,74 +146,76 @@ pub(super) async fn start(config: NodeConfig) -> Result<(Node, EventStream), Sta
 }
 
 /// Creates a node from its resources. It does nothing until its driver runs.
-pub(super) fn assemble(config: &NodeConfig, ground: Ground) -> (Node, Driver) {
-    let slack = config.membership.probe_interval / 4;
+pub(super) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node, Driver) {
+    let late_threshold = config.membership.probe_interval / 4;
     let cluster_size = config.cluster_size;
     let reload_interval = config.reload_interval;
     let trust_overlap = config.trust_overlap;
-    let files = config.trust_options().cloned();
+    let files = config.tls_config().cloned();
     let token = config.token.clone();
-    let Ground {
+    let BoundResources {
         clock,
-        trust,
+        tls,
         files_sha256,
         seed,
         listener,
         udp,
         bound,
-        dialling,
+        dial_config,
         options,
-    } = ground;
+    } = resources;
     let LocalMember { id, advertised, .. } = &options.local;
     let leaf = options.certificate.map(|certificate| certificate.leaf);
     let token = token.zip(options.token.clone());
-    let (messaging, node_tasks) = Messaging::new(id.clone(), leaf, config.messaging, clock.clone());
-    tracing::info!(member = %id, %bound, %advertised, tls = trust.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    let (messaging, node_tasks) =
+        MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
+    tracing::info!(member = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     let core = Membership::new(clock.now(), options, seed);
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
-    let mut shared = Shared::new(
+    let mut shared = NodeState::new(
         clock.clone(),
         core,
-        udp.as_ref().map(Udp::errors).unwrap_or_default(),
-        dialling.quic.as_ref().map(|quic| quic.seen()),
+        udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
+        dial_config.quic.as_ref().map(|quic| quic.stats()),
         messaging,
     );
     shared.reloads = files.is_some().then_some(reloads);
     let shared = Arc::new(shared);
-    *shared.succession() = trust.map(Succession::new);
-    live::answer_notices(&shared);
-    let keeper = files.map(|options| Keeper {
+    *shared.rotation() = tls.map(CertRotation::new);
+    live::serve_barrier_requests(&shared);
+    let reloader = files.map(|options| CertReloader {
         options,
         loaded: files_sha256,
-        every: reload_interval,
+        interval: reload_interval,
         overlap: trust_overlap,
         clock: clock.clone(),
         requests,
         shared: Arc::clone(&shared),
     });
     let mut background = JoinSet::new();
-    if let Some((source, held)) = token {
-        let when = (reload_interval, Arc::clone(&shared.reload_asked));
+    if let Some((source, current)) = token {
+        let when = (reload_interval, Arc::clone(&shared.reload_signal));
         let node = Arc::clone(&shared);
-        let put = move |token| {
+        let apply = move |token| {
             // The next joins need the token. The driver has nothing to do.
-            let changed = Changed::JoinToken(token);
-            node.core().handle_changed(node.clock.now(), changed);
+            let changed = EnvironmentChange::JoinToken(token);
+            node.core()
+                .handle_environment_change(node.clock.now(), changed);
         };
-        background.spawn(source.follow(("the join token", held), when, put));
+        background.spawn(source.watch(("the join token", current), when, apply));
     }
     let (sender, commands) = mpsc::channel(COMMANDS_MAX);
-    let driver = Driver::new(Setup {
+    let driver = Driver::new(DriverSetup {
         shared: Arc::clone(&shared),
         clock,
         listener,
         udp,
-        dialling,
+        dial_config,
         commands,
         node_tasks,
-        slack,
+        late_threshold,
         cluster_size,
-        keeper,
+        reloader,
         background,
         reload_interval,
     });
@@ -222,35 +227,35 @@ pub(super) fn assemble(config: &NodeConfig, ground: Ground) -> (Node, Driver) {
 fn bind_quic(
     config: &NodeConfig,
     bound: SocketAddr,
-    trust: Option<&Trust>,
-) -> Result<Option<Arc<Quic>>, StartError> {
-    let (Transport::Quic, Some(trust)) = (config.transport, trust) else {
+    tls: Option<&TlsContext>,
+) -> Result<Option<Arc<QuicDialer>>, StartError> {
+    let (Transport::Quic, Some(tls)) = (config.transport, tls) else {
         return Ok(None);
     };
     let next = || config.bind_port.checked_add(1).filter(|port| *port > 1);
     let port = config.quic_port.or_else(next).unwrap_or(0);
     let addr = SocketAddr::new(bound.ip(), port);
-    let endpoint = Endpoint::bind(addr, &config.sockets, trust).map_err(StartError::BindQuic)?;
-    Ok(Some(Arc::new(Quic::new(endpoint))))
+    let endpoint = QuicEndpoint::bind(addr, &config.sockets, tls).map_err(StartError::BindQuic)?;
+    Ok(Some(Arc::new(QuicDialer::new(endpoint))))
 }
 
 /// Loads certificates. If they come from files, also returns the SHA-256 of the files' contents.
-async fn load_trust(
+async fn load_tls(
     config: &NodeConfig,
-    clock: &Clock,
-) -> Result<(Option<Trust>, Option<[u8; 32]>), StartError> {
+    clock: &NodeClock,
+) -> Result<(Option<TlsContext>, Option<[u8; 32]>), StartError> {
     let files = match &config.security {
         None => return Ok((None, None)),
-        Some(NodeSecurity::Loaded(trust)) => return Ok((Some(clock.equip(trust)), None)),
+        Some(NodeSecurity::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
         Some(NodeSecurity::Files(files)) => files,
     };
-    let (trust, warnings, contents) = loop {
+    let (tls, warnings, contents) = loop {
         let contents = files.contents_sha256();
-        match Trust::load(files, clock.wall()) {
-            Ok((trust, warnings)) => break (trust, warnings, contents),
+        match TlsContext::load(files, clock.wall()) {
+            Ok((tls, warnings)) => break (tls, warnings, contents),
             // Somebody may be replacing the files one by one right now.
             Err(error) if error.reason() == "key-mismatch" => {
-                sleep(SETTLED).await;
+                sleep(DEBOUNCE_DELAY).await;
                 if files.contents_sha256() == contents {
                     return Err(error.into());
                 }
@@ -258,7 +263,7 @@ async fn load_trust(
             Err(error) => return Err(error.into()),
         }
     };
-    trust.check_own().map_err(LoadError::unusable)?;
+    tls.check_not_revoked().map_err(CertLoadError::unusable)?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -267,19 +272,19 @@ async fn load_trust(
             "any trusted certificate can take any free member id. To bind certificates to ids, set peerIdentity with {{memberId}}"
         );
     }
-    Ok((Some(clock.equip(&trust)), Some(contents)))
+    Ok((Some(clock.with_runtime(&tls)), Some(contents)))
 }
 
 /// Logs a warning if nodes with the same settings would refuse this one, because its certificate
 /// does not have the advertised host.
-fn warn_of_own_names(trust: &Trust, config: &NodeConfig, advertised: IpAddr) {
+fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) {
     let host = config.advertised_host.clone();
     let hosts = [host.unwrap_or_else(|| advertised.to_string())];
-    let claim = Claim {
+    let claim = PeerClaims {
         member_id: config.id.as_ref().map(MemberId::as_str),
         hosts: &hosts,
     };
-    let remedy = match trust.judge_own(&claim) {
+    let remedy = match tls.authorize_self(&claim) {
         Ok(()) => return,
         Err(error @ VerifyError::HostMismatch { .. }) => (
             error,
@@ -295,38 +300,38 @@ fn warn_of_own_names(trust: &Trust, config: &NodeConfig, advertised: IpAddr) {
 }
 
 async fn resolve(
-    surroundings: &dyn Surroundings,
-    setting: Setting,
+    runtime: &dyn NodeRuntime,
+    field: ConfigField,
     (host, port): (&str, u16),
-    like: Option<IpAddr>,
+    same_family_as: Option<IpAddr>,
 ) -> Result<SocketAddr, StartError> {
-    let resolved = advertise::resolve_one(surroundings, host, port, like).await;
+    let resolved = advertise::resolve_one(runtime, host, port, same_family_as).await;
     resolved.map_err(|source| StartError::Resolve {
-        setting,
+        field,
         host: host.to_owned(),
         source,
     })
 }
 
 async fn advertised(
-    surroundings: &dyn Surroundings,
+    runtime: &dyn NodeRuntime,
     config: &NodeConfig,
     bound: SocketAddr,
 ) -> Result<SocketAddr, StartError> {
     let port = config.advertised_port.unwrap_or_else(|| bound.port());
     match &config.advertised_host {
         Some(host) => {
-            let (setting, like) = (Setting::AdvertisedHost, Some(bound.ip()));
-            let addr = resolve(surroundings, setting, (host, port), like).await?;
+            let (field, same_family_as) = (ConfigField::AdvertisedHost, Some(bound.ip()));
+            let addr = resolve(runtime, field, (host, port), same_family_as).await?;
             let (ip, bound) = (addr.ip(), bound.ip());
             if bound.is_ipv4() != ip.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
-                let other_family = InvalidSetting::OtherFamily { ip, bound };
-                return Err(Setting::AdvertisedHost.invalid()(other_family));
+                let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
+                return Err(ConfigField::AdvertisedHost.invalid()(mismatch));
             }
             Ok(addr)
         }
         None => {
-            let ip = advertise::computed(bound.ip(), &config.contact_points).await;
+            let ip = advertise::detect(bound.ip(), &config.contact_points).await;
             Ok(SocketAddr::new(ip, port))
         }
     }

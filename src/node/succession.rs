@@ -1,4 +1,4 @@
-//! [`Succession`]: the certificates that a node trusts and presents while its certificate files
+//! [`CertRotation`]: the certificates that a node trusts and presents while its certificate files
 //! change.
 //!
 //! ```text
@@ -21,35 +21,35 @@ use std::time::Duration;
 
 use crate::transport::introduction;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::wire::hello::IntroductionFields;
-use phalanx_protocol::membership::{CertificateOffer, Introduced, LocalCertificate};
+use phalanx_gossip::wire::hello::IdentityClaims;
+use phalanx_protocol::membership::{CertificateOffer, LocalCertificate, VerifiedIdentity};
 use phalanx_time::Timestamp;
-use phalanx_trust::{PeerRole, Trust};
+use phalanx_trust::{PeerRole, TlsContext};
 
 /// The most time by which a new certificate is presented earlier than necessary. It is shorter if
 /// little time is left.
 const MARGIN_MAX: Duration = Duration::from_secs(5 * 60);
 /// The longest time by which a minority of members can delay a renewed certificate. The CA is the
 /// same, so these members need to correct at most a clock or a rule.
-const DOUBTED_MAX: Duration = Duration::from_secs(10 * 60);
+const MINORITY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 /// The number of successive reviews that must find that no member needs the former trusted
 /// certificates.
 const IDLE_REVIEWS: u32 = 2;
 
 /// The certificates that a node trusts and presents. See the [module documentation](self).
 #[derive(Clone, Debug)]
-pub struct Succession {
+pub struct CertRotation {
     /// The newest files.
-    files: Trust,
+    files: TlsContext,
     /// Earlier files, each with the latest time at which the trust in their certificates ends.
-    former: Vec<(Trust, Timestamp)>,
+    previous: Vec<(TlsContext, Timestamp)>,
     /// The newest files, together with the trusted certificates of the earlier ones.
-    believed: Trust,
+    merged: TlsContext,
     /// The present trust, with the certificate that the node uses.
-    trust: Trust,
+    current: TlsContext,
     /// The certificate that our next introduction will name.
-    signing: Option<Trust>,
-    users: Users,
+    signing: Option<TlsContext>,
+    dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
     idle_reviews: u32,
     /// The time for which the trusted certificates of earlier files count.
@@ -60,37 +60,38 @@ pub struct Succession {
 /// the files changed. A stranger with a leaked CA is not one of them, so it cannot prolong the
 /// trust in this CA.
 #[derive(Clone, Debug, Default)]
-struct Users {
+struct AnchorDependents {
     leaves: BTreeSet<[u8; 32]>,
-    lives: BTreeSet<(MemberId, Generation)>,
+    generations: BTreeSet<(MemberId, Generation)>,
 }
 
-impl Users {
+impl AnchorDependents {
     /// Returns whether this member is one of them. A member that restarts still has its
     /// certificate, and a member that renews its certificate is still the same process.
-    fn has(&self, fields: &IntroductionFields) -> bool {
-        let life = (fields.id.clone(), fields.generation);
-        self.leaves.contains(&fields.leaf) || self.lives.contains(&life)
+    fn contains(&self, claims: &IdentityClaims) -> bool {
+        let generation = (claims.id.clone(), claims.generation);
+        self.leaves.contains(&claims.leaf) || self.generations.contains(&generation)
     }
 
-    fn add(&mut self, fields: &IntroductionFields) {
-        self.leaves.insert(fields.leaf);
-        self.lives.insert((fields.id.clone(), fields.generation));
+    fn add(&mut self, claims: &IdentityClaims) {
+        self.leaves.insert(claims.leaf);
+        self.generations
+            .insert((claims.id.clone(), claims.generation));
     }
 }
 
 /// The result of a review.
 #[derive(Debug)]
-pub struct Review {
-    users: Users,
+pub struct AnchorReview {
+    dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
     /// The number of nodes that need more than the newest files, including this one, and the number
     /// of the others.
     needing: usize,
-    served: usize,
+    covered: usize,
 }
 
-impl Review {
+impl AnchorReview {
     /// Returns the members that need the former trusted certificates.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
@@ -98,17 +99,17 @@ impl Review {
     }
 }
 
-impl Succession {
+impl CertRotation {
     /// Trusts the certificates in these files, and presents their own certificate.
     #[must_use]
-    pub fn new(files: Trust) -> Self {
+    pub fn new(files: TlsContext) -> Self {
         Self {
-            trust: files.clone(),
-            believed: files.clone(),
+            current: files.clone(),
+            merged: files.clone(),
             files,
-            former: Vec::new(),
+            previous: Vec::new(),
             signing: None,
-            users: Users::default(),
+            dependents: AnchorDependents::default(),
             needed_by: Vec::new(),
             idle_reviews: 0,
             overlap: Duration::ZERO,
@@ -119,20 +120,20 @@ impl Succession {
     /// `overlap`, or until no member needs them. `members` are all members that the node remembers.
     pub fn replace(
         &mut self,
-        files: Trust,
-        members: &[Arc<Introduced>],
+        files: TlsContext,
+        members: &[Arc<VerifiedIdentity>],
         (now, overlap): (Timestamp, Duration),
     ) {
         let is_new = !files.has_same_certificates(&self.files);
-        let former = std::mem::replace(&mut self.files, files);
+        let previous = std::mem::replace(&mut self.files, files);
         self.overlap = overlap;
         if overlap.is_zero() {
-            self.former.clear();
+            self.previous.clear();
         } else if is_new {
-            self.former.push((former, now + overlap));
+            self.previous.push((previous, now + overlap));
             members
                 .iter()
-                .for_each(|member| self.users.add(member.fields()));
+                .for_each(|member| self.dependents.add(member.claims()));
         }
         self.merge();
     }
@@ -140,26 +141,26 @@ impl Succession {
     /// Combines the new files with the old trusted certificates.
     fn merge(&mut self) {
         self.idle_reviews = 0;
-        let newest_first = self.former.iter().rev();
-        self.believed = newest_first.fold(self.files.clone(), |trust, (former, _)| {
-            trust.beside(former)
+        let newest_first = self.previous.iter().rev();
+        self.merged = newest_first.fold(self.files.clone(), |tls, (previous, _)| {
+            tls.with_previous(previous)
         });
-        if self.former.is_empty() {
-            self.users = Users::default();
+        if self.previous.is_empty() {
+            self.dependents = AnchorDependents::default();
             self.needed_by.clear();
         }
-        self.trust = self.believed.presenting(&self.trust);
+        self.current = self.merged.with_credentials_of(&self.current);
     }
 
     /// Returns the trust that signs an introduction with these fields. It has the key of the
     /// certificate that the fields name.
-    pub fn signer(&mut self, fields: &[u8]) -> Trust {
-        let leaf = IntroductionFields::decode(fields).map(|fields| fields.leaf);
-        let is_named = |trust: &&Trust| Ok(*trust.leaf_sha256().as_bytes()) == leaf;
-        let former = self.signing.take();
-        let known = [Some(&self.files), Some(&self.trust), former.as_ref()];
+    pub fn signer(&mut self, claims: &[u8]) -> TlsContext {
+        let leaf = IdentityClaims::decode(claims).map(|claims| claims.leaf);
+        let is_named = |tls: &&TlsContext| Ok(*tls.leaf_sha256().as_bytes()) == leaf;
+        let previous = self.signing.take();
+        let known = [Some(&self.files), Some(&self.current), previous.as_ref()];
         let signer = known.into_iter().flatten().find(is_named);
-        let signer = signer.unwrap_or(&self.trust).clone();
+        let signer = signer.unwrap_or(&self.current).clone();
         self.signing = Some(signer.clone());
         signer
     }
@@ -167,66 +168,66 @@ impl Succession {
     /// Presents the certificate with this hash from now on, because the node's introduction names
     /// it. Returns whether the certificate has changed.
     pub fn present(&mut self, leaf: &[u8; 32]) -> bool {
-        let is_named = |trust: &mut Trust| trust.leaf_sha256().as_bytes() == leaf;
+        let is_named = |tls: &mut TlsContext| tls.leaf_sha256().as_bytes() == leaf;
         let Some(signing) = self.signing.take_if(is_named) else {
             return false;
         };
-        let is_new = self.trust.leaf_sha256() != signing.leaf_sha256();
-        self.trust = self.believed.presenting(&signing);
+        let is_new = self.current.leaf_sha256() != signing.leaf_sha256();
+        self.current = self.merged.with_credentials_of(&signing);
         is_new
     }
 
     /// Finds the members that the newest files alone do not cover. This takes about a tenth of a
     /// millisecond for each member.
     #[must_use]
-    pub fn review(&self, members: &[Arc<Introduced>], now: Timestamp) -> Review {
-        let mut review = Review {
-            users: self.users.clone(),
+    pub fn review(&self, members: &[Arc<VerifiedIdentity>], now: Timestamp) -> AnchorReview {
+        let mut review = AnchorReview {
+            dependents: self.dependents.clone(),
             needed_by: Vec::new(),
             needing: 0,
-            served: 0,
+            covered: 0,
         };
         for member in members {
-            let fields = member.fields();
-            let is_user = self.users.has(fields);
-            if is_user {
-                review.users.add(fields);
+            let claims = member.claims();
+            let is_dependent = self.dependents.contains(claims);
+            if is_dependent {
+                review.dependents.add(claims);
             }
-            let judge = |trust: &Trust| {
-                let chain = &member.introduction().chain;
-                introduction::judge(trust, (&fields.id, &fields.advertised), chain, now)
+            let check = |tls: &TlsContext| {
+                let chain = &member.signed().chain;
+                introduction::check_chain(tls, (&claims.id, &claims.advertised), chain, now)
             };
-            if judge(&self.files).is_none() {
-                review.served += 1;
-            } else if is_user && judge(&self.trust).is_none() {
-                review.needed_by.push(fields.id.clone());
+            if check(&self.files).is_none() {
+                review.covered += 1;
+            } else if is_dependent && check(&self.current).is_none() {
+                review.needed_by.push(claims.id.clone());
             }
         }
         let is_complete = self.files.lists_own_issuer(now);
-        review.served += usize::from(is_complete);
+        review.covered += usize::from(is_complete);
         review.needing = review.needed_by.len() + usize::from(!is_complete);
         review
     }
 
     /// Drops the former trusted certificates if no member needs them any more, or if their time is
     /// over. Returns whether it has dropped them.
-    pub fn take_review(&mut self, review: Review, now: Timestamp) -> bool {
-        let before = self.former.len();
-        self.users = review.users;
+    pub fn apply_review(&mut self, review: AnchorReview, now: Timestamp) -> bool {
+        let before = self.previous.len();
+        self.dependents = review.dependents;
         self.needed_by = review.needed_by;
         // If a node is alone and its files do not list its own issuer, they cover no node. Members
         // that share its certificate are covered.
-        let is_idle = self.needed_by.is_empty() && review.served > 0 && self.offered().is_none();
+        let is_idle = self.needed_by.is_empty() && review.covered > 0 && self.offered().is_none();
         self.idle_reviews = if is_idle { self.idle_reviews + 1 } else { 0 };
-        if review.needing >= review.served {
-            let over = self.former.iter_mut().filter(|(_, ends)| *ends <= now);
-            over.for_each(|(_, ends)| *ends = now + self.overlap);
+        if review.needing >= review.covered {
+            let expired = self.previous.iter_mut().filter(|(_, ends)| *ends <= now);
+            expired.for_each(|(_, ends)| *ends = now + self.overlap);
         }
         match self.idle_reviews >= IDLE_REVIEWS {
-            true => self.former.clear(),
-            false => self.former.retain(|(_, ends)| *ends > now),
+            true => self.previous.clear(),
+            false => self.previous.retain(|(_, ends)| *ends > now),
         }
-        let has_changed = self.former.len() < before;
+        let has_changed = self.previous.len() < before;
         if has_changed {
             self.merge();
         }
@@ -235,30 +236,30 @@ impl Succession {
 }
 
 // Views.
-impl Succession {
+impl CertRotation {
     /// Returns the present trust.
     #[must_use]
-    pub const fn trust(&self) -> &Trust {
-        &self.trust
+    pub const fn current(&self) -> &TlsContext {
+        &self.current
     }
 
     /// Returns the trust of only the newest files.
     #[must_use]
-    pub const fn files(&self) -> &Trust {
+    pub const fn files(&self) -> &TlsContext {
         &self.files
     }
 
     /// Returns the certificate in the files, if the node does not present it yet.
     #[must_use]
-    pub fn offered(&self) -> Option<&Trust> {
-        let is_presented = self.files.leaf_sha256() == self.trust.leaf_sha256();
+    pub fn offered(&self) -> Option<&TlsContext> {
+        let is_presented = self.files.leaf_sha256() == self.current.leaf_sha256();
         (!is_presented).then_some(&self.files)
     }
 
     /// Returns the latest time at which the trust in old certificates ends, if there are any.
     #[must_use]
-    pub fn former_ends(&self) -> Option<Timestamp> {
-        self.former.iter().map(|(_, ends)| *ends).max()
+    pub fn overlap_deadline(&self) -> Option<Timestamp> {
+        self.previous.iter().map(|(_, ends)| *ends).max()
     }
 
     /// Returns the members that needed the former trusted certificates in the last review.
@@ -267,17 +268,17 @@ impl Succession {
         &self.needed_by
     }
 
-    /// Offers the certificate of the files to the core, which asks the members every `pause`.
+    /// Offers the certificate of the files to the core, which asks the members every `retry_interval`.
     #[must_use]
-    pub fn offer(&self, now: Timestamp, pause: Duration) -> CertificateOffer {
+    pub fn offer(&self, now: Timestamp, retry_interval: Duration) -> CertificateOffer {
         let chain = self.files.chain().iter();
-        let (due, latest) = self.latest(now);
+        let (due, latest) = self.switch_deadlines(now);
         CertificateOffer {
             certificate: LocalCertificate::from(&self.files),
             chain: chain.map(|one| one.to_vec()).collect(),
             due,
             latest,
-            pause,
+            retry_interval,
         }
     }
 
@@ -287,11 +288,11 @@ impl Succession {
     /// first is soon if the same CA has issued both certificates. Otherwise it is a little before
     /// other nodes with new files stop trusting the CA of the present certificate, and before the
     /// present certificate expires.
-    fn latest(&self, now: Timestamp) -> (Timestamp, Timestamp) {
-        let Some(overlap) = self.former.iter().map(|(_, ends)| *ends).min() else {
+    fn switch_deadlines(&self, now: Timestamp) -> (Timestamp, Timestamp) {
+        let Some(overlap) = self.previous.iter().map(|(_, ends)| *ends).min() else {
             return (now, now);
         };
-        let presented = &self.trust;
+        let presented = &self.current;
         if self.files.revokes(presented) {
             return (now, now);
         }
@@ -305,11 +306,14 @@ impl Succession {
         };
         // New files may come late. The other nodes then need the rest of the time to get theirs.
         let before = |ends: Timestamp| ends - MARGIN_MAX.min(ends.saturating_since(now) / 10);
-        let trusts = |trust: &Trust| trust.verify_peer(self.files.chain(), PeerRole::Server, now);
-        let is_trusted = self.former.iter().all(|(former, _)| trusts(former).is_ok());
-        let is_renewal = is_trusted && self.files.authority() == presented.authority();
+        let trusts = |tls: &TlsContext| tls.verify_peer(self.files.chain(), PeerRole::Server, now);
+        let is_trusted = self
+            .previous
+            .iter()
+            .all(|(previous, _)| trusts(previous).is_ok());
+        let is_renewal = is_trusted && self.files.required_ca() == presented.required_ca();
         let due_max = if is_renewal {
-            now + DOUBTED_MAX
+            now + MINORITY_DELAY_MAX
         } else {
             latest
         };

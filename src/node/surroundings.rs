@@ -1,4 +1,4 @@
-//! [`Surroundings`]: the interface between a node and its operating system.
+//! [`NodeRuntime`]: the interface between a node and its operating system.
 //!
 //! The default is the real system. It has sockets with the buffers of
 //! [`SocketOptions`](crate::transport::tcp::SocketOptions), and its resolver, clock, randomness and
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use phalanx_time::Timestamp;
 
 /// The interface between a node and its operating system.
-pub trait Surroundings: fmt::Debug + Send + Sync {
+pub trait NodeRuntime: fmt::Debug + Send + Sync {
     /// Returns the wall clock. It decides whether certificates are valid.
     fn wall_clock(&self) -> Timestamp;
 
@@ -38,7 +38,7 @@ pub trait Surroundings: fmt::Debug + Send + Sync {
     }
 
     /// Does work that takes long. In production, it must not delay other tasks.
-    fn work(&self, work: Box<dyn FnOnce() + Send>);
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 
     /// Returns all addresses of a host, with this port. The list is never empty.
     ///
@@ -56,7 +56,7 @@ pub trait Surroundings: fmt::Debug + Send + Sync {
     /// # Errors
     ///
     /// The error of the system. In most cases, the port is taken.
-    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listening>>;
+    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>>;
 
     /// Dials an address, from `source` if the target is reachable from there. There is no time
     /// limit.
@@ -64,39 +64,43 @@ pub trait Surroundings: fmt::Debug + Send + Sync {
     /// # Errors
     ///
     /// The error of the system.
-    fn connect(&self, addr: SocketAddr, source: IpAddr) -> BoxFuture<'_, io::Result<Socket>>;
+    fn connect(
+        &self,
+        addr: SocketAddr,
+        source: IpAddr,
+    ) -> BoxFuture<'_, io::Result<BoxedTcpStream>>;
 
     /// Receives datagrams at an address.
     ///
     /// # Errors
     ///
     /// The error of the system. In most cases, the port is taken.
-    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn Datagrams>>;
+    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
 }
 
-impl dyn Surroundings + '_ {
+impl dyn NodeRuntime + '_ {
     /// Does work that takes long, and returns its result. Returns `None` if the work panics, or if
     /// the runtime ends.
-    pub(crate) async fn result_of<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let (sender, result) = oneshot::channel();
-        self.work(Box::new(move || drop(sender.send(work()))));
+        self.spawn_blocking(Box::new(move || drop(sender.send(work()))));
         result.await.ok()
     }
 }
 
 /// A stream that a separate task can read and write.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait AsyncStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
-
-/// A TCP connection.
-pub type Socket = Box<dyn Connection>;
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> AsyncStream for S {}
 
 /// A TCP connection.
-pub trait Connection: Duplex + Any + fmt::Debug + Sync {
+pub type BoxedTcpStream = Box<dyn AsyncTcpStream>;
+
+/// A TCP connection.
+pub trait AsyncTcpStream: AsyncStream + Any + fmt::Debug + Sync {
     /// Reads the bytes that have arrived, but does not remove them. Returns 0 bytes at the end of
     /// the stream.
     fn poll_peek(
@@ -106,7 +110,7 @@ pub trait Connection: Duplex + Any + fmt::Debug + Sync {
     ) -> Poll<io::Result<usize>>;
 }
 
-impl dyn Connection {
+impl dyn AsyncTcpStream {
     /// Waits until bytes have arrived, and reads them without removing them. Returns 0 at the end
     /// of the stream.
     pub(crate) async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -115,9 +119,12 @@ impl dyn Connection {
 }
 
 /// A port that accepts connections.
-pub trait Listening: fmt::Debug + Send + Sync {
+pub trait AsyncTcpListener: fmt::Debug + Send + Sync {
     /// Returns the next connection, and the address that has dialled.
-    fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>>;
+    fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>>;
 
     /// Returns the bound address.
     ///
@@ -128,7 +135,7 @@ pub trait Listening: fmt::Debug + Send + Sync {
 }
 
 /// A datagram socket.
-pub trait Datagrams: fmt::Debug + Send + Sync {
+pub trait AsyncUdpSocket: fmt::Debug + Send + Sync {
     /// Reads the next datagram. Returns its length and its sender.
     fn poll_receive(
         &self,

@@ -1,4 +1,4 @@
-//! The operating system as the [`Surroundings`] of a node, with its sockets, resolver, clock,
+//! The operating system as the [`NodeRuntime`] of a node, with its sockets, resolver, clock,
 //! randomness and threads.
 
 use std::io;
@@ -12,14 +12,16 @@ use tokio::task::spawn_blocking;
 
 use super::advertise;
 use super::clock;
-use super::surroundings::{Connection, Datagrams, Listening, Socket, Surroundings};
+use super::surroundings::{
+    AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
+};
 use crate::transport::canonical;
 use crate::transport::tcp::{self, SocketOptions};
-use crate::transport::udp::SystemSocket;
+use crate::transport::udp::SystemUdpSocket;
 use phalanx_time::Timestamp;
 
 /// The operating system. Its sockets have these buffers.
-impl Surroundings for SocketOptions {
+impl NodeRuntime for SocketOptions {
     fn wall_clock(&self) -> Timestamp {
         clock::wall_clock()
     }
@@ -28,7 +30,7 @@ impl Surroundings for SocketOptions {
         clock::entropy()
     }
 
-    fn work(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         spawn_blocking(work);
     }
 
@@ -40,20 +42,26 @@ impl Surroundings for SocketOptions {
         Box::pin(advertise::resolve(host, port))
     }
 
-    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listening>> {
+    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
         Ok(Box::new(tcp::listen(addr, self)?))
     }
 
-    fn connect(&self, addr: SocketAddr, source: IpAddr) -> BoxFuture<'_, io::Result<Socket>> {
-        Box::pin(async move { Ok(Box::new(tcp::connect(addr, source, self).await?) as Socket) })
+    fn connect(
+        &self,
+        addr: SocketAddr,
+        source: IpAddr,
+    ) -> BoxFuture<'_, io::Result<BoxedTcpStream>> {
+        Box::pin(
+            async move { Ok(Box::new(tcp::connect(addr, source, self).await?) as BoxedTcpStream) },
+        )
     }
 
-    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
-        Ok(Box::new(SystemSocket::bind(addr, self)?))
+    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
+        Ok(Box::new(SystemUdpSocket::bind(addr, self)?))
     }
 }
 
-impl Connection for TcpStream {
+impl AsyncTcpStream for TcpStream {
     fn poll_peek(
         &self,
         context: &mut Context<'_>,
@@ -63,8 +71,11 @@ impl Connection for TcpStream {
     }
 }
 
-impl Listening for TcpListener {
-    fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>> {
+impl AsyncTcpListener for TcpListener {
+    fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>> {
         let (stream, peer) = ready!(Self::poll_accept(self, context))?;
         // If this fails, the connection is already gone. The first read reports that with a better
         // error.
@@ -77,7 +88,7 @@ impl Listening for TcpListener {
     }
 }
 
-impl Connection for Socket {
+impl AsyncTcpStream for BoxedTcpStream {
     fn poll_peek(
         &self,
         context: &mut Context<'_>,
@@ -92,10 +103,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_that_panics_has_no_result() {
-        let system: &dyn Surroundings = &SocketOptions::default();
-        assert_eq!(system.result_of(|| 1).await, Some(1));
+    async fn panicking_blocking_task_returns_none() {
+        let system: &dyn NodeRuntime = &SocketOptions::default();
+        assert_eq!(system.run_blocking(|| 1).await, Some(1));
         let panics = || -> u8 { panic!("as a test wants") };
-        assert_eq!(system.result_of(panics).await, None);
+        assert_eq!(system.run_blocking(panics).await, None);
     }
 }

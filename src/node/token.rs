@@ -11,9 +11,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use phalanx_gossip::wire::codec::start_of;
+use phalanx_gossip::wire::codec::truncate_str;
 use phalanx_protocol::seal::{JoinToken, TOKEN_LEN_MAX, TokenError};
-use phalanx_time::Chain;
+use phalanx_time::ErrorChain;
 use phalanx_trust::Secret;
 
 /// The most bytes of a file that are read. This is enough for two tokens and some lines of notes.
@@ -23,7 +23,7 @@ const STRONG_LEN: usize = 16;
 /// The least number of different characters in a token that causes no warning.
 const STRONG_CHARACTERS: usize = 8;
 /// Words from examples and manuals, and other common words. A token with one of them is weak.
-const SAMPLES: [&str; 12] = [
+const WEAK_WORDS: [&str; 12] = [
     "0123456",
     "123456",
     "changeme",
@@ -46,7 +46,7 @@ pub enum TokenSource {
     /// too while the token changes.
     File(PathBuf),
     /// The token itself.
-    Given(Secret),
+    Inline(Secret),
 }
 
 /// The reason why the join token cannot be used. The error does not have the token.
@@ -76,11 +76,11 @@ phalanx_time::debug_as_text! { TokenLoadError; }
 impl TokenSource {
     /// Reads the token, and logs a warning if it is easy to guess.
     #[doc(hidden)]
-    pub fn load(&self, what: &str) -> Result<JoinToken, TokenLoadError> {
+    pub fn load(&self, name: &str) -> Result<JoinToken, TokenLoadError> {
         let token = self.read()?;
         if let Some(weakness) = token.expose().find_map(weakness) {
             tracing::warn!(
-                "{what} is easy to guess: {weakness}; make one with `openssl rand -hex 32`"
+                "{name} is easy to guess: {weakness}; make one with `openssl rand -hex 32`"
             );
         }
         Ok(token)
@@ -88,41 +88,41 @@ impl TokenSource {
 
     fn read(&self) -> Result<JoinToken, TokenLoadError> {
         let (text, file) = match self {
-            Self::Given(secret) => (Zeroizing::new(secret.expose().to_owned()), None),
+            Self::Inline(secret) => (Zeroizing::new(secret.expose().to_owned()), None),
             Self::File(file) => (read(file)?, Some(file.clone())),
         };
         JoinToken::new(&text).map_err(|source| TokenLoadError::Unusable { file, source })
     }
 
-    /// Reads the file again at intervals, and on each signal of `asked`. Passes on each new token.
+    /// Reads the file again at intervals, and on each signal of `signal`. Passes on each new token.
     /// If the file has no valid token, the old one stays.
     #[doc(hidden)]
-    pub async fn follow(
+    pub async fn watch(
         self,
-        (what, held): (&'static str, JoinToken),
-        (interval, asked): (Duration, Arc<Notify>),
-        put: impl Fn(JoinToken),
+        (name, current): (&'static str, JoinToken),
+        (interval, signal): (Duration, Arc<Notify>),
+        apply: impl Fn(JoinToken),
     ) {
-        let mut last = Ok(held);
+        let mut last = Ok(current);
         while let Self::File(_) = self {
             // Both the interval and the signal are reasons to read the file.
-            let _ = timeout(interval, asked.notified()).await;
+            let _ = timeout(interval, signal.notified()).await;
             let source = self.clone();
             let Ok(read) = spawn_blocking(move || source.read()).await else {
                 return;
             };
-            let read = read.map_err(|error| Chain(&error).to_string());
+            let read = read.map_err(|error| ErrorChain(&error).to_string());
             if read == last {
                 continue;
             }
             match &read {
                 Ok(token) => {
-                    put(token.clone());
-                    tracing::info!("{what} has changed and was loaded");
+                    apply(token.clone());
+                    tracing::info!("{name} has changed and was loaded");
                 }
                 Err(error) => tracing::error!(
                     error,
-                    "the new value of {what} cannot be used, so the old one stays"
+                    "the new value of {name} cannot be used, so the old one stays"
                 ),
             }
             last = read;
@@ -139,7 +139,7 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
     let text = std::str::from_utf8(&bytes);
     let text = text.map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
     // If the file is something else, it may be long. Only its start is kept.
-    Ok(Zeroizing::new(start_of(text, FILE_LEN_MAX).to_owned()))
+    Ok(Zeroizing::new(truncate_str(text, FILE_LEN_MAX).to_owned()))
 }
 
 /// Returns why a token is easy to guess, or `None`.
@@ -147,7 +147,7 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
     let token = std::str::from_utf8(token).expect("it was a text");
     let lower = Zeroizing::new(token.to_lowercase());
     let characters: BTreeSet<char> = token.chars().collect();
-    if SAMPLES.iter().any(|sample| lower.contains(sample)) {
+    if WEAK_WORDS.iter().any(|word| lower.contains(word)) {
         Some("it has a word that is often in examples")
     } else if token.len() < STRONG_LEN {
         Some("it has fewer than 16 characters")
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weak_tokens_are_pointed_out() {
+    fn weak_tokens_are_detected() {
         for (token, is_weak) in [
             ("8d6bff1b2c0e4a7f93", false),
             ("short-one-1", true),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_of_a_file_is_the_token() {
+    fn token_is_first_line_of_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
@@ -186,8 +186,8 @@ mod tests {
     }
 
     #[test]
-    fn an_unusable_token_is_not_repeated() {
-        let error = TokenSource::Given("seven77".into()).read().unwrap_err();
+    fn token_error_does_not_leak_token() {
+        let error = TokenSource::Inline("seven77".into()).read().unwrap_err();
         let text = format!("{error:?} {error}");
         assert!(!text.contains("seven77"), "{text}");
         let dir = tempfile::tempdir().unwrap();

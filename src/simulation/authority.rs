@@ -2,7 +2,7 @@
 //!
 //! The keys are Ed25519 keys, which are derived from the seed. Certificates and signatures are
 //! repeatable, because an Ed25519 key always makes the same signature for the same text. A scenario
-//! chooses the dates. [`Trust`] reads the certificates as PEM, as it reads files, and judges them
+//! chooses the dates. [`TlsContext`] reads the certificates as PEM, as it reads files, and judges them
 //! by the virtual wall clock of its node.
 
 use std::time::Duration;
@@ -12,26 +12,26 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SerialNumber, date_time_ymd,
 };
 
-use super::chance::derive;
+use super::chance::derive_seed;
 use phalanx_time::Timestamp;
-use phalanx_trust::{LoadError, Trust, TrustPem};
+use phalanx_trust::{CertLoadError, TlsContext, TlsPem};
 
 /// The first and the last second at which a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Validity {
+pub struct CertValidity {
     /// The first second.
     pub not_before: Timestamp,
     /// The last second.
     pub not_after: Timestamp,
 }
 
-impl Validity {
-    /// Returns the validity that begins at `not_before` and lasts for `life`.
+impl CertValidity {
+    /// Returns the validity that begins at `not_before` and lasts for `lifetime`.
     #[must_use]
-    pub fn lasting(not_before: Timestamp, life: Duration) -> Self {
+    pub fn lasting(not_before: Timestamp, lifetime: Duration) -> Self {
         Self {
             not_before,
-            not_after: not_before + life,
+            not_after: not_before + lifetime,
         }
     }
 }
@@ -60,7 +60,7 @@ impl CertificateAuthority {
     ///
     /// If a date is after the year 9999.
     #[must_use]
-    pub fn new(seed: u64, name: &str, validity: Validity) -> Self {
+    pub fn new(seed: u64, name: &str, validity: CertValidity) -> Self {
         let mut params = params(name, validity, 1);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -83,7 +83,7 @@ impl CertificateAuthority {
     pub fn issue(
         &mut self,
         name: &str,
-        validity: Validity,
+        validity: CertValidity,
         subject_alt_names: &[&str],
     ) -> NodeCertificate {
         self.issued += 1;
@@ -122,20 +122,20 @@ impl NodeCertificate {
     ///
     /// # Errors
     ///
-    /// [`LoadError`], if a node could not start with these files, for instance because the
+    /// [`CertLoadError`], if a node could not start with these files, for instance because the
     /// certificate has expired.
-    pub fn load(&self, trusted: Option<&str>, now: Timestamp) -> Result<Trust, LoadError> {
-        let pem = TrustPem {
+    pub fn load(&self, trusted: Option<&str>, now: Timestamp) -> Result<TlsContext, CertLoadError> {
+        let pem = TlsPem {
             certificate_chain: self.chain.as_bytes(),
             private_key: self.key.as_bytes(),
             trusted_certificates: trusted.map(str::as_bytes),
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        Trust::from_pem(&pem, now).map(|(trust, _)| trust)
+        TlsContext::from_pem(&pem, now).map(|(trust, _)| trust)
     }
 }
 
-fn params(name: &str, validity: Validity, serial: u64) -> CertificateParams {
+fn params(name: &str, validity: CertValidity, serial: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.serial_number = Some(SerialNumber::from(serial));
@@ -148,7 +148,7 @@ fn params(name: &str, validity: Validity, serial: u64) -> CertificateParams {
 /// Returns the key of this name. An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
 fn key(seed: u64, name: &str) -> KeyPair {
     const HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-    let pkcs8 = [HEADER, &derive(seed, name)].concat();
+    let pkcs8 = [HEADER, &derive_seed(seed, name)].concat();
     KeyPair::try_from(pkcs8).expect("any 32 bytes are a key")
 }
 
@@ -159,12 +159,12 @@ mod tests {
     const NOW: Timestamp = Timestamp::from_secs(1_800_000_000);
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    fn validity() -> Validity {
-        Validity::lasting(NOW, HOUR)
+    fn validity() -> CertValidity {
+        CertValidity::lasting(NOW, HOUR)
     }
 
     #[test]
-    fn the_same_seed_makes_the_same_certificates_and_another_does_not() {
+    fn certificates_are_deterministic_per_seed() {
         let make = |seed, name| {
             CertificateAuthority::new(seed, name, validity()).issue("n", validity(), &["n.example"])
         };

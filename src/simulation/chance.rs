@@ -1,4 +1,4 @@
-//! [`Rate`], a probability, and [`Chance`], a random generator.
+//! [`Probability`], a probability, and [`SimRng`], a random generator.
 //!
 //! Each generator is derived from the seed of the run and from its own name. Therefore a new fault
 //! or a new node does not change what other generators draw, and two runs that differ in one fault
@@ -14,9 +14,9 @@ use phalanx_gossip::wire::hash::sha256;
 
 /// A probability in millionths. It is an integer, so that every machine draws the same values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rate(u32);
+pub struct Probability(u32);
 
-impl Rate {
+impl Probability {
     /// The probability of an event that never happens.
     pub const NEVER: Self = Self(0);
     /// The probability of an event that always happens.
@@ -46,7 +46,7 @@ impl Rate {
     }
 }
 
-impl std::fmt::Display for Rate {
+impl std::fmt::Display for Probability {
     /// Prints a percentage, with as many decimals as it needs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (whole, parts) = (self.0 / 10_000, self.0 % 10_000);
@@ -60,20 +60,21 @@ impl std::fmt::Display for Rate {
 
 /// A random generator for one purpose.
 #[derive(Debug)]
-pub(super) struct Chance(Pcg64);
+pub(super) struct SimRng(Pcg64);
 
-impl Chance {
+impl SimRng {
     /// Creates the generator with this name for a run with this seed.
     pub(super) fn new(seed: u64, name: &str) -> Self {
-        let bytes = derive(seed, name);
+        let bytes = derive_seed(seed, name);
         let (state, stream) = bytes.split_at(16);
         let number = |half: &[u8]| u128::from_be_bytes(half.try_into().expect("half of 32 bytes"));
         Self(Pcg64::new(number(state), number(stream)))
     }
 
     /// Draws whether an event with this probability happens.
-    pub(super) fn happens(&mut self, rate: Rate) -> bool {
-        rate != Rate::NEVER && self.0.random_range(0..Rate::ONE_MILLION) < rate.per_million()
+    pub(super) fn random_bool(&mut self, probability: Probability) -> bool {
+        probability != Probability::NEVER
+            && self.0.random_range(0..Probability::ONE_MILLION) < probability.per_million()
     }
 
     /// Draws a number from `min` to `max`. All numbers are equally likely.
@@ -116,23 +117,23 @@ impl Chance {
 /// The generators for the packets of one node and protocol. Each decision has its own generator, so
 /// that no decision changes another.
 #[derive(Debug)]
-pub(super) struct Dice {
-    pub(super) double: Chance,
-    pub(super) latency: Chance,
+pub(super) struct PacketRngs {
+    pub(super) duplicate: SimRng,
+    pub(super) latency: SimRng,
     /// For the second latency of duplicated and reordered packets.
-    pub(super) again: Chance,
-    pub(super) loss: Chance,
-    pub(super) reorder: Chance,
+    pub(super) second_latency: SimRng,
+    pub(super) loss: SimRng,
+    pub(super) reorder: SimRng,
 }
 
-impl Dice {
+impl PacketRngs {
     /// Creates the generators with this name for a run with this seed.
     pub(super) fn new(seed: u64, name: &str) -> Self {
-        let of = |question: &str| Chance::new(seed, &format!("{question} of {name}"));
+        let of = |purpose: &str| SimRng::new(seed, &format!("{purpose} of {name}"));
         Self {
-            double: of("double"),
+            duplicate: of("double"),
             latency: of("latency"),
-            again: of("second latency"),
+            second_latency: of("second latency"),
             loss: of("loss"),
             reorder: of("reordering"),
         }
@@ -140,7 +141,7 @@ impl Dice {
 }
 
 /// Derives the 32 bytes with this name for a run with this seed.
-pub(super) fn derive(seed: u64, name: &str) -> [u8; 32] {
+pub(super) fn derive_seed(seed: u64, name: &str) -> [u8; 32] {
     sha256(
         &[
             b"Phalanx simulation",
@@ -156,19 +157,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_what_they_say() {
-        let mut chance = Chance::new(1, "rates");
+    fn random_bool_matches_probability() {
+        let mut rng = SimRng::new(1, "rates");
         let hits = (0..100_000)
-            .filter(|_| chance.happens(Rate::percent(20)))
+            .filter(|_| rng.random_bool(Probability::percent(20)))
             .count();
         assert!((19_500..20_500).contains(&hits), "{hits}");
     }
 
     #[test]
-    fn each_name_has_its_own_sequence_and_the_same_one_every_time() {
+    fn rng_sequence_depends_on_seed_and_name() {
         let draws = |seed, name| {
-            let mut chance = Chance::new(seed, name);
-            [(); 4].map(|()| chance.bits())
+            let mut rng = SimRng::new(seed, name);
+            [(); 4].map(|()| rng.bits())
         };
         assert_eq!(draws(1, "a"), draws(1, "a"));
         assert_ne!(draws(1, "a"), draws(1, "b"));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_print_as_percentages() {
+    fn probability_displays_as_percentage() {
         for (per_million, expected) in [
             (0, "0 %"),
             (1, "0.0001 %"),
@@ -184,8 +185,8 @@ mod tests {
             (205_000, "20.5 %"),
             (2_000_000, "100 %"),
         ] {
-            assert_eq!(Rate::new(per_million).to_string(), expected);
+            assert_eq!(Probability::new(per_million).to_string(), expected);
         }
-        assert_eq!(Rate::percent(7), Rate::new(70_000));
+        assert_eq!(Probability::percent(7), Probability::new(70_000));
     }
 }

@@ -14,7 +14,7 @@ use phalanx_time::Timestamp;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Clocks {
+pub enum ClockSelection {
     /// Both the wall clock and the monotonic clock, as after a suspended machine.
     Both,
     /// Only the wall clock, as after a change of the date.
@@ -37,7 +37,7 @@ pub enum ClockChange {
     Freeze,
     /// The clocks run at the speed of the network's time. The wall clock also shows the network's
     /// time, as after a step of NTP.
-    Right,
+    Synchronize,
 }
 
 /// The clocks of one node.
@@ -49,7 +49,7 @@ pub(super) struct NodeClocks {
 
 /// The values that the clocks showed when a process started.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Anchor {
+pub(super) struct ClockAnchor {
     wall: Timestamp,
     monotonic: Timestamp,
 }
@@ -58,7 +58,7 @@ pub(super) struct Anchor {
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     at: Timestamp,
-    shows: Timestamp,
+    reading: Timestamp,
     /// The speed, in millionths of the speed of the network's time.
     rate: u32,
 }
@@ -66,20 +66,20 @@ struct Clock {
 impl NodeClocks {
     /// Creates two clocks that show the network's time, which starts at `start`.
     pub(super) const fn new(start: Timestamp) -> Self {
-        let right = Clock {
+        let accurate = Clock {
             at: start,
-            shows: start,
+            reading: start,
             rate: MILLION,
         };
         Self {
-            wall: right,
-            monotonic: right,
+            wall: accurate,
+            monotonic: accurate,
         }
     }
 
-    pub(super) fn change(&mut self, now: Timestamp, clocks: Clocks, change: ClockChange) {
+    pub(super) fn change(&mut self, now: Timestamp, clocks: ClockSelection, change: ClockChange) {
         self.wall.change(now, change, true);
-        if clocks == Clocks::Both {
+        if clocks == ClockSelection::Both {
             self.monotonic.change(now, change, false);
         }
     }
@@ -90,41 +90,45 @@ impl NodeClocks {
     }
 
     /// Returns the anchor of a process that starts now.
-    pub(super) fn anchor(&self, now: Timestamp) -> Anchor {
-        Anchor {
+    pub(super) fn anchor(&self, now: Timestamp) -> ClockAnchor {
+        ClockAnchor {
             wall: self.wall.read(now),
             monotonic: self.monotonic.read(now),
         }
     }
 
     /// Returns the time as a process with this anchor sees it.
-    pub(super) fn of(&self, anchor: Anchor, now: Timestamp) -> Timestamp {
+    pub(super) fn process_time(&self, anchor: ClockAnchor, now: Timestamp) -> Timestamp {
         anchor.wall + self.monotonic.read(now).saturating_since(anchor.monotonic)
     }
 
     /// Returns when a process with this anchor sees this time, or `None` if it never does at the
     /// present speed.
-    pub(super) fn when(&self, anchor: Anchor, time: Timestamp) -> Option<Timestamp> {
-        let shows = anchor.monotonic + time.saturating_since(anchor.wall);
-        self.monotonic.when(shows)
+    pub(super) fn network_time_at(
+        &self,
+        anchor: ClockAnchor,
+        time: Timestamp,
+    ) -> Option<Timestamp> {
+        let reading = anchor.monotonic + time.saturating_since(anchor.wall);
+        self.monotonic.network_time_at(reading)
     }
 }
 
 impl Clock {
     /// Changes the clock. Only a wall clock can run back, or be set to the network's time.
     fn change(&mut self, now: Timestamp, change: ClockChange, is_wall: bool) {
-        let shows = self.read(now);
-        self.shows = match change {
-            ClockChange::Ahead(by) => shows + by,
-            ClockChange::Back(by) if is_wall => shows - by,
-            ClockChange::Right if is_wall => now,
-            _ => shows,
+        let reading = self.read(now);
+        self.reading = match change {
+            ClockChange::Ahead(by) => reading + by,
+            ClockChange::Back(by) if is_wall => reading - by,
+            ClockChange::Synchronize if is_wall => now,
+            _ => reading,
         };
         self.rate = match change {
             ClockChange::Ahead(_) | ClockChange::Back(_) => self.rate,
             ClockChange::Drift(ppm) => MILLION.saturating_add_signed(ppm),
             ClockChange::Freeze => 0,
-            ClockChange::Right => MILLION,
+            ClockChange::Synchronize => MILLION,
         };
         self.at = now;
     }
@@ -135,12 +139,12 @@ impl Clock {
             MILLION => passed,
             rate => (u128::from(passed) * u128::from(rate) / u128::from(MILLION)) as u64,
         };
-        Timestamp::from_micros(self.shows.as_micros().saturating_add(shown))
+        Timestamp::from_micros(self.reading.as_micros().saturating_add(shown))
     }
 
     /// Returns the first moment at which the clock shows this time or a later one.
-    fn when(&self, shows: Timestamp) -> Option<Timestamp> {
-        let micros = shows.saturating_since(self.shows).as_micros() * u128::from(MILLION);
+    fn network_time_at(&self, reading: Timestamp) -> Option<Timestamp> {
+        let micros = reading.saturating_since(self.reading).as_micros() * u128::from(MILLION);
         match self.rate {
             0 => (micros == 0).then_some(self.at),
             rate => Some(self.at + duration(micros.div_ceil(u128::from(rate)))),
@@ -148,7 +152,7 @@ impl Clock {
     }
 }
 
-impl fmt::Display for Clocks {
+impl fmt::Display for ClockSelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Both => "clock",
@@ -164,7 +168,7 @@ impl fmt::Display for ClockChange {
             Self::Back(by) => write!(f, "jumps back by {by:?}"),
             Self::Drift(ppm) => write!(f, "drifts by {ppm} ppm"),
             Self::Freeze => f.write_str("stands still"),
-            Self::Right => f.write_str("is set right"),
+            Self::Synchronize => f.write_str("is set right"),
         }
     }
 }
@@ -188,8 +192,8 @@ mod tests {
     /// The times that the wall clock and the monotonic clock show 100 s after a change at 10 s, in
     /// seconds after the start.
     #[test]
-    fn the_wall_clock_obeys_and_the_monotonic_one_never_runs_back() {
-        use Clocks::{Both, Wall};
+    fn clock_changes_never_rewind_monotonic_clock() {
+        use ClockSelection::{Both, Wall};
         for (clocks, change, wall, monotonic) in [
             (Both, ClockChange::Ahead(secs(60)), 170, 170),
             (Wall, ClockChange::Ahead(secs(60)), 170, 110),
@@ -200,7 +204,7 @@ mod tests {
             (Both, ClockChange::Drift(i32::MIN), 10, 10),
             (Both, ClockChange::Freeze, 10, 10),
             (Wall, ClockChange::Freeze, 10, 110),
-            (Both, ClockChange::Right, 110, 110),
+            (Both, ClockChange::Synchronize, 110, 110),
         ] {
             let mut node = NodeClocks::new(START);
             node.change(START + secs(10), clocks, change);
@@ -215,44 +219,55 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_set_right_forgets_skew_and_drift() {
+    fn clock_synchronization_clears_skew_and_drift() {
         let mut node = NodeClocks::new(START);
-        node.change(START, Clocks::Both, ClockChange::Back(secs(5)));
-        node.change(START, Clocks::Both, ClockChange::Drift(500));
-        node.change(START + secs(10), Clocks::Both, ClockChange::Right);
+        node.change(START, ClockSelection::Both, ClockChange::Back(secs(5)));
+        node.change(START, ClockSelection::Both, ClockChange::Drift(500));
+        node.change(
+            START + secs(10),
+            ClockSelection::Both,
+            ClockChange::Synchronize,
+        );
         let now = START + secs(20);
         assert_eq!(node.wall(now), now);
     }
 
     #[test]
-    fn a_process_sees_no_jump_of_the_wall_clock_but_the_next_one_starts_there() {
+    fn wall_clock_jump_affects_only_next_process() {
         let mut node = NodeClocks::new(START);
         let first = node.anchor(START);
         node.change(
             START + secs(10),
-            Clocks::Wall,
+            ClockSelection::Wall,
             ClockChange::Ahead(secs(3_600)),
         );
         let now = START + secs(20);
-        assert_eq!(node.of(first, now), now);
+        assert_eq!(node.process_time(first, now), now);
         let second = node.anchor(now);
-        assert_eq!(node.of(second, now), now + secs(3_600));
+        assert_eq!(node.process_time(second, now), now + secs(3_600));
     }
 
     #[test]
-    fn a_deadline_comes_when_the_clock_shows_it_and_not_a_microsecond_earlier() {
+    fn deadline_is_exact_under_clock_drift() {
         for ppm in [0, 1, -1, 200, -200, 333_333, -999_999] {
             let mut node = NodeClocks::new(START);
             let anchor = node.anchor(START);
-            node.change(START + secs(1), Clocks::Both, ClockChange::Drift(ppm));
+            node.change(
+                START + secs(1),
+                ClockSelection::Both,
+                ClockChange::Drift(ppm),
+            );
             for micros in [0, 1, 7, 999_999, 1_000_000, 1_000_001, 12_345_678] {
                 let deadline = START + Duration::from_micros(micros);
-                let when = node.when(anchor, deadline).unwrap();
-                assert!(node.of(anchor, when) >= deadline, "{ppm} ppm, {micros} µs");
+                let when = node.network_time_at(anchor, deadline).unwrap();
+                assert!(
+                    node.process_time(anchor, when) >= deadline,
+                    "{ppm} ppm, {micros} µs"
+                );
                 let before = when - Duration::from_micros(1);
                 let is_past = deadline <= START + secs(1);
                 assert!(
-                    is_past || node.of(anchor, before) < deadline,
+                    is_past || node.process_time(anchor, before) < deadline,
                     "{ppm} ppm, {micros} µs"
                 );
             }
@@ -260,13 +275,16 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stands_still_never_shows_a_later_time() {
+    fn frozen_clock_never_reaches_future_deadline() {
         let mut node = NodeClocks::new(START);
         let anchor = node.anchor(START);
-        node.change(START, Clocks::Both, ClockChange::Freeze);
-        assert_eq!(node.when(anchor, START + secs(1)), None);
-        assert!(node.when(anchor, START).is_some());
-        node.change(START + secs(9), Clocks::Both, ClockChange::Drift(0));
-        assert_eq!(node.when(anchor, START + secs(1)), Some(START + secs(10)));
+        node.change(START, ClockSelection::Both, ClockChange::Freeze);
+        assert_eq!(node.network_time_at(anchor, START + secs(1)), None);
+        assert!(node.network_time_at(anchor, START).is_some());
+        node.change(START + secs(9), ClockSelection::Both, ClockChange::Drift(0));
+        assert_eq!(
+            node.network_time_at(anchor, START + secs(1)),
+            Some(START + secs(10))
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::input::{ConnectionId, EndId, Segment};
+use super::input::{EndpointId, TcpConnectionId, TcpSegment};
 use super::nodes::NodeId;
 use phalanx_gossip::wire::hello::Side;
 use phalanx_protocol::admission::LinkId;
@@ -11,44 +11,44 @@ use phalanx_time::Timestamp;
 /// The table of all connections.
 #[derive(Debug, Default)]
 pub(super) struct TcpConnections {
-    open: BTreeMap<ConnectionId, Connection>,
-    dialled: u64,
+    open: BTreeMap<TcpConnectionId, TcpConnection>,
+    dialed: u64,
     /// The connections of each node's process, by the names that its core gives them.
-    names: Vec<Names>,
+    link_tables: Vec<LinkTable>,
 }
 
 #[derive(Debug, Default)]
-struct Names {
-    ends: BTreeMap<LinkId, EndId>,
+struct LinkTable {
+    ends: BTreeMap<LinkId, EndpointId>,
     accepted: u64,
 }
 
 #[derive(Debug)]
-struct Connection {
-    dialer: End,
-    listener: End,
+struct TcpConnection {
+    dialer: TcpEndpoint,
+    listener: TcpEndpoint,
     /// The value that both nodes export from TLS.
     exporter: [u8; 32],
 }
 
 /// One end of a connection: its state, and the segments on their way to it.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct TcpEndpoint {
     pub(super) node: NodeId,
     /// The name that the core of its process gives the connection.
     pub(super) link: Option<LinkId>,
-    pub(super) phase: Phase,
+    pub(super) state: TcpState,
     /// True if the end was closed without notice. It resets the connection when anything arrives.
-    pub(super) is_forgotten: bool,
+    pub(super) is_abandoned: bool,
     pub(super) unacknowledged_since: Option<Timestamp>,
     last_arrival: Timestamp,
     /// The segments that cannot go on for now. Later segments wait behind them.
-    pub(super) waiting: Vec<Segment>,
+    pub(super) waiting: Vec<TcpSegment>,
 }
 
 /// The state of an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum TcpState {
     Opening,
     Open,
     Closed,
@@ -61,90 +61,90 @@ impl TcpConnections {
         (dialer, link): (NodeId, LinkId),
         listener: NodeId,
         exporter: [u8; 32],
-    ) -> ConnectionId {
-        let id = ConnectionId(self.dialled);
-        self.dialled += 1;
-        let connection = Connection {
-            dialer: End::new(dialer, Some(link)),
-            listener: End::new(listener, None),
+    ) -> TcpConnectionId {
+        let id = TcpConnectionId(self.dialed);
+        self.dialed += 1;
+        let connection = TcpConnection {
+            dialer: TcpEndpoint::new(dialer, Some(link)),
+            listener: TcpEndpoint::new(listener, None),
             exporter,
         };
         self.open.insert(id, connection);
-        let names = self.names_mut(dialer);
-        names.ends.insert(link, EndId::dialer(id));
+        let table = self.link_table_mut(dialer);
+        table.ends.insert(link, EndpointId::dialer(id));
         id
     }
 
     /// Opens an end whose handshake is complete. Returns its name and the value that both nodes
     /// export from TLS, or `None` if the end was not opening.
-    pub(super) fn open(&mut self, end: EndId) -> Option<(LinkId, [u8; 32])> {
+    pub(super) fn open(&mut self, end: EndpointId) -> Option<(LinkId, [u8; 32])> {
         let exporter = self.open.get(&end.connection)?.exporter;
-        let held = self.end(end)?;
-        let (node, known) = (held.node, held.link);
-        if held.phase != Phase::Opening {
+        let endpoint = self.end(end)?;
+        let (node, known) = (endpoint.node, endpoint.link);
+        if endpoint.state != TcpState::Opening {
             return None;
         }
         let link = known.unwrap_or_else(|| {
-            let names = self.names_mut(node);
-            let link = LinkId::accepted(names.accepted);
-            names.accepted += 1;
-            names.ends.insert(link, end);
+            let table = self.link_table_mut(node);
+            let link = LinkId::accepted(table.accepted);
+            table.accepted += 1;
+            table.ends.insert(link, end);
             link
         });
-        let held = self.end_mut(end)?;
-        held.phase = Phase::Open;
-        held.link = Some(link);
+        let endpoint = self.end_mut(end)?;
+        endpoint.state = TcpState::Open;
+        endpoint.link = Some(link);
         Some((link, exporter))
     }
 
     /// Closes an end. Returns whether the other end must be told.
-    pub(super) fn close(&mut self, end: EndId) -> bool {
+    pub(super) fn close(&mut self, end: EndpointId) -> bool {
         let Some(connection) = self.open.get_mut(&end.connection) else {
             return false;
         };
-        let phase = &mut connection.end_mut(end.side).phase;
-        let was_closed = std::mem::replace(phase, Phase::Closed) == Phase::Closed;
-        !self.remove_if_over(end.connection) && !was_closed
+        let state = &mut connection.end_mut(end.side).state;
+        let was_closed = std::mem::replace(state, TcpState::Closed) == TcpState::Closed;
+        !self.remove_if_closed(end.connection) && !was_closed
     }
 
     /// Closes an end without notice. Its waiting segments are lost.
-    pub(super) fn forget(&mut self, end: EndId) {
+    pub(super) fn abandon(&mut self, end: EndpointId) {
         let Some(connection) = self.open.get_mut(&end.connection) else {
             return;
         };
-        connection.end_mut(end.side).forget();
+        connection.end_mut(end.side).abandon();
         let other = connection.end_mut(end.other().side);
         other.waiting.clear();
         other.unacknowledged_since = None;
-        self.remove_if_over(end.connection);
+        self.remove_if_closed(end.connection);
     }
 
     /// Returns the ends of a process that has ended, in the order of dialling, and forgets their
     /// names.
-    pub(super) fn end_process(&mut self, node: NodeId) -> Vec<EndId> {
-        *self.names_mut(node) = Names::default();
-        self.of(node)
+    pub(super) fn end_process(&mut self, node: NodeId) -> Vec<EndpointId> {
+        *self.link_table_mut(node) = LinkTable::default();
+        self.ends_of(node)
     }
 
     /// Returns the ends of a node that are not closed, in the order of dialling.
-    pub(super) fn of(&self, node: NodeId) -> Vec<EndId> {
-        self.ends(|end| end.node == node && end.phase != Phase::Closed)
+    pub(super) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
+        self.ends(|end| end.node == node && end.state != TcpState::Closed)
     }
 
     /// Removes the name of an end, and returns it.
-    pub(super) fn remove_name(&mut self, end: EndId) -> Option<LinkId> {
-        let held = self.end(end)?;
-        let (node, link) = (held.node, held.link?);
-        self.names_mut(node).ends.remove(&link);
+    pub(super) fn remove_link_id(&mut self, end: EndpointId) -> Option<LinkId> {
+        let endpoint = self.end(end)?;
+        let (node, link) = (endpoint.node, endpoint.link?);
+        self.link_table_mut(node).ends.remove(&link);
         Some(link)
     }
 
-    pub(super) fn end_mut(&mut self, id: EndId) -> Option<&mut End> {
+    pub(super) fn end_mut(&mut self, id: EndpointId) -> Option<&mut TcpEndpoint> {
         let connection = self.open.get_mut(&id.connection)?;
         Some(connection.end_mut(id.side))
     }
 
-    pub(super) fn end(&self, id: EndId) -> Option<&End> {
+    pub(super) fn end(&self, id: EndpointId) -> Option<&TcpEndpoint> {
         let connection = self.open.get(&id.connection)?;
         Some(match id.side {
             Side::Dialer => &connection.dialer,
@@ -153,23 +153,23 @@ impl TcpConnections {
     }
 
     /// Returns the end to which a process gives this name.
-    pub(super) fn find(&self, node: NodeId, link: LinkId) -> Option<EndId> {
-        self.names.get(node.index())?.ends.get(&link).copied()
+    pub(super) fn find(&self, node: NodeId, link: LinkId) -> Option<EndpointId> {
+        self.link_tables.get(node.index())?.ends.get(&link).copied()
     }
 
     /// Returns the node that sends to this end, and the node that holds it.
-    pub(super) fn nodes(&self, to: EndId) -> Option<(NodeId, NodeId)> {
+    pub(super) fn nodes(&self, to: EndpointId) -> Option<(NodeId, NodeId)> {
         Some((self.end(to.other())?.node, self.end(to)?.node))
     }
 
     /// Returns the ends with segments that are not acknowledged, in the order of dialling.
-    pub(super) fn unacknowledged(&self) -> Vec<EndId> {
+    pub(super) fn unacknowledged(&self) -> Vec<EndpointId> {
         self.ends(|end| end.unacknowledged_since.is_some())
     }
 
-    fn ends(&self, is_wanted: impl Fn(&End) -> bool) -> Vec<EndId> {
+    fn ends(&self, is_wanted: impl Fn(&TcpEndpoint) -> bool) -> Vec<EndpointId> {
         let ends = self.open.iter().flat_map(|(id, connection)| {
-            let dialer = EndId::dialer(*id);
+            let dialer = EndpointId::dialer(*id);
             [
                 (dialer, &connection.dialer),
                 (dialer.other(), &connection.listener),
@@ -179,26 +179,29 @@ impl TcpConnections {
         wanted.map(|(id, _)| id).collect()
     }
 
-    fn remove_if_over(&mut self, id: ConnectionId) -> bool {
-        let is_closed = |end: &End| end.phase == Phase::Closed;
-        let held = self.open.get(&id);
-        let is_over = held.is_some_and(|held| is_closed(&held.dialer) && is_closed(&held.listener));
-        if is_over {
+    fn remove_if_closed(&mut self, id: TcpConnectionId) -> bool {
+        let is_closed = |end: &TcpEndpoint| end.state == TcpState::Closed;
+        let connection = self.open.get(&id);
+        let is_finished = connection.is_some_and(|connection| {
+            is_closed(&connection.dialer) && is_closed(&connection.listener)
+        });
+        if is_finished {
             self.open.remove(&id);
         }
-        is_over
+        is_finished
     }
 
-    fn names_mut(&mut self, node: NodeId) -> &mut Names {
-        if self.names.len() <= node.index() {
-            self.names.resize_with(node.index() + 1, Names::default);
+    fn link_table_mut(&mut self, node: NodeId) -> &mut LinkTable {
+        if self.link_tables.len() <= node.index() {
+            self.link_tables
+                .resize_with(node.index() + 1, LinkTable::default);
         }
-        &mut self.names[node.index()]
+        &mut self.link_tables[node.index()]
     }
 }
 
-impl Connection {
-    const fn end_mut(&mut self, side: Side) -> &mut End {
+impl TcpConnection {
+    const fn end_mut(&mut self, side: Side) -> &mut TcpEndpoint {
         match side {
             Side::Dialer => &mut self.dialer,
             Side::Listener => &mut self.listener,
@@ -206,13 +209,13 @@ impl Connection {
     }
 }
 
-impl End {
+impl TcpEndpoint {
     const fn new(node: NodeId, link: Option<LinkId>) -> Self {
         Self {
             node,
             link,
-            phase: Phase::Opening,
-            is_forgotten: false,
+            state: TcpState::Opening,
+            is_abandoned: false,
             unacknowledged_since: None,
             last_arrival: Timestamp::ZERO,
             waiting: Vec::new(),
@@ -221,13 +224,13 @@ impl End {
 
     /// Returns when a segment arrives that would arrive at `at` by itself. It never arrives before
     /// an earlier segment.
-    pub(super) fn arrival(&mut self, at: Timestamp) -> Timestamp {
+    pub(super) fn schedule_arrival(&mut self, at: Timestamp) -> Timestamp {
         self.last_arrival = self.last_arrival.max(at);
         self.last_arrival
     }
 
     /// Records that a segment to this end is not acknowledged. Returns whether it is the first one.
-    pub(super) const fn await_acknowledgement(&mut self, now: Timestamp) -> bool {
+    pub(super) const fn await_ack(&mut self, now: Timestamp) -> bool {
         let is_first = self.unacknowledged_since.is_none();
         if is_first {
             self.unacknowledged_since = Some(now);
@@ -236,8 +239,8 @@ impl End {
     }
 
     /// Closes the end without notice.
-    pub(super) const fn forget(&mut self) {
-        self.phase = Phase::Closed;
-        self.is_forgotten = true;
+    pub(super) const fn abandon(&mut self) {
+        self.state = TcpState::Closed;
+        self.is_abandoned = true;
     }
 }

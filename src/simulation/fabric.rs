@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use super::chance::{Chance, Dice};
-use super::hosts::Hosts;
-use super::input::Occurrence;
+use super::chance::{PacketRngs, SimRng};
+use super::hosts::HostTable;
+use super::input::ScheduledEvent;
 use super::latency::Latency;
-use super::link::{Bandwidth, Flow, Link, Loss};
+use super::link::{Bandwidth, FlowState, LinkConfig, LossModel};
 use super::nodes::NodeId;
-use super::queue::Queue;
-use super::rule::{Effect, Protocol, Rule, RuleId};
-use super::traffic::{Kind, Traffic};
-use super::transcript::{Entry, Fate, FaultPhase, Sent, Transcript};
+use super::queue::EventQueue;
+use super::rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+use super::traffic::{NodeTraffic, PacketKind};
+use super::transcript::{FaultPhase, PacketOutcome, SentPacket, Transcript, TranscriptEntry};
 use phalanx_time::Timestamp;
 
 /// The headers of IPv4 and TCP, in bytes.
@@ -30,23 +30,23 @@ const MTU: usize = 1_500;
 
 /// The parts that a datagram or a segment needs on its way. They are lent for one call.
 #[derive(Debug)]
-pub(super) struct Medium<'a> {
+pub(super) struct NetContext<'a> {
     pub(super) fabric: &'a mut Fabric,
-    pub(super) hosts: &'a Hosts,
-    pub(super) queue: &'a mut Queue<Occurrence>,
+    pub(super) hosts: &'a HostTable,
+    pub(super) queue: &'a mut EventQueue<ScheduledEvent>,
     pub(super) transcript: &'a mut Transcript,
 }
 
-/// The network between the hosts. `Held` is the arrival of a datagram, which a rule can hold back.
+/// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can hold back.
 #[derive(Debug)]
-pub(super) struct Fabric<Held = Occurrence> {
+pub(super) struct Fabric<Held = ScheduledEvent> {
     seed: u64,
-    default_link: Link,
-    links: BTreeMap<(NodeId, NodeId), Link>,
+    default_link: LinkConfig,
+    links: BTreeMap<(NodeId, NodeId), LinkConfig>,
     /// The memory of the links on which the fate of a packet depends on earlier packets.
-    flows: HashMap<(NodeId, NodeId), Flow>,
-    rules: BTreeMap<RuleId, RuleInForce<Held>>,
-    rules_made: usize,
+    flows: HashMap<(NodeId, NodeId), FlowState>,
+    rules: BTreeMap<RuleId, ActiveRule<Held>>,
+    next_rule_id: usize,
     senders: Vec<Sender>,
 }
 
@@ -54,10 +54,10 @@ pub(super) struct Fabric<Held = Occurrence> {
 #[derive(Debug)]
 struct Sender {
     /// The generators for segments of connections.
-    tcp: Dice,
+    tcp: PacketRngs,
     /// The generators for datagrams.
-    udp: Dice,
-    traffic: Traffic,
+    udp: PacketRngs,
+    traffic: NodeTraffic,
 }
 
 /// A packet, as rules and links see it.
@@ -65,14 +65,14 @@ struct Sender {
 pub(super) struct Packet {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    pub(super) protocol: Protocol,
+    pub(super) protocol: IpProtocol,
     /// Its length on the wire, in bytes.
     pub(super) len: usize,
 }
 
 /// The fate of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Outcome {
+pub(super) struct PacketDelivery {
     /// The rule that holds it back.
     pub(super) held_by: Option<RuleId>,
     /// The times at which the packet and its duplicate arrive. `None` stands for a packet that is
@@ -83,14 +83,14 @@ pub(super) struct Outcome {
 // Called by the network, to set the fabric up and to change it.
 impl<Held> Fabric<Held> {
     /// Creates a fabric in which all links are alike.
-    pub(super) fn new(seed: u64, default_link: Link) -> Self {
+    pub(super) fn new(seed: u64, default_link: LinkConfig) -> Self {
         Self {
             seed,
             default_link,
             links: BTreeMap::new(),
             flows: HashMap::default(),
             rules: BTreeMap::new(),
-            rules_made: 0,
+            next_rule_id: 0,
             senders: Vec::new(),
         }
     }
@@ -98,35 +98,35 @@ impl<Held> Fabric<Held> {
     /// Connects the next host. Its random generators have the name of its member.
     pub(super) fn add_host(&mut self, name: &str) {
         self.senders.push(Sender {
-            tcp: Dice::new(self.seed, &format!("tcp of {name}")),
-            udp: Dice::new(self.seed, &format!("udp of {name}")),
-            traffic: Traffic::default(),
+            tcp: PacketRngs::new(self.seed, &format!("tcp of {name}")),
+            udp: PacketRngs::new(self.seed, &format!("udp of {name}")),
+            traffic: NodeTraffic::default(),
         });
     }
 
-    pub(super) fn set_link(&mut self, from: NodeId, to: NodeId, link: Link) {
+    pub(super) fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
         self.links.insert((from, to), link);
     }
 
     /// Activates a rule, behind the rules that are already active.
-    pub(super) fn impose(
+    pub(super) fn add_rule(
         &mut self,
         now: Timestamp,
-        rule: Rule,
+        rule: FaultRule,
         transcript: &mut Transcript,
     ) -> RuleId {
-        let id = RuleId(self.rules_made);
-        self.rules_made += 1;
-        let text = rule.text(&|node| transcript.name_of(node)).into();
+        let id = RuleId(self.next_rule_id);
+        self.next_rule_id += 1;
+        let text = rule.describe(&|node| transcript.name_of(node)).into();
         let nodes = rule.nodes().into();
-        transcript.push(Entry::Fault {
+        transcript.push(TranscriptEntry::Fault {
             at: now,
             fault: id,
             phase: FaultPhase::Begins { nodes, text },
         });
-        let rule = RuleInForce {
+        let rule = ActiveRule {
             rule,
-            chance: Chance::new(self.seed, &format!("rule {}", id.0)),
+            rng: SimRng::new(self.seed, &format!("rule {}", id.0)),
             flows: HashMap::default(),
             held: Vec::new(),
         };
@@ -136,53 +136,53 @@ impl<Held> Fabric<Held> {
 
     /// Ends a rule. Returns its effect, and the datagrams that it held back with the rest of their
     /// way.
-    pub(super) fn lift(
+    pub(super) fn remove_rule(
         &mut self,
         now: Timestamp,
         fault: RuleId,
         transcript: &mut Transcript,
-    ) -> Option<(Effect, Vec<(Duration, Held)>)> {
-        let lifted = self.rules.remove(&fault)?;
-        transcript.push(Entry::Fault {
+    ) -> Option<(FaultEffect, Vec<(Duration, Held)>)> {
+        let removed = self.rules.remove(&fault)?;
+        transcript.push(TranscriptEntry::Fault {
             at: now,
             fault,
             phase: FaultPhase::Ends,
         });
-        Some((lifted.rule.effect, lifted.held))
+        Some((removed.rule.effect, removed.held))
     }
 
     /// Returns the active rules, in the order in which they were imposed.
-    pub(super) fn rules(&self) -> impl Iterator<Item = (RuleId, &Rule)> {
-        self.rules.iter().map(|(id, held)| (*id, &held.rule))
+    pub(super) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
+        self.rules.iter().map(|(id, active)| (*id, &active.rule))
     }
 }
 
 // Called for each packet.
 impl<Held> Fabric<Held> {
     /// Sends a packet on its way.
-    pub(super) fn send(&mut self, now: Timestamp, packet: &Packet) -> Outcome {
-        let mut passage = Passage::new(packet, now);
+    pub(super) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
+        let mut state = PacketState::new(packet, now);
         let mut held_by = None;
         for (id, rule) in &mut self.rules {
-            if rule.treat(packet, &mut passage) {
+            if rule.apply_rule(packet, &mut state) {
                 held_by.get_or_insert(*id);
             }
         }
         let link = self.link(packet.from, packet.to);
         let sender = &mut self.senders[packet.from.index()];
-        let dice = match packet.protocol {
-            Protocol::Tcp => &mut sender.tcp,
-            Protocol::Udp => &mut sender.udp,
+        let rngs = match packet.protocol {
+            IpProtocol::Tcp => &mut sender.tcp,
+            IpProtocol::Udp => &mut sender.udp,
         };
-        if link.remembers() {
+        if link.is_stateful() {
             let flow = self.flows.entry((packet.from, packet.to)).or_default();
-            passage.cross(&link, flow, dice);
+            state.apply_link(&link, flow, rngs);
         } else {
-            passage.cross(&link, &mut Flow::default(), dice);
+            state.apply_link(&link, &mut FlowState::default(), rngs);
         }
-        Outcome {
+        PacketDelivery {
             held_by,
-            ..passage.end(dice)
+            ..state.finish(rngs)
         }
     }
 
@@ -192,7 +192,7 @@ impl<Held> Fabric<Held> {
         &mut self,
         now: Timestamp,
         (from, to): (NodeId, NodeId),
-        (kind, payload): (Kind, Vec<u8>),
+        (kind, payload): (PacketKind, Vec<u8>),
         transcript: &mut Transcript,
     ) -> (
         Option<RuleId>,
@@ -205,36 +205,36 @@ impl<Held> Fabric<Held> {
             &Packet {
                 from,
                 to,
-                protocol: Protocol::Udp,
+                protocol: IpProtocol::Udp,
                 len: len + UDP_HEADERS_LEN,
             },
         );
         let delays = outcome
             .arrivals
             .map(|at| at.map(|at| at.saturating_since(now)));
-        transcript.sent(Sent {
+        transcript.record_sent(SentPacket {
             at: now,
             from,
             to,
             kind,
             len,
-            fate: match outcome.held_by {
-                Some(_) => Fate::Waits,
-                None => Fate::of_copies(delays),
+            outcome: match outcome.held_by {
+                Some(_) => PacketOutcome::Held,
+                None => PacketOutcome::of_copies(delays),
             },
         });
         (outcome.held_by, outcome.copies(payload))
     }
 
     /// Sends a segment with this number of bytes, and repeats its packets until all have arrived.
-    /// Returns when the last byte arrives, or `None` if that takes longer than `patience`. The
+    /// Returns when the last byte arrives, or `None` if that takes longer than `timeout`. The
     /// pause before a packet is sent again doubles each time (RFC 6298 §5.5).
     pub(super) fn send_segment(
         &mut self,
         now: Timestamp,
         (from, to): (NodeId, NodeId),
         len: usize,
-        (retransmit, patience): (Duration, Duration),
+        (retransmit, timeout): (Duration, Duration),
     ) -> Option<Timestamp> {
         let mtu = self.link(from, to).mtu.unwrap_or(MTU);
         let segment_len_max = mtu.max(2 * TCP_HEADERS_LEN) - TCP_HEADERS_LEN;
@@ -244,20 +244,20 @@ impl<Held> Fabric<Held> {
             let packet = Packet {
                 from,
                 to,
-                protocol: Protocol::Tcp,
+                protocol: IpProtocol::Tcp,
                 len: len + TCP_HEADERS_LEN,
             };
-            let (mut late, mut pause) = (Duration::ZERO, retransmit);
+            let (mut late, mut backoff) = (Duration::ZERO, retransmit);
             let arrival = loop {
-                if late >= patience {
+                if late >= timeout {
                     return None;
                 }
                 let outcome = self.send(now, &packet);
                 if let [Some(at), _] = outcome.arrivals {
                     break at + late;
                 }
-                late += pause;
-                pause *= 2;
+                late += backoff;
+                backoff *= 2;
             };
             last = last.max(arrival);
             left -= len;
@@ -268,13 +268,13 @@ impl<Held> Fabric<Held> {
     }
 
     /// Keeps a datagram until an active rule is lifted.
-    pub(super) fn hold(&mut self, rule: RuleId, delay: Duration, held: Held) {
+    pub(super) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Held) {
         if let Some(rule) = self.rules.get_mut(&rule) {
-            rule.held.push((delay, held));
+            rule.held.push((delay, arrival));
         }
     }
 
-    pub(super) fn link(&self, from: NodeId, to: NodeId) -> Link {
+    pub(super) fn link(&self, from: NodeId, to: NodeId) -> LinkConfig {
         let own = self.links.get(&(from, to)).copied();
         own.unwrap_or(self.default_link)
     }
@@ -282,31 +282,33 @@ impl<Held> Fabric<Held> {
     /// Returns whether the rules stop all segments of a connection in this direction.
     pub(super) fn is_stalled(&self, from: NodeId, to: NodeId) -> bool {
         let mut rules = self.rules.values();
-        rules.any(|held| held.rule.stalls(from, to, Protocol::Tcp))
+        rules.any(|active| active.rule.blocks(from, to, IpProtocol::Tcp))
     }
 
     /// Returns whether a firewall refuses connections from one host to another.
     pub(super) fn rejects(&self, from: NodeId, to: NodeId) -> bool {
-        let mut rules = self.rules.values().map(|held| &held.rule);
-        rules.any(|rule| rule.effect == Effect::Reject && rule.is_about(from, to, Protocol::Tcp))
+        let mut rules = self.rules.values().map(|active| &active.rule);
+        rules.any(|rule| {
+            rule.effect == FaultEffect::Reject && rule.matches(from, to, IpProtocol::Tcp)
+        })
     }
 
     /// Draws the pause after which a node repeats a packet that was lost.
     pub(super) fn draw_backoff(&mut self, sender: NodeId, longest: Duration) -> Duration {
-        let dice = &mut self.senders[sender.index()].tcp;
-        Latency::between(Duration::ZERO, longest).draw(&mut dice.again)
+        let rngs = &mut self.senders[sender.index()].tcp;
+        Latency::between(Duration::ZERO, longest).sample(&mut rngs.second_latency)
     }
 
-    pub(super) fn count_sent(&mut self, node: NodeId, kind: Kind, len: usize) {
+    pub(super) fn count_sent(&mut self, node: NodeId, kind: PacketKind, len: usize) {
         self.senders[node.index()].traffic.count_sent(kind, len);
     }
 
-    pub(super) fn traffic(&self, node: NodeId) -> &Traffic {
+    pub(super) fn traffic(&self, node: NodeId) -> &NodeTraffic {
         &self.senders[node.index()].traffic
     }
 }
 
-impl Outcome {
+impl PacketDelivery {
     /// Returns the copies of a datagram that arrive, and when.
     fn copies(&self, payload: Vec<u8>) -> impl Iterator<Item = (Timestamp, Vec<u8>)> + use<> {
         let [first, second] = self.arrivals;
@@ -317,109 +319,115 @@ impl Outcome {
 
 /// An active rule, with its random generator and its memory.
 #[derive(Debug)]
-struct RuleInForce<Held> {
-    rule: Rule,
-    chance: Chance,
-    flows: HashMap<(NodeId, NodeId), Flow>,
+struct ActiveRule<Held> {
+    rule: FaultRule,
+    rng: SimRng,
+    flows: HashMap<(NodeId, NodeId), FlowState>,
     held: Vec<(Duration, Held)>,
 }
 
-impl<Held> RuleInForce<Held> {
+impl<Held> ActiveRule<Held> {
     /// Applies the rule to a packet. Returns whether the packet is held until the rule is lifted.
-    fn treat(&mut self, packet: &Packet, passage: &mut Passage) -> bool {
-        if !self.rule.is_about(packet.from, packet.to, packet.protocol) {
+    fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
+        if !self.rule.matches(packet.from, packet.to, packet.protocol) {
             return false;
         }
-        let mut no_memory = Flow::default();
+        let mut stateless = FlowState::default();
         let flow = match self.rule.effect {
-            Effect::Lose(Loss::Burst { .. }) | Effect::Throttle(_) => {
+            FaultEffect::Lose(LossModel::Burst { .. }) | FaultEffect::Throttle(_) => {
                 self.flows.entry((packet.from, packet.to)).or_default()
             }
-            _ => &mut no_memory,
+            _ => &mut stateless,
         };
-        passage.suffer(self.rule.effect, flow, &mut self.chance);
-        self.rule.effect == Effect::Jam
+        state.apply_effect(self.rule.effect, flow, &mut self.rng);
+        self.rule.effect == FaultEffect::Hold
     }
 }
 
 /// The fate of one packet, as far as rules and link have decided it.
 #[derive(Debug)]
-struct Passage {
+struct PacketState {
     is_lost: bool,
-    is_doubled: bool,
-    is_late: bool,
+    is_duplicated: bool,
+    is_reordered: bool,
     latency: Option<Latency>,
     /// The time at which its last bit has left the queues that it joined.
-    leaves: Timestamp,
+    departs_at: Timestamp,
     len: usize,
-    protocol: Protocol,
+    protocol: IpProtocol,
 }
 
-impl Passage {
+impl PacketState {
     const fn new(packet: &Packet, now: Timestamp) -> Self {
         Self {
             is_lost: false,
-            is_doubled: false,
-            is_late: false,
+            is_duplicated: false,
+            is_reordered: false,
             latency: None,
-            leaves: now,
+            departs_at: now,
             len: packet.len,
             protocol: packet.protocol,
         }
     }
 
     /// Applies one effect to the packet. `flow` is the memory of earlier packets.
-    fn suffer(&mut self, effect: Effect, flow: &mut Flow, chance: &mut Chance) {
+    fn apply_effect(&mut self, effect: FaultEffect, flow: &mut FlowState, rng: &mut SimRng) {
         match effect {
-            Effect::Cut | Effect::Reject => self.is_lost = true,
-            Effect::Delay(latency) => {
+            FaultEffect::Cut | FaultEffect::Reject => self.is_lost = true,
+            FaultEffect::Delay(latency) => {
                 self.latency.get_or_insert(latency);
             }
-            Effect::Duplicate(rate) => self.is_doubled |= chance.happens(rate),
+            FaultEffect::Duplicate(rate) => self.is_duplicated |= rng.random_bool(rate),
             // The fabric holds the packet back.
-            Effect::Jam => {}
-            Effect::Lose(loss) => self.is_lost |= loss.strikes(flow, chance),
-            Effect::Mtu(mtu) => self.is_lost |= self.protocol == Protocol::Udp && self.len > mtu,
-            Effect::Reorder(rate) => self.is_late |= chance.happens(rate),
-            Effect::Throttle(bandwidth) => self.queue(bandwidth, flow),
+            FaultEffect::Hold => {}
+            FaultEffect::Lose(loss) => self.is_lost |= loss.should_drop(flow, rng),
+            FaultEffect::Mtu(mtu) => {
+                self.is_lost |= self.protocol == IpProtocol::Udp && self.len > mtu
+            }
+            FaultEffect::Reorder(rate) => self.is_reordered |= rng.random_bool(rate),
+            FaultEffect::Throttle(bandwidth) => self.enqueue(bandwidth, flow),
         }
     }
 
     /// Joins a queue. A packet that is already lost takes no room in it.
-    fn queue(&mut self, bandwidth: Bandwidth, flow: &mut Flow) {
+    fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut FlowState) {
         if self.is_lost {
             return;
         }
-        let may_wait = self.protocol == Protocol::Tcp;
-        match bandwidth.enqueue(flow, self.leaves, self.len, may_wait) {
-            Some(leaves) => self.leaves = leaves,
+        let may_wait = self.protocol == IpProtocol::Tcp;
+        match bandwidth.enqueue(flow, self.departs_at, self.len, may_wait) {
+            Some(leaves) => self.departs_at = leaves,
             None => self.is_lost = true,
         }
     }
 
-    fn cross(&mut self, link: &Link, flow: &mut Flow, dice: &mut Dice) {
-        self.suffer(Effect::Lose(link.loss), flow, &mut dice.loss);
-        self.suffer(Effect::Duplicate(link.duplicate), flow, &mut dice.double);
-        self.suffer(Effect::Reorder(link.reorder), flow, &mut dice.reorder);
-        self.suffer(Effect::Delay(link.latency), flow, &mut dice.latency);
+    fn apply_link(&mut self, link: &LinkConfig, flow: &mut FlowState, rngs: &mut PacketRngs) {
+        self.apply_effect(FaultEffect::Lose(link.loss), flow, &mut rngs.loss);
+        self.apply_effect(
+            FaultEffect::Duplicate(link.duplicate),
+            flow,
+            &mut rngs.duplicate,
+        );
+        self.apply_effect(FaultEffect::Reorder(link.reorder), flow, &mut rngs.reorder);
+        self.apply_effect(FaultEffect::Delay(link.latency), flow, &mut rngs.latency);
         if let Some(mtu) = link.mtu {
-            self.suffer(Effect::Mtu(mtu), flow, &mut dice.loss);
+            self.apply_effect(FaultEffect::Mtu(mtu), flow, &mut rngs.loss);
         }
         if let Some(bandwidth) = link.bandwidth {
-            self.queue(bandwidth, flow);
+            self.enqueue(bandwidth, flow);
         }
     }
 
     /// Draws the latencies. The first one is also drawn for lost packets, because a loss must not
     /// change the latencies of later packets.
-    fn end(self, dice: &mut Dice) -> Outcome {
-        let latency = self.latency.unwrap_or(Link::LAN.latency);
-        let first = latency.draw(&mut dice.latency);
-        let mut again = |is_due: bool| is_due.then(|| latency.draw(&mut dice.again));
-        let first = first + again(self.is_late).unwrap_or(Duration::ZERO);
-        let second = again(self.is_doubled);
-        let arrival = |delay: Duration| (!self.is_lost).then(|| self.leaves + delay);
-        Outcome {
+    fn finish(self, rngs: &mut PacketRngs) -> PacketDelivery {
+        let latency = self.latency.unwrap_or(LinkConfig::LAN.latency);
+        let first = latency.sample(&mut rngs.latency);
+        let mut again = |is_due: bool| is_due.then(|| latency.sample(&mut rngs.second_latency));
+        let first = first + again(self.is_reordered).unwrap_or(Duration::ZERO);
+        let second = again(self.is_duplicated);
+        let arrival = |delay: Duration| (!self.is_lost).then(|| self.departs_at + delay);
+        PacketDelivery {
             held_by: None,
             arrivals: [arrival(first), second.and_then(arrival)],
         }

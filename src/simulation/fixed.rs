@@ -5,40 +5,40 @@
 //! about 2^-24.
 
 /// A real number with 32 binary places.
-pub(super) type Fixed = i64;
+pub(super) type FixedPoint = i64;
 
 /// One.
-pub(super) const ONE: Fixed = 1 << 32;
+pub(super) const ONE: FixedPoint = 1 << 32;
 /// The natural logarithm of 2.
-pub(super) const LN_2: Fixed = 2_977_044_472;
+pub(super) const LN_2: FixedPoint = 2_977_044_472;
 
 /// The number of binary places of a logarithm or a power that are computed.
-const PLACES: usize = 26;
+const PRECISION_BITS: usize = 26;
 
 /// Returns the binary logarithm of an integer above 0. It is computed bit by bit, because the
 /// square of a number has twice its logarithm.
-pub(super) const fn log2(value: u64) -> Fixed {
+pub(super) const fn log2(value: u64) -> FixedPoint {
     let whole = value.ilog2();
     let mut mantissa = (value as u128) << (63 - whole);
-    let mut result = (whole as Fixed) << 32;
-    let mut place = 1;
-    while place <= PLACES {
+    let mut result = (whole as FixedPoint) << 32;
+    let mut bit = 1;
+    while bit <= PRECISION_BITS {
         mantissa = (mantissa * mantissa) >> 63;
         if mantissa >= 1 << 64 {
             mantissa >>= 1;
-            result += ONE >> place;
+            result += ONE >> bit;
         }
-        place += 1;
+        bit += 1;
     }
     result
 }
 
 /// Returns `value` times two to the power of `exponent`, rounded down, at most [`u64::MAX`].
-pub(super) fn times_power(value: u64, exponent: Fixed) -> u64 {
+pub(super) fn mul_exp2(value: u64, exponent: FixedPoint) -> u64 {
     let (whole, fraction) = (exponent >> 32, exponent & (ONE - 1));
     let mut power: u128 = 1 << 62;
-    for (place, root) in ROOTS.iter().enumerate() {
-        if fraction & (ONE >> (place + 1)) != 0 {
+    for (bit, root) in ROOTS.iter().enumerate() {
+        if fraction & (ONE >> (bit + 1)) != 0 {
             power = (power * *root as u128) >> 62;
         }
     }
@@ -48,22 +48,22 @@ pub(super) fn times_power(value: u64, exponent: Fixed) -> u64 {
 }
 
 /// Returns the product of two real numbers.
-pub(super) const fn mul(one: Fixed, other: Fixed) -> Fixed {
-    ((one as i128 * other as i128) >> 32) as Fixed
+pub(super) const fn mul(one: FixedPoint, other: FixedPoint) -> FixedPoint {
+    ((one as i128 * other as i128) >> 32) as FixedPoint
 }
 
 /// Returns the quotient of two real numbers. The divisor must not be 0.
-pub(super) const fn div(one: Fixed, other: Fixed) -> Fixed {
-    (((one as i128) << 32) / other as i128) as Fixed
+pub(super) const fn div(one: FixedPoint, other: FixedPoint) -> FixedPoint {
+    (((one as i128) << 32) / other as i128) as FixedPoint
 }
 
 /// Two to the power of 1/2, 1/4, 1/8 and so on, with 62 binary places. Each is the square root of
 /// the one before.
-const ROOTS: [u64; PLACES] = {
-    let mut roots = [0; PLACES];
+const ROOTS: [u64; PRECISION_BITS] = {
+    let mut roots = [0; PRECISION_BITS];
     let mut power: u128 = 1 << 63;
     let mut place = 0;
-    while place < PLACES {
+    while place < PRECISION_BITS {
         power = (power << 62).isqrt();
         roots[place] = power as u64;
         place += 1;
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logarithms_are_those_of_the_tables() {
+    fn log2_matches_reference_values() {
         for (value, expected) in [
             (1, 0.0),
             (2, 1.0),
@@ -91,20 +91,20 @@ mod tests {
     }
 
     #[test]
-    fn powers_undo_logarithms_and_saturate() {
+    fn mul_exp2_inverts_log2_and_saturates() {
         for value in [1, 7, 1_000, 123_456, 987_654_321] {
-            let back = times_power(1 << 20, log2(value)) >> 20;
+            let back = mul_exp2(1 << 20, log2(value)) >> 20;
             let error = back.abs_diff(value) as f64 / value as f64;
             assert!(error < 1e-6 || back.abs_diff(value) <= 1, "{value}: {back}");
         }
-        assert_eq!(times_power(1_000, 0), 1_000);
-        assert_eq!(times_power(1_000, -ONE), 500);
-        assert_eq!(times_power(1_000, -200 * ONE), 0);
-        assert_eq!(times_power(1_000, 60 * ONE), u64::MAX);
+        assert_eq!(mul_exp2(1_000, 0), 1_000);
+        assert_eq!(mul_exp2(1_000, -ONE), 500);
+        assert_eq!(mul_exp2(1_000, -200 * ONE), 0);
+        assert_eq!(mul_exp2(1_000, 60 * ONE), u64::MAX);
     }
 
     #[test]
-    fn products_and_quotients_keep_their_places() {
+    fn fixed_point_mul_and_div_keep_scale() {
         assert_eq!(mul(3 * ONE / 2, -4 * ONE), -6 * ONE);
         assert_eq!(div(3 * ONE, 2 * ONE), 3 * ONE / 2);
         assert_eq!(mul(LN_2, div(ONE, LN_2)).abs_diff(ONE) >> 2, 0);

@@ -1,4 +1,4 @@
-//! [`Hosts`]: all nodes, their addresses and their member ids. A [`Host`] is the part of a node
+//! [`HostTable`]: all nodes, their addresses and their member ids. A [`SimHost`] is the part of a node
 //! that outlives its processes.
 
 use std::net::SocketAddr;
@@ -7,35 +7,35 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
-use super::chance::derive;
-use super::clock::{ClockChange, Clocks, NodeClocks};
+use super::chance::derive_seed;
+use super::clock::{ClockChange, ClockSelection, NodeClocks};
 use super::nodes::NodeId;
-use super::process::{Process, ServiceTime};
-use super::tls::Credentials;
+use super::process::{ServiceTime, SimProcess};
+use super::tls::HostCredentials;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::{Common, ContactPoint, Membership, Options};
+use phalanx_protocol::membership::{ContactPoint, Interned, Membership, MembershipOptions};
 use phalanx_protocol::seal::Seed;
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// The table of all nodes.
 #[derive(Debug)]
-pub(super) struct Hosts {
-    hosts: Vec<Host>,
-    addresses: Addresses,
+pub(super) struct HostTable {
+    hosts: Vec<SimHost>,
+    addresses: AddressTable,
     ids: HashMap<Box<str>, NodeId>,
     /// The data that the cores of one run share to save memory.
-    common: Common,
+    interned: Interned,
 }
 
-impl Hosts {
+impl HostTable {
     pub(super) fn new() -> Self {
         Self {
             hosts: Vec::new(),
-            addresses: Addresses::default(),
+            addresses: AddressTable::default(),
             ids: HashMap::default(),
-            common: Common::default(),
+            interned: Interned::default(),
         }
     }
 
@@ -44,31 +44,31 @@ impl Hosts {
     /// # Panics
     ///
     /// If the member id or the address is taken, or only one of `trust` and
-    /// [`Options::certificate`] is given.
+    /// [`MembershipOptions::certificate`] is given.
     pub(super) fn add(
         &mut self,
-        options: Options,
-        trust: Option<Trust>,
+        options: MembershipOptions,
+        trust: Option<TlsContext>,
         contacts: Vec<ContactPoint>,
         (start, service_time): (Timestamp, Duration),
     ) -> NodeId {
         let local = &options.local;
         let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer nodes than 2^32"));
-        assert_tls_is_whole(&options, trust.as_ref());
-        let holder = self.holder(local.advertised);
-        assert!(holder.is_none(), "{} is taken", local.advertised);
-        self.addresses.take(local.advertised, node);
+        assert_tls_is_consistent(&options, trust.as_ref());
+        let owner = self.node_at(local.advertised);
+        assert!(owner.is_none(), "{} is taken", local.advertised);
+        self.addresses.assign(local.advertised, node);
         let taken = self.ids.insert(local.id.as_str().into(), node).is_some();
         assert!(!taken, "member {} is here already", local.id);
-        self.hosts.push(Host {
+        self.hosts.push(SimHost {
             clocks: NodeClocks::new(start),
             is_reachable: true,
             options,
-            credentials: trust.map(|trust| Credentials::new(trust, &self.common)),
+            credentials: trust.map(|trust| HostCredentials::new(trust, &self.interned)),
             contacts,
             service_time: ServiceTime::new(service_time),
-            lives: 0,
-            told: None,
+            starts: 0,
+            events: None,
             process: None,
         });
         node
@@ -82,23 +82,27 @@ impl Hosts {
     pub(super) fn start(&mut self, node: NodeId, now: Timestamp, seed: u64) -> u32 {
         let host = &mut self.hosts[node.index()];
         assert!(host.process.is_none(), "{} is running", host.name());
-        host.lives += 1;
-        let name = format!("life {} of {}", host.lives, host.name());
-        let seed = Seed::new(derive(seed, &name));
+        host.starts += 1;
+        let name = format!("life {} of {}", host.starts, host.name());
+        let seed = Seed::new(derive_seed(seed, &name));
         let wall = host.clocks.wall(now);
         let mut membership = Membership::new(wall, host.options.clone(), seed);
-        membership.share(self.common.clone());
+        membership.share(self.interned.clone());
         membership.join(wall, &host.contacts);
         let anchor = host.clocks.anchor(now);
-        host.process = Some(Process::new(membership, anchor, host.credentials.clone()));
-        host.lives
+        host.process = Some(SimProcess::new(
+            membership,
+            anchor,
+            host.credentials.clone(),
+        ));
+        host.starts
     }
 
     /// Moves a host to another address. A node that had this address is no longer reached there.
     pub(super) fn move_to(&mut self, node: NodeId, addr: SocketAddr) {
         let old = self[node].addr();
-        self.addresses.leave(old, node);
-        self.addresses.take(addr, node);
+        self.addresses.release(old, node);
+        self.addresses.assign(addr, node);
         self[node].options.local.advertised = addr;
     }
 
@@ -107,16 +111,21 @@ impl Hosts {
     /// # Panics
     ///
     /// If a process is running, the member id differs, or only one of `trust` and
-    /// [`Options::certificate`] is given.
-    pub(super) fn configure(&mut self, node: NodeId, options: Options, trust: Option<Trust>) {
+    /// [`MembershipOptions::certificate`] is given.
+    pub(super) fn configure(
+        &mut self,
+        node: NodeId,
+        options: MembershipOptions,
+        trust: Option<TlsContext>,
+    ) {
         let host = &mut self.hosts[node.index()];
         assert!(host.process.is_none(), "{} is running", host.name());
         assert_eq!(options.local.id, host.options.local.id, "another member");
-        assert_tls_is_whole(&options, trust.as_ref());
+        assert_tls_is_consistent(&options, trust.as_ref());
         let advertised = host.addr();
         host.options = options;
         host.options.local.advertised = advertised;
-        host.credentials = trust.map(|trust| Credentials::new(trust, &self.common));
+        host.credentials = trust.map(|trust| HostCredentials::new(trust, &self.interned));
     }
 
     /// Gives other credentials to a host. Its next process will use them.
@@ -124,16 +133,16 @@ impl Hosts {
     /// # Panics
     ///
     /// If the node has no TLS.
-    pub(super) fn set_trust(&mut self, node: NodeId, trust: Trust) {
+    pub(super) fn set_trust(&mut self, node: NodeId, trust: TlsContext) {
         let host = &mut self.hosts[node.index()];
         assert!(host.credentials.is_some(), "{} has no TLS", host.name());
         host.options.certificate = Some((&trust).into());
-        let credentials = Credentials::new(trust, &self.common);
+        let credentials = HostCredentials::new(trust, &self.interned);
         host.credentials = Some(credentials);
     }
 }
 
-impl Hosts {
+impl HostTable {
     pub(super) const fn len(&self) -> usize {
         self.hosts.len()
     }
@@ -143,11 +152,11 @@ impl Hosts {
         (0..self.hosts.len()).filter_map(|index| u32::try_from(index).ok().map(NodeId))
     }
 
-    pub(super) fn process(&self, node: NodeId) -> Option<&Process> {
+    pub(super) fn process(&self, node: NodeId) -> Option<&SimProcess> {
         self[node].process.as_ref()
     }
 
-    pub(super) fn process_mut(&mut self, node: NodeId) -> Option<&mut Process> {
+    pub(super) fn process_mut(&mut self, node: NodeId) -> Option<&mut SimProcess> {
         self[node].process.as_mut()
     }
 
@@ -157,13 +166,13 @@ impl Hosts {
     }
 
     /// Returns the node that is reached at an address.
-    pub(super) fn holder(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.addresses.holder(addr)
+    pub(super) fn node_at(&self, addr: SocketAddr) -> Option<NodeId> {
+        self.addresses.owner(addr)
     }
 
     /// Returns all nodes that are or were reached at an address.
-    pub(super) fn holders_ever(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
-        self.addresses.ever(addr)
+    pub(super) fn nodes_ever_at(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
+        self.addresses.all_owners(addr)
     }
 
     /// Returns whether the settings of two nodes allow them to be members of one cluster.
@@ -175,73 +184,78 @@ impl Hosts {
 
     /// Returns whether two nodes have the same contact points, or one is a contact point of the
     /// other.
-    pub(super) fn are_in_contact(&self, one: NodeId, other: NodeId) -> bool {
+    pub(super) fn share_contact_points(&self, one: NodeId, other: NodeId) -> bool {
         let (one, other) = (&self[one], &self[other]);
-        let leads = |from: &Host, to: &Host| from.contacts.contains(&to.addr().into());
+        let leads = |from: &SimHost, to: &SimHost| from.contacts.contains(&to.addr().into());
         one.contacts == other.contacts || leads(one, other) || leads(other, one)
     }
 }
 
-impl Index<NodeId> for Hosts {
-    type Output = Host;
+impl Index<NodeId> for HostTable {
+    type Output = SimHost;
 
-    fn index(&self, node: NodeId) -> &Host {
+    fn index(&self, node: NodeId) -> &SimHost {
         &self.hosts[node.index()]
     }
 }
 
-impl IndexMut<NodeId> for Hosts {
-    fn index_mut(&mut self, node: NodeId) -> &mut Host {
+impl IndexMut<NodeId> for HostTable {
+    fn index_mut(&mut self, node: NodeId) -> &mut SimHost {
         &mut self.hosts[node.index()]
     }
 }
 
-fn assert_tls_is_whole(options: &Options, trust: Option<&Trust>) {
-    let is_whole = options.certificate.is_some() == trust.is_some();
-    assert!(is_whole, "{}: TLS on both counts", options.local.id);
+fn assert_tls_is_consistent(options: &MembershipOptions, trust: Option<&TlsContext>) {
+    let is_consistent = options.certificate.is_some() == trust.is_some();
+    assert!(is_consistent, "{}: TLS on both counts", options.local.id);
 }
 
 /// One node: the data that outlive its processes, and the running process.
 #[derive(Debug)]
-pub(super) struct Host {
-    options: Options,
+pub(super) struct SimHost {
+    options: MembershipOptions,
     /// The credentials for its next process.
-    credentials: Option<Credentials>,
+    credentials: Option<HostCredentials>,
     contacts: Vec<ContactPoint>,
     /// The time that its processes need for each message.
     pub(super) service_time: ServiceTime,
     /// The number of processes that it has started.
-    pub(super) lives: u32,
+    pub(super) starts: u32,
     pub(super) clocks: NodeClocks,
     /// False after the host has vanished. Otherwise the host answers even without a process.
     pub(super) is_reachable: bool,
     /// The events that its processes have reported to applications, if a test asks for them.
-    told: Option<Vec<(Timestamp, Event)>>,
-    process: Option<Process>,
+    events: Option<Vec<(Timestamp, Event)>>,
+    process: Option<SimProcess>,
 }
 
-impl Host {
+impl SimHost {
     /// Ends the process. Returns it, if one was running.
-    pub(super) const fn end_process(&mut self) -> Option<Process> {
+    pub(super) const fn end_process(&mut self) -> Option<SimProcess> {
         self.process.take()
     }
 
     /// Records an event that a process reports to applications.
-    pub(super) fn tell(&mut self, now: Timestamp, event: Event) {
-        if let Some(told) = &mut self.told {
-            told.push((now, event));
+    pub(super) fn record_event(&mut self, now: Timestamp, event: Event) {
+        if let Some(events) = &mut self.events {
+            events.push((now, event));
         }
     }
 
     /// Returns the events that applications have received since the last call. The first call
     /// starts the recording.
-    pub(super) fn take_told(&mut self) -> Vec<(Timestamp, Event)> {
-        self.told.replace(Vec::new()).unwrap_or_default()
+    pub(super) fn take_events(&mut self) -> Vec<(Timestamp, Event)> {
+        self.events.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Changes the clocks. The timer of the process must be set again, because it follows the
     /// clocks.
-    pub(super) fn change_clocks(&mut self, now: Timestamp, clocks: Clocks, change: ClockChange) {
+    pub(super) fn change_clocks(
+        &mut self,
+        now: Timestamp,
+        clocks: ClockSelection,
+        change: ClockChange,
+    ) {
         self.clocks.change(now, clocks, change);
         if let Some(process) = &mut self.process {
             process.timer = None;
@@ -252,7 +266,10 @@ impl Host {
     /// enough.
     pub(super) fn set_timer(&mut self, now: Timestamp) -> Option<Timestamp> {
         let process = self.process.as_mut()?;
-        let at = self.clocks.when(process.anchor, process.wakeup?)?.max(now);
+        let at = self
+            .clocks
+            .network_time_at(process.anchor, process.wakeup?)?
+            .max(now);
         process.set_timer(at).then_some(at)
     }
 
@@ -266,7 +283,7 @@ impl Host {
     }
 }
 
-impl Host {
+impl SimHost {
     pub(super) const fn addr(&self) -> SocketAddr {
         self.options.local.advertised
     }
@@ -279,12 +296,12 @@ impl Host {
         self.id().as_str()
     }
 
-    pub(super) const fn options(&self) -> &Options {
+    pub(super) const fn options(&self) -> &MembershipOptions {
         &self.options
     }
 
     /// Returns the credentials of the process, or those of the next one if none is running.
-    pub(super) const fn credentials(&self) -> Option<&Credentials> {
+    pub(super) const fn credentials(&self) -> Option<&HostCredentials> {
         match &self.process {
             Some(process) => process.credentials.as_ref(),
             None => self.credentials.as_ref(),
@@ -295,15 +312,15 @@ impl Host {
         self.credentials().is_some()
     }
 
-    pub(super) const fn trust(&self) -> &Trust {
+    pub(super) const fn trust(&self) -> &TlsContext {
         let credentials = self.credentials();
         credentials.expect("only nodes with TLS need it").trust()
     }
 
     /// Returns whether the node, as a listener, asks for certificates.
-    pub(super) fn asks_for_certificate(&self) -> bool {
+    pub(super) fn requests_client_certificate(&self) -> bool {
         self.credentials()
-            .is_some_and(Credentials::asks_for_certificate)
+            .is_some_and(HostCredentials::requests_client_certificate)
     }
 
     /// Returns the time that the wall clock shows.
@@ -314,7 +331,7 @@ impl Host {
     /// Returns the time of the process, or the wall clock if none is running.
     pub(super) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.process {
-            Some(process) => self.clocks.of(process.anchor, now),
+            Some(process) => self.clocks.process_time(process.anchor, now),
             None => self.clocks.wall(now),
         }
     }
@@ -322,41 +339,41 @@ impl Host {
 
 /// Every address that a node has or had.
 #[derive(Debug, Default)]
-struct Addresses(HashMap<SocketAddr, Address>);
+struct AddressTable(HashMap<SocketAddr, AddressOwners>);
 
 #[derive(Debug, Default)]
-struct Address {
-    holder: Option<NodeId>,
-    former: Vec<NodeId>,
+struct AddressOwners {
+    current: Option<NodeId>,
+    previous: Vec<NodeId>,
 }
 
-impl Addresses {
+impl AddressTable {
     /// Gives an address to a node. The previous owner is no longer reached there.
-    fn take(&mut self, addr: SocketAddr, node: NodeId) {
+    fn assign(&mut self, addr: SocketAddr, node: NodeId) {
         let address = self.0.entry(addr).or_default();
-        address.former.extend(address.holder.replace(node));
+        address.previous.extend(address.current.replace(node));
     }
 
     /// Takes an address from a node, if the node is still reached there.
-    fn leave(&mut self, addr: SocketAddr, node: NodeId) {
+    fn release(&mut self, addr: SocketAddr, node: NodeId) {
         if let Some(address) = self.0.get_mut(&addr)
-            && address.holder == Some(node)
+            && address.current == Some(node)
         {
-            address.former.extend(address.holder.take());
+            address.previous.extend(address.current.take());
         }
     }
 
-    fn holder(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.0.get(&addr).and_then(|address| address.holder)
+    fn owner(&self, addr: SocketAddr) -> Option<NodeId> {
+        self.0.get(&addr).and_then(|address| address.current)
     }
 
-    fn ever(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
+    fn all_owners(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
         let address = self.0.get(&addr).into_iter();
         address.flat_map(|address| {
             address
-                .holder
+                .current
                 .into_iter()
-                .chain(address.former.iter().copied())
+                .chain(address.previous.iter().copied())
         })
     }
 }
@@ -366,20 +383,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_leads_to_its_last_holder_and_remembers_the_others() {
+    fn address_table_tracks_current_and_previous_owners() {
         let (a, b) = (NodeId(0), NodeId(1));
         let addr = |host| SocketAddr::from(([10, 0, 0, host], 1));
-        let mut addrs = Addresses::default();
-        addrs.take(addr(1), a);
-        addrs.take(addr(2), b);
-        addrs.take(addr(1), b);
-        assert_eq!(addrs.holder(addr(1)), Some(b));
-        addrs.leave(addr(1), a);
-        assert_eq!(addrs.holder(addr(1)), Some(b));
-        addrs.leave(addr(2), b);
-        assert_eq!(addrs.holder(addr(2)), None);
-        assert_eq!(addrs.ever(addr(1)).collect::<Vec<_>>(), [b, a]);
-        assert_eq!(addrs.ever(addr(2)).collect::<Vec<_>>(), [b]);
-        assert_eq!(addrs.ever(addr(3)).count(), 0);
+        let mut addrs = AddressTable::default();
+        addrs.assign(addr(1), a);
+        addrs.assign(addr(2), b);
+        addrs.assign(addr(1), b);
+        assert_eq!(addrs.owner(addr(1)), Some(b));
+        addrs.release(addr(1), a);
+        assert_eq!(addrs.owner(addr(1)), Some(b));
+        addrs.release(addr(2), b);
+        assert_eq!(addrs.owner(addr(2)), None);
+        assert_eq!(addrs.all_owners(addr(1)).collect::<Vec<_>>(), [b, a]);
+        assert_eq!(addrs.all_owners(addr(2)).collect::<Vec<_>>(), [b]);
+        assert_eq!(addrs.all_owners(addr(3)).count(), 0);
     }
 }

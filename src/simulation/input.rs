@@ -1,66 +1,66 @@
-//! The events of a run: an [`Occurrence`] waits in the queue, and an [`Input`] is given to a node.
+//! The events of a run: an [`ScheduledEvent`] waits in the queue, and an [`NodeInput`] is given to a node.
 
 use std::net::SocketAddr;
 
 use super::nodes::NodeId;
-use super::traffic::Kind;
+use super::traffic::PacketKind;
 use phalanx_gossip::swim::PortState;
-use phalanx_gossip::wire::frame::{Fault, Frame};
-use phalanx_gossip::wire::hello::{Introduction, Side};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::wire::hello::{Side, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId, VerificationId};
 use phalanx_protocol::membership::{ChainId, ContactPoint, FailedHandshake};
 use phalanx_time::Timestamp;
-use phalanx_trust::VerifiedIntroduction;
+use phalanx_trust::VerifiedIdentitySignature;
 
 /// A future event.
 #[derive(Debug)]
-pub(super) enum Occurrence {
+pub(super) enum ScheduledEvent {
     /// The time limit of a dial has passed.
-    ConnectTimeout(ConnectionId),
+    ConnectTimeout(TcpConnectionId),
     /// A node receives an input.
-    Input(NodeId, Input),
+    Input(NodeId, NodeInput),
     /// The SYN of a port check reaches a host.
-    PortCheck(PortCheck),
+    PortCheck(PortCheckSyn),
     /// A segment reaches one end of a connection.
-    Segment(EndId, Segment),
+    Segment(EndpointId, TcpSegment),
     /// A node may have finished the message that it was busy with.
-    Served(NodeId),
+    ServiceDone(NodeId),
     /// The segments to an end may have waited too long for an acknowledgement, since this time.
-    StreamTimeout(EndId, Timestamp),
+    StreamTimeout(EndpointId, Timestamp),
     /// A node may have to be woken.
     Timer(NodeId),
 }
 
 /// An input of a node. It waits while the node is busy or stands still.
 #[derive(Debug)]
-pub(super) enum Input {
+pub(super) enum NodeInput {
     /// The answer to a request of the process with this number. Later processes of the node ignore
     /// it.
-    Answer(u32, Answer),
+    Response(u32, DriverResponse),
     /// A datagram arrives.
     Datagram {
         from: SocketAddr,
-        kind: Kind,
+        kind: PacketKind,
         payload: Vec<u8>,
     },
     /// A segment of a connection arrives.
-    Segment(EndId, Segment),
+    Segment(EndpointId, TcpSegment),
     /// The other end of a connection has acknowledged nothing for too long.
-    TimedOut(EndId),
+    TimedOut(EndpointId),
 }
 
 /// The answer to a request of a process.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum DriverResponse {
     /// The certificates that a member would present were judged.
-    ChainJudged(ChainId, Option<Fault>),
+    ChainVerified(ChainId, Option<PeerCheckFailure>),
     /// A dial has failed, because there is no host at the address, or because a firewall rejects it.
-    NobodyThere(LinkId),
+    DialFailed(LinkId),
     /// The state of a port is known, or the host has not answered in time.
     PortChecked {
         host: Option<NodeId>,
-        number: u64,
+        seq: u64,
         state: PortState,
     },
     /// The addresses of a contact point are known.
@@ -68,14 +68,17 @@ pub(super) enum Answer {
     /// It may be time to remove former trust anchors.
     ReviewTrust,
     /// An introduction is signed.
-    Signed(Box<Introduction>),
+    Signed(Box<SignedIdentity>),
     /// An introduction was verified or rejected.
-    Verified(VerificationId, Result<Box<VerifiedIntroduction>, Code>),
+    Verified(
+        VerificationId,
+        Result<Box<VerifiedIdentitySignature>, RefusalCode>,
+    ),
 }
 
 /// An event of a connection, for the process at one end.
 #[derive(Debug)]
-pub(super) enum StreamEvent {
+pub(super) enum TcpEvent {
     /// A frame has arrived.
     Frame(LinkId, Frame),
     /// The connection is open, lost, or was not made.
@@ -86,11 +89,11 @@ pub(super) enum StreamEvent {
 
 /// The SYN of a node that tests whether a process listens on a host.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PortCheck {
+pub(super) struct PortCheckSyn {
     pub(super) node: NodeId,
     /// The number of the process that asked.
-    pub(super) life: u32,
-    pub(super) number: u64,
+    pub(super) process_number: u32,
+    pub(super) seq: u64,
     pub(super) host: NodeId,
     /// The time at which the node gives up.
     pub(super) deadline: Timestamp,
@@ -98,17 +101,17 @@ pub(super) struct PortCheck {
 
 /// A connection. Its number is its place in the order of dialling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ConnectionId(pub(super) u64);
+pub(super) struct TcpConnectionId(pub(super) u64);
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct EndId {
-    pub(super) connection: ConnectionId,
+pub(super) struct EndpointId {
+    pub(super) connection: TcpConnectionId,
     pub(super) side: Side,
 }
 
-impl EndId {
-    pub(super) const fn dialer(connection: ConnectionId) -> Self {
+impl EndpointId {
+    pub(super) const fn dialer(connection: TcpConnectionId) -> Self {
         Self {
             connection,
             side: Side::Dialer,
@@ -127,25 +130,25 @@ impl EndId {
 
 /// A unit that travels on a connection.
 #[derive(Debug)]
-pub(super) enum Segment {
+pub(super) enum TcpSegment {
     /// The sending end is closed: FIN.
-    End,
+    Fin,
     /// One frame.
-    Frame(Kind, Vec<u8>),
+    Frame(PacketKind, Vec<u8>),
     /// A step of the handshake, and its length in bytes. The drawing in [`tcp`](super::tcp) shows
     /// the steps.
     Handshake(u8, usize),
     /// The listener ends the handshake.
-    Refusal(Code),
+    Refusal(RefusalCode),
     /// The sending end does not exist, or something on the way has reset the connection: RST.
     Reset,
 }
 
-impl Segment {
-    pub(super) const fn kind(&self) -> Kind {
+impl TcpSegment {
+    pub(super) const fn kind(&self) -> PacketKind {
         match self {
             Self::Frame(kind, _) => *kind,
-            Self::End | Self::Handshake(..) | Self::Refusal(_) | Self::Reset => Kind::Control,
+            Self::Fin | Self::Handshake(..) | Self::Refusal(_) | Self::Reset => PacketKind::Control,
         }
     }
 
@@ -154,7 +157,7 @@ impl Segment {
         match self {
             Self::Frame(_, bytes) => bytes.len(),
             Self::Handshake(_, len) => *len,
-            Self::End | Self::Refusal(_) | Self::Reset => 0,
+            Self::Fin | Self::Refusal(_) | Self::Reset => 0,
         }
     }
 }

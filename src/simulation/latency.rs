@@ -4,22 +4,22 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::chance::Chance;
-use super::fixed::{Fixed, LN_2, ONE, div, log2, mul, times_power};
+use super::chance::SimRng;
+use super::fixed::{FixedPoint, LN_2, ONE, div, log2, mul, mul_exp2};
 
 /// The time that a packet takes, in whole microseconds. No draw is longer than
-/// [`Latency::LONGEST`].
+/// [`Latency::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Latency(Shape);
+pub struct Latency(LatencyDistribution);
 
 /// A distribution. Its durations are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shape {
+enum LatencyDistribution {
     /// `spread` is the standard deviation of the binary logarithm.
     LogNormal {
         median: u64,
         p99: u64,
-        spread: Fixed,
+        spread: FixedPoint,
     },
     Uniform {
         min: u64,
@@ -29,7 +29,7 @@ enum Shape {
 
 impl Latency {
     /// The longest latency of any packet: the maximum segment lifetime of RFC 9293 §3.4.2.
-    pub const LONGEST: Duration = Duration::from_secs(120);
+    pub const MAX: Duration = Duration::from_secs(120);
 
     /// Returns a latency that is always the same.
     #[must_use]
@@ -41,7 +41,7 @@ impl Latency {
     #[must_use]
     pub const fn between(min: Duration, max: Duration) -> Self {
         let (min, max) = (micros(min), micros(max));
-        Self(Shape::Uniform {
+        Self(LatencyDistribution::Uniform {
             min,
             max: if max < min { min } else { max },
         })
@@ -53,21 +53,21 @@ impl Latency {
     pub const fn lognormal(median: Duration, p99: Duration) -> Self {
         let (median, p99) = ordered(median, p99);
         let spread = div(log2(p99) - log2(median), NORMAL_P99);
-        Self(Shape::LogNormal {
+        Self(LatencyDistribution::LogNormal {
             median,
             p99,
             spread,
         })
     }
 
-    pub(super) fn draw(self, chance: &mut Chance) -> Duration {
+    pub(super) fn sample(self, rng: &mut SimRng) -> Duration {
         let micros = match self.0 {
-            Shape::LogNormal { median, spread, .. } => {
-                times_power(median, mul(spread, normal(chance)))
+            LatencyDistribution::LogNormal { median, spread, .. } => {
+                mul_exp2(median, mul(spread, normal(rng)))
             }
-            Shape::Uniform { min, max } => chance.between(min, max),
+            LatencyDistribution::Uniform { min, max } => rng.between(min, max),
         };
-        Duration::from_micros(micros).min(Self::LONGEST)
+        Duration::from_micros(micros).min(Self::MAX)
     }
 }
 
@@ -75,17 +75,19 @@ impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = Duration::from_micros;
         match self.0 {
-            Shape::LogNormal { median, p99, .. } => {
+            LatencyDistribution::LogNormal { median, p99, .. } => {
                 write!(f, "{:?}, {:?} at worst in 100", show(median), show(p99))
             }
-            Shape::Uniform { min, max } if min == max => write!(f, "{:?}", show(min)),
-            Shape::Uniform { min, max } => write!(f, "{:?} to {:?}", show(min), show(max)),
+            LatencyDistribution::Uniform { min, max } if min == max => write!(f, "{:?}", show(min)),
+            LatencyDistribution::Uniform { min, max } => {
+                write!(f, "{:?} to {:?}", show(min), show(max))
+            }
         }
     }
 }
 
 /// The 99th percentile of the standard normal distribution.
-const NORMAL_P99: Fixed = 9_991_588_038;
+const NORMAL_P99: FixedPoint = 9_991_588_038;
 
 /// Returns whole microseconds, at most [`u64::MAX`].
 const fn micros(duration: Duration) -> u64 {
@@ -105,10 +107,10 @@ const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
 }
 
 /// Draws from the standard normal distribution, with Marsaglia's polar method.
-fn normal(chance: &mut Chance) -> Fixed {
+fn normal(rng: &mut SimRng) -> FixedPoint {
     loop {
-        let (x, y) = (coordinate(chance), coordinate(chance));
-        let square = |x: Fixed| u128::from(x.unsigned_abs().pow(2));
+        let (x, y) = (coordinate(rng), coordinate(rng));
+        let square = |x: FixedPoint| u128::from(x.unsigned_abs().pow(2));
         // Both coordinates are odd, so this is never 0.
         let Ok(radius) = u64::try_from(square(x) + square(y)) else {
             continue; // outside the circle
@@ -116,14 +118,14 @@ fn normal(chance: &mut Chance) -> Fixed {
         // The root of -2 ln r / r has 24 binary places, because `radius` itself has 64.
         let numerator = 2 * mul(LN_2, 64 * ONE - log2(radius));
         let ratio = (u128::from(numerator.unsigned_abs()) << 80) / u128::from(radius);
-        let root = Fixed::try_from(ratio.isqrt()).expect("59 bits at most");
-        return ((i128::from(x) * i128::from(root)) >> 24) as Fixed;
+        let root = FixedPoint::try_from(ratio.isqrt()).expect("59 bits at most");
+        return ((i128::from(x) * i128::from(root)) >> 24) as FixedPoint;
     }
 }
 
 /// Draws a number between -1 and 1 that is neither -1, 0 nor 1.
-fn coordinate(chance: &mut Chance) -> Fixed {
-    2 * i64::from(chance.bits()) + 1 - ONE
+fn coordinate(rng: &mut SimRng) -> FixedPoint {
+    2 * i64::from(rng.bits()) + 1 - ONE
 }
 
 #[cfg(test)]
@@ -133,9 +135,9 @@ mod tests {
     const DRAWS: usize = 100_000;
 
     fn sorted(latency: Latency) -> Vec<u64> {
-        let mut chance = Chance::new(7, "latency");
+        let mut rng = SimRng::new(7, "latency");
         let mut draws: Vec<_> = (0..DRAWS)
-            .map(|_| micros(latency.draw(&mut chance)))
+            .map(|_| micros(latency.sample(&mut rng)))
             .collect();
         draws.sort_unstable();
         draws
@@ -147,7 +149,7 @@ mod tests {
 
     /// Compares quantiles of 100,000 draws with those of the textbook, in microseconds.
     #[test]
-    fn distributions_have_the_quantiles_they_should() {
+    fn latency_samples_match_expected_quantiles() {
         let quantiles = [0.01, 0.5, 0.99];
         for (latency, expected) in [
             (Latency::constant(ms(3)), [3_000, 3_000, 3_000]),
@@ -171,10 +173,10 @@ mod tests {
 
     /// The first draws of a seed, in microseconds. They must be the same on every machine.
     #[test]
-    fn draws_are_the_same_on_every_machine() {
+    fn latency_samples_match_golden_values() {
         let first = |latency: Latency| {
-            let mut chance = Chance::new(1, "latency");
-            [(); 3].map(|()| micros(latency.draw(&mut chance)))
+            let mut rng = SimRng::new(1, "latency");
+            [(); 3].map(|()| micros(latency.sample(&mut rng)))
         };
         let draws = [
             first(Latency::between(ms(10), ms(20))),
@@ -185,10 +187,10 @@ mod tests {
     }
 
     #[test]
-    fn no_draw_is_longer_than_a_segment_lives() {
+    fn latency_is_capped_at_segment_lifetime() {
         let draws = sorted(Latency::lognormal(ms(100), ms(100_000)));
-        assert_eq!(draws.last(), Some(&micros(Latency::LONGEST)));
+        assert_eq!(draws.last(), Some(&micros(Latency::MAX)));
         let constant = Latency::constant(Duration::MAX);
-        assert_eq!(constant.draw(&mut Chance::new(1, "")), Latency::LONGEST);
+        assert_eq!(constant.sample(&mut SimRng::new(1, "")), Latency::MAX);
     }
 }

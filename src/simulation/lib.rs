@@ -2,31 +2,31 @@
 //!
 //! There are two simulators. A [`Testbed`] runs whole nodes and the programs of users. A [`Network`]
 //! runs the state machine alone, for clusters of up to thousands of nodes, and checks invariants. The
-//! same [`Rule`]s break both.
+//! same [`FaultRule`]s break both.
 //!
 //! # The state machine
 //!
 //! Many nodes run in one thread. Each has the same
 //! [`Membership`](phalanx_protocol::membership::Membership) as in production. A [`Network`] moves
 //! their datagrams and connections. A test adds latency, loss and faults, such as crashes,
-//! restarts, pauses, and [`Rule`]s for partitions.
+//! restarts, pauses, and [`FaultRule`]s for partitions.
 //!
 //! A run depends only on its seed and on what the test does. The same seed gives the same
 //! [`Transcript`], byte for byte. After every event the network checks the invariants, and it stops
-//! the run at the first [`Violation`].
+//! the run at the first [`InvariantViolation`].
 //!
 //! ```
 //! use std::time::Duration;
-//! use phalanx_simulation::{Network, NetworkOptions, Rule};
+//! use phalanx_simulation::{Network, NetworkOptions, FaultRule};
 //!
-//! # fn main() -> Result<(), phalanx_simulation::Violation> {
+//! # fn main() -> Result<(), phalanx_simulation::InvariantViolation> {
 //! let mut network = Network::new(NetworkOptions::default(), 42);
 //! let nodes = network.add_plain_nodes(3);
 //! network.start_all();
 //! network.run_for(Duration::from_secs(5))?;
 //! assert!(network.views_are_complete());
 //!
-//! let cut = network.impose(Rule::partition(&[&nodes[..1], &nodes[1..]]));
+//! let cut = network.impose(FaultRule::partition(&[&nodes[..1], &nodes[1..]]));
 //! network.run_for(Duration::from_secs(30))?;
 //! assert_eq!(network.live_members_seen_by(nodes[0]), 1);
 //!
@@ -69,16 +69,16 @@
 //! | `nodes`, `chance`, `latency` with `fixed`, `link`, `rule`, `clock`, `traffic`, `violation` | values: nodes and sets of them, probabilities, distributions, links, faults, clocks, counters, invariants |
 //! | `transcript` | `Transcript`: what has happened, and the trace hash |
 //! | `input` | the events of a run, and the inputs of nodes |
-//! | `queue` | `Queue`: the events to come, and the virtual time |
+//! | `queue` | `EventQueue`: the events to come, and the virtual time |
 //! | `options` | `NetworkOptions`, and default options for nodes |
 //! | `tls` | `Credentials`: certificates, key and truststore of a node |
 //! | `process` | `Process`: one life of a node, with its core |
-//! | `hosts` | `Hosts`: what outlives processes, with addresses and member ids |
+//! | `hosts` | `HostTable`: what outlives processes, with addresses and member ids |
 //! | `fabric` | `Fabric`: links, active rules, and the fate of each packet |
 //! | `udp` | `Datagrams`: datagrams on their way, and the forgeries of an attacker |
 //! | `connections`, `tcp` | `TcpConnections`: the state of both ends of each; `Tcp`: handshakes, segments, cuts and resets |
 //! | `ports` | how hosts answer a connection that only shows whether a process listens |
-//! | `views`, `invariants` | `Views`: what nodes were told of others; `Judge`: the checks, and what they remember |
+//! | `views`, `invariants` | `Views`: what nodes were told of others; `InvariantChecker`: the checks, and what they remember |
 //! | `world` | `World`: all parts, and the loop |
 //! | `network` | `Network`: what tests call |
 //! | `authority` | certificates for virtual nodes |
@@ -141,22 +141,22 @@ mod views;
 mod violation;
 mod world;
 
-pub use authority::{CertificateAuthority, NodeCertificate, Validity};
-pub use chance::Rate;
-pub use clock::{ClockChange, Clocks};
-pub use invariants::Healing;
+pub use authority::{CertValidity, CertificateAuthority, NodeCertificate};
+pub use chance::Probability;
+pub use clock::{ClockChange, ClockSelection};
+pub use invariants::RecoveryOptions;
 pub use latency::Latency;
-pub use link::{Bandwidth, Link, Loss};
+pub use link::{Bandwidth, LinkConfig, LossModel};
 pub use network::Network;
-pub use nodes::{Groups, NodeId, NodeSet, Path};
+pub use nodes::{LinkSet, NodeGroups, NodeId, NodeSet};
 pub use options::{NetworkOptions, plain_options, tls_options};
-pub use rule::{Effect, Protocol, Rule, RuleId};
-pub use testbed::{Testbed, each_seed};
+pub use rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+pub use testbed::{Testbed, for_each_seed};
 pub use tls::TlsFlights;
-pub use traffic::{Count, Kind, Traffic};
+pub use traffic::{NodeTraffic, PacketKind, TrafficCount};
 pub use transcript::{
-    Activity, Cause, Change, Detail, Entry, Fate, FaultPhase, Refusal, RefusalKind, Sent,
-    Transcript,
+    ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
+    StateChange, Transcript, TranscriptDetail, TranscriptEntry,
 };
-pub use udp::Forgery;
-pub use violation::{Invariant, Violation};
+pub use udp::ForgeryKind;
+pub use violation::{Invariant, InvariantViolation};

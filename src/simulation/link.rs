@@ -1,26 +1,26 @@
-//! [`Link`]: one direction between two nodes, with its latency, losses and bandwidth.
+//! [`LinkConfig`]: one direction between two nodes, with its latency, losses and bandwidth.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::chance::{Chance, Rate};
+use super::chance::{Probability, SimRng};
 use super::latency::Latency;
 use phalanx_time::Timestamp;
 
 /// One direction between two nodes. A [`Rule`](super::Rule) can change it for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Link {
+pub struct LinkConfig {
     /// The time that a packet takes.
     pub latency: Latency,
     /// The packets that are lost. TCP sends them again, so they arrive late. A connection that
     /// waits too long dies.
-    pub loss: Loss,
+    pub loss: LossModel,
     /// The share of datagrams that arrive twice, each copy with its own latency. TCP drops the
     /// second copy.
-    pub duplicate: Rate,
+    pub duplicate: Probability,
     /// The share of packets that take a second latency, so that others overtake them. On a
     /// connection, later segments wait.
-    pub reorder: Rate,
+    pub reorder: Probability,
     /// The bytes that pass in a second, and the bytes that can wait. `None` means no limit.
     pub bandwidth: Option<Bandwidth>,
     /// The longest IP packet that passes, in bytes. Longer datagrams are lost. The model assumes
@@ -28,80 +28,80 @@ pub struct Link {
     pub mtu: Option<usize>,
 }
 
-impl Link {
+impl LinkConfig {
     /// A quiet local network: 0.2 to 1 ms, without losses.
     pub const LAN: Self = Self {
         latency: Latency::between(Duration::from_micros(200), Duration::from_millis(1)),
-        loss: Loss::NONE,
-        duplicate: Rate::NEVER,
-        reorder: Rate::NEVER,
+        loss: LossModel::NONE,
+        duplicate: Probability::NEVER,
+        reorder: Probability::NEVER,
         bandwidth: None,
         mtu: None,
     };
 
     /// Returns whether the fate of a packet depends on earlier packets.
-    pub(super) const fn remembers(&self) -> bool {
-        self.bandwidth.is_some() || matches!(self.loss, Loss::Burst { .. })
+    pub(super) const fn is_stateful(&self) -> bool {
+        self.bandwidth.is_some() || matches!(self.loss, LossModel::Burst { .. })
     }
 }
 
 /// The packets that are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Loss {
+pub enum LossModel {
     /// Packets are lost in bursts, as in the model of Gilbert and Elliott. A path is good or bad,
     /// and can change before each packet.
     Burst {
         /// The probability that a good path turns bad.
-        turns_bad: Rate,
+        turns_bad: Probability,
         /// The probability that a bad path turns good.
-        turns_good: Rate,
+        turns_good: Probability,
         /// The share of packets that are lost while the path is bad. None is lost while it is good.
-        loss_when_bad: Rate,
+        loss_when_bad: Probability,
     },
     /// Each packet is lost with the same probability, independently of earlier packets.
-    Even(Rate),
+    Uniform(Probability),
 }
 
-impl Loss {
+impl LossModel {
     /// No packet is lost.
-    pub const NONE: Self = Self::Even(Rate::NEVER);
+    pub const NONE: Self = Self::Uniform(Probability::NEVER);
 
     /// Returns a loss of `percent` in a hundred. Each packet is lost with the same probability.
     #[must_use]
     pub const fn percent(percent: u32) -> Self {
-        Self::Even(Rate::percent(percent))
+        Self::Uniform(Probability::percent(percent))
     }
 
     /// Returns whether all packets are lost.
     pub(super) fn is_total(self) -> bool {
-        self == Self::Even(Rate::ALWAYS)
+        self == Self::Uniform(Probability::ALWAYS)
     }
 
     /// Draws whether the next packet of a flow is lost.
-    pub(super) fn strikes(self, flow: &mut Flow, chance: &mut Chance) -> bool {
+    pub(super) fn should_drop(self, flow: &mut FlowState, rng: &mut SimRng) -> bool {
         match self {
-            Self::Even(rate) => chance.happens(rate),
+            Self::Uniform(rate) => rng.random_bool(rate),
             Self::Burst {
                 turns_bad,
                 turns_good,
                 loss_when_bad,
             } => {
                 let turns = if flow.is_bad { turns_good } else { turns_bad };
-                flow.is_bad ^= chance.happens(turns);
-                flow.is_bad && chance.happens(loss_when_bad)
+                flow.is_bad ^= rng.random_bool(turns);
+                flow.is_bad && rng.random_bool(loss_when_bad)
             }
         }
     }
 }
 
-impl From<Rate> for Loss {
-    fn from(rate: Rate) -> Self {
-        Self::Even(rate)
+impl From<Probability> for LossModel {
+    fn from(rate: Probability) -> Self {
+        Self::Uniform(rate)
     }
 }
 
-impl fmt::Display for Loss {
+impl fmt::Display for LossModel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Burst {
@@ -112,7 +112,7 @@ impl fmt::Display for Loss {
                 f,
                 "{loss_when_bad} in bursts that begin at {turns_bad} and end at {turns_good}"
             ),
-            Self::Even(rate) => rate.fmt(f),
+            Self::Uniform(rate) => rate.fmt(f),
         }
     }
 }
@@ -132,7 +132,7 @@ impl Bandwidth {
     /// room.
     pub(super) fn enqueue(
         self,
-        flow: &mut Flow,
+        flow: &mut FlowState,
         now: Timestamp,
         len: usize,
         may_wait: bool,
@@ -168,7 +168,7 @@ impl fmt::Display for Bandwidth {
 
 /// The memory of earlier packets in one direction between two nodes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Flow {
+pub(super) struct FlowState {
     /// True during a burst of loss.
     is_bad: bool,
     /// The time at which the last packet in its queue will have left.
@@ -180,8 +180,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn even_loss_has_its_rate_and_short_runs() {
-        let (share, mean_run) = losses(Loss::percent(20));
+    fn uniform_loss_matches_rate_without_bursts() {
+        let (share, mean_run) = losses(LossModel::percent(20));
         assert!((0.19..0.21).contains(&share), "{share}");
         assert!((1.2..1.3).contains(&mean_run), "{mean_run}");
     }
@@ -189,36 +189,36 @@ mod tests {
     /// In the model of Gilbert and Elliott, the path is bad for a share of p / (p + r) of the time,
     /// and for 1 / r packets in a row.
     #[test]
-    fn burst_loss_has_the_same_rate_in_long_runs() {
-        let (share, mean_run) = losses(Loss::Burst {
-            turns_bad: Rate::new(12_500),
-            turns_good: Rate::percent(5),
-            loss_when_bad: Rate::ALWAYS,
+    fn burst_loss_matches_rate_and_burst_length() {
+        let (share, mean_run) = losses(LossModel::Burst {
+            turns_bad: Probability::new(12_500),
+            turns_good: Probability::percent(5),
+            loss_when_bad: Probability::ALWAYS,
         });
         assert!((0.18..0.22).contains(&share), "{share}");
         assert!((18.0..22.0).contains(&mean_run), "{mean_run}");
     }
 
     /// Returns the share of packets that are lost, and the average number that are lost in a row.
-    fn losses(loss: Loss) -> (f64, f64) {
+    fn losses(loss: LossModel) -> (f64, f64) {
         const PACKETS: usize = 200_000;
-        let (mut flow, mut chance) = (Flow::default(), Chance::new(3, "loss"));
-        let fates: Vec<_> = (0..PACKETS)
-            .map(|_| loss.strikes(&mut flow, &mut chance))
+        let (mut flow, mut rng) = (FlowState::default(), SimRng::new(3, "loss"));
+        let drops: Vec<_> = (0..PACKETS)
+            .map(|_| loss.should_drop(&mut flow, &mut rng))
             .collect();
-        let lost = fates.iter().filter(|is_lost| **is_lost).count();
-        let runs = fates.windows(2).filter(|pair| !pair[0] && pair[1]).count();
+        let lost = drops.iter().filter(|is_lost| **is_lost).count();
+        let runs = drops.windows(2).filter(|pair| !pair[0] && pair[1]).count();
         (lost as f64 / PACKETS as f64, lost as f64 / runs as f64)
     }
 
     #[test]
-    fn a_queue_delays_each_behind_the_other_and_turns_away_what_finds_no_room() {
+    fn bandwidth_queue_delays_packets_and_drops_overflow() {
         let bandwidth = Bandwidth {
             bits_per_second: 8_000_000, // one byte per microsecond
             queue: 2_500,
         };
         let now = Timestamp::from_secs(1);
-        let mut flow = Flow::default();
+        let mut flow = FlowState::default();
         for (after, len, may_wait, left_after) in [
             (0, 1_000, false, Some(1_000)),
             (0, 1_000, false, Some(2_000)),

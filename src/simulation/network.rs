@@ -6,25 +6,27 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::clock::{ClockChange, Clocks};
-use super::input::{Answer, Input, Occurrence, Segment};
-use super::invariants::{Healing, check, compatible_groups, nobody_flaps};
-use super::link::Link;
+use super::clock::{ClockChange, ClockSelection};
+use super::input::{DriverResponse, NodeInput, ScheduledEvent, TcpSegment};
+use super::invariants::{RecoveryOptions, check, compatible_groups, views_stay_stable};
+use super::link::LinkConfig;
 use super::nodes::NodeId;
 use super::options::{NetworkOptions, plain_options};
-use super::rule::{Effect, Rule, RuleId};
-use super::tcp::Resume;
-use super::traffic::Traffic;
-use super::transcript::{Activity, Transcript};
-use super::udp::Forgery;
-use super::violation::Violation;
+use super::rule::{FaultEffect, FaultRule, RuleId};
+use super::tcp::ResumeMode;
+use super::traffic::NodeTraffic;
+use super::transcript::{ProcessState, Transcript};
+use super::udp::ForgeryKind;
+use super::violation::InvariantViolation;
 use super::world::World;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
-use phalanx_protocol::membership::{Changed, ContactPoint, DatagramError, Membership, Options};
+use phalanx_protocol::membership::{
+    ContactPoint, DatagramError, EnvironmentChange, Membership, MembershipOptions,
+};
 use phalanx_time::{Timestamp, WallClock};
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// Nodes on a virtual network in virtual time. See the [module](super).
 #[derive(Debug)]
@@ -44,22 +46,22 @@ impl Network {
 
     /// Adds a node at the address that it advertises. It does not run yet.
     ///
-    /// With TLS, `trust` has the node's credentials and truststore, and [`Options::certificate`]
+    /// With TLS, `trust` has the node's credentials and truststore, and [`MembershipOptions::certificate`]
     /// must be the hash of the same certificate. Its key must make signatures of one length, as
     /// Ed25519 and RSA do and ECDSA does not. Otherwise transcripts are not repeatable.
     ///
     /// # Panics
     ///
     /// If the member id or the address is taken, or only one of `trust` and
-    /// [`Options::certificate`] is given.
+    /// [`MembershipOptions::certificate`] is given.
     pub fn add_node(
         &mut self,
-        options: Options,
-        trust: Option<Trust>,
+        options: MembershipOptions,
+        trust: Option<TlsContext>,
         contacts: Vec<ContactPoint>,
     ) -> NodeId {
         let world = &mut self.world;
-        world.transcript.name(&options.local.id);
+        world.transcript.add_node(&options.local.id);
         world.fabric.add_host(options.local.id.as_str());
         let start = (world.options.start, world.options.service_time);
         world.hosts.add(options, trust, contacts, start)
@@ -81,14 +83,14 @@ impl Network {
     }
 
     /// Sets the link of one direction between two nodes.
-    pub fn set_link(&mut self, from: NodeId, to: NodeId, link: Link) {
+    pub fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
         self.world.fabric.set_link(from, to, link);
     }
 
     /// Returns the events that a node has reported to applications since the last call, each with
     /// its time. The first call returns nothing, and starts the recording.
-    pub fn take_told(&mut self, node: NodeId) -> Vec<(Timestamp, Event)> {
-        self.world.hosts[node].take_told()
+    pub fn take_events(&mut self, node: NodeId) -> Vec<(Timestamp, Event)> {
+        self.world.hosts[node].take_events()
     }
 }
 
@@ -98,12 +100,12 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// The first [`Violation`] of an invariant. It stops the run for good.
-    pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
+    /// The first [`InvariantViolation`] of an invariant. It stops the run for good.
+    pub fn run_for(&mut self, duration: Duration) -> Result<(), InvariantViolation> {
         let end = self.now() + duration;
         while self.world.step(end) {}
-        self.world.halt(end);
-        self.world.judge.violation().cloned().map_or(Ok(()), Err)
+        self.world.advance_to(end);
+        self.world.checker.violation().cloned().map_or(Ok(()), Err)
     }
 
     /// Lets time pass until `is_done` returns true, or until `limit` has passed. Returns how long
@@ -118,7 +120,7 @@ impl Network {
         limit: Duration,
         step: Duration,
         is_done: impl Fn(&Self) -> bool,
-    ) -> Result<Option<Duration>, Violation> {
+    ) -> Result<Option<Duration>, InvariantViolation> {
         let start = self.now();
         while !is_done(self) {
             let passed = self.now().saturating_since(start);
@@ -154,7 +156,8 @@ impl Network {
     /// Kills a process. Its kernel closes its connections, and the process sends nothing more.
     pub fn crash(&mut self, node: NodeId) {
         if self.is_running(node) {
-            self.world.note(node, Some(Activity::Down), "crashes");
+            self.world
+                .record_node_event(node, Some(ProcessState::Down), "crashes");
             self.world.end_process(node);
         }
     }
@@ -163,7 +166,8 @@ impl Network {
     /// nothing until the node is started again.
     pub fn vanish(&mut self, node: NodeId) {
         if self.is_running(node) {
-            self.world.note(node, Some(Activity::Down), "vanishes");
+            self.world
+                .record_node_event(node, Some(ProcessState::Down), "vanishes");
             self.world.vanish(node);
         }
     }
@@ -180,7 +184,8 @@ impl Network {
     pub fn restart_at(&mut self, node: NodeId, addr: SocketAddr) {
         self.crash(node);
         self.world.hosts.move_to(node, addr);
-        self.world.note(node, None, &format!("moves to {addr}"));
+        self.world
+            .record_node_event(node, None, &format!("moves to {addr}"));
         self.start(node);
     }
 
@@ -191,8 +196,9 @@ impl Network {
         let deadline = now + self.world.options.leave_timeout;
         if let Some(process) = self.world.hosts.process_mut(node) {
             process.membership.leave(now, deadline);
-            self.world.note(node, None, "is asked to leave");
-            self.world.settle(node);
+            self.world
+                .record_node_event(node, None, "is asked to leave");
+            self.world.run_to_quiescence(node);
         }
     }
 
@@ -201,10 +207,16 @@ impl Network {
     /// # Panics
     ///
     /// If the node is running, the member id differs, or only one of `trust` and
-    /// [`Options::certificate`] is given.
-    pub fn configure(&mut self, node: NodeId, options: Options, trust: Option<Trust>) {
+    /// [`MembershipOptions::certificate`] is given.
+    pub fn configure(
+        &mut self,
+        node: NodeId,
+        options: MembershipOptions,
+        trust: Option<TlsContext>,
+    ) {
         self.world.hosts.configure(node, options, trust);
-        self.world.note(node, None, "is given other settings");
+        self.world
+            .record_node_event(node, None, "is given other settings");
     }
 
     /// Gives a node other credentials and another truststore. A running process keeps its present
@@ -213,9 +225,10 @@ impl Network {
     /// # Panics
     ///
     /// If the node has no TLS.
-    pub fn set_trust(&mut self, node: NodeId, trust: Trust) {
+    pub fn set_trust(&mut self, node: NodeId, trust: TlsContext) {
         self.world.hosts.set_trust(node, trust);
-        self.world.note(node, None, "is given other certificates");
+        self.world
+            .record_node_event(node, None, "is given other certificates");
     }
 
     /// Gives a node other certificate files. A running process loads them at once, as in
@@ -225,16 +238,16 @@ impl Network {
     /// # Panics
     ///
     /// If the node has no TLS.
-    pub fn renew_certificate(&mut self, node: NodeId, trust: Trust, overlap: Duration) {
+    pub fn renew_certificate(&mut self, node: NodeId, trust: TlsContext, overlap: Duration) {
         self.set_trust(node, trust.clone());
         let host = &self.world.hosts[node];
         let date = host.wall_clock(self.now());
         let now = self.world.time_at(node);
         if let Some(process) = self.world.hosts.process_mut(node) {
-            process.load(now, trust, (date, overlap));
-            self.world.settle(node);
+            process.reload_certificates(now, trust, (date, overlap));
+            self.world.run_to_quiescence(node);
             self.world
-                .answer(node, DEFAULT_RELOAD_INTERVAL, Answer::ReviewTrust);
+                .respond_after(node, DEFAULT_RELOAD_INTERVAL, DriverResponse::ReviewTrust);
         }
     }
 }
@@ -243,23 +256,23 @@ impl Network {
 impl Network {
     /// Activates a rule, behind the rules that are already active. All rules take part. The first
     /// one that sets a latency decides the latency.
-    pub fn impose(&mut self, rule: Rule) -> RuleId {
+    pub fn add_rule(&mut self, rule: FaultRule) -> RuleId {
         let now = self.now();
         let world = &mut self.world;
-        world.fabric.impose(now, rule, &mut world.transcript)
+        world.fabric.add_rule(now, rule, &mut world.transcript)
     }
 
     /// Ends a rule. Connections that waited go on, and held datagrams are delivered.
-    pub fn lift(&mut self, rule: RuleId) {
+    pub fn remove_rule(&mut self, rule: RuleId) {
         let now = self.now();
         let world = &mut self.world;
-        let lifted = world.fabric.lift(now, rule, &mut world.transcript);
-        let Some((effect, datagrams)) = lifted else {
+        let removed = world.fabric.remove_rule(now, rule, &mut world.transcript);
+        let Some((effect, datagrams)) = removed else {
             return;
         };
         world.resume_connections(match effect {
-            Effect::Jam => Resume::AtOnce,
-            _ => Resume::AfterBackoff,
+            FaultEffect::Hold => ResumeMode::Immediately,
+            _ => ResumeMode::AfterBackoff,
         });
         for (delay, arrival) in datagrams {
             world.queue.push(now + delay, arrival);
@@ -268,15 +281,16 @@ impl Network {
 
     /// Changes the clocks of a node. A jump of the wall clock affects a running process only when
     /// it checks the dates of certificates.
-    pub fn set_clock(&mut self, node: NodeId, clocks: Clocks, change: ClockChange) {
-        self.world.note(node, None, &format!("{clocks} {change}"));
+    pub fn set_clock(&mut self, node: NodeId, clocks: ClockSelection, change: ClockChange) {
+        self.world
+            .record_node_event(node, None, &format!("{clocks} {change}"));
         let now = self.now();
         self.world.hosts[node].change_clocks(now, clocks, change);
         self.world.set_timer(node);
-        let shows = self.world.hosts[node].wall_clock(now);
+        let reading = self.world.hosts[node].wall_clock(now);
         self.command(node, |membership, now| {
-            let clock = WallClock::new(now, shows);
-            membership.handle_changed(now, Changed::WallClock(clock));
+            let clock = WallClock::new(now, reading);
+            membership.handle_environment_change(now, EnvironmentChange::WallClock(clock));
         });
     }
 
@@ -285,7 +299,7 @@ impl Network {
     pub fn slow(&mut self, node: NodeId, factor: u32) {
         self.world.hosts[node].service_time.factor = factor;
         self.world
-            .note(node, None, &format!("is slowed {factor} times"));
+            .record_node_event(node, None, &format!("is slowed {factor} times"));
     }
 
     /// Pauses a process, as SIGSTOP does. Its messages wait in its sockets. When these are full,
@@ -293,7 +307,8 @@ impl Network {
     pub fn pause(&mut self, node: NodeId) {
         if let Some(process) = self.world.hosts.process_mut(node) {
             process.processor.pause();
-            self.world.note(node, Some(Activity::Still), "stands still");
+            self.world
+                .record_node_event(node, Some(ProcessState::Still), "stands still");
         }
     }
 
@@ -305,7 +320,8 @@ impl Network {
         let Some(is_behind) = resumed else {
             return;
         };
-        self.world.note(node, Some(Activity::Up), "goes on");
+        self.world
+            .record_node_event(node, Some(ProcessState::Up), "goes on");
         match is_behind {
             true => self.world.serve(node),
             false => self.world.wake(node),
@@ -319,8 +335,8 @@ impl Network {
         if let Some(process) = self.world.hosts.process_mut(node) {
             process.processor.block();
             process.membership.handle_blocked(now, true);
-            self.world.note(node, None, "blocks");
-            self.world.settle(node);
+            self.world.record_node_event(node, None, "blocks");
+            self.world.run_to_quiescence(node);
         }
     }
 
@@ -331,34 +347,40 @@ impl Network {
         let Some(process) = self.world.hosts.process_mut(node) else {
             return;
         };
-        let Some(held) = process.processor.unblock() else {
+        let Some(outputs) = process.processor.unblock() else {
             return;
         };
         process.membership.handle_blocked(now, false);
-        self.world.note(node, None, "no longer blocks");
-        for output in held {
-            self.world.carry_out(node, output);
+        self.world.record_node_event(node, None, "no longer blocks");
+        for output in outputs {
+            self.world.handle_output(node, output);
         }
-        self.world.settle(node);
+        self.world.run_to_quiescence(node);
         self.world.wake(node);
         self.world.serve(node);
     }
 
     /// Resets all connections of a node at both ends, like a firewall that loses its state.
     pub fn reset_connections(&mut self, node: NodeId) {
-        self.end_connections(node, "has all its connections reset", || Segment::Reset);
+        self.end_connections(node, "has all its connections reset", || TcpSegment::Reset);
     }
 
     /// Closes all connections of a node at both ends, like a proxy beside the node that restarts.
     pub fn restart_proxy(&mut self, node: NodeId) {
-        self.end_connections(node, "has its proxy restarted", || Segment::End);
+        self.end_connections(node, "has its proxy restarted", || TcpSegment::Fin);
     }
 
-    fn end_connections(&mut self, node: NodeId, remark: &'static str, end: fn() -> Segment) {
-        self.world.note(node, None, remark);
+    fn end_connections(
+        &mut self,
+        node: NodeId,
+        description: &'static str,
+        end: fn() -> TcpSegment,
+    ) {
+        self.world.record_node_event(node, None, description);
         for to in self.world.tcp.ends_of(node) {
-            if let Some((_, holder)) = self.world.tcp.nodes_if_open(to) {
-                self.world.give(holder, Input::Segment(to, end()));
+            if let Some((_, owner)) = self.world.tcp.nodes_if_open(to) {
+                self.world
+                    .enqueue_input(owner, NodeInput::Segment(to, end()));
             }
         }
     }
@@ -366,10 +388,10 @@ impl Network {
     /// Makes an attacker send a datagram to a node. If the attacker replays or changes a member's
     /// datagram, it also uses the address of that member. It has heard datagrams only with
     /// [`NetworkOptions::eavesdrop`].
-    pub fn send_forged(&mut self, to: NodeId, forgery: Forgery) {
-        if let Some(input) = self.world.datagrams.forge(forgery) {
+    pub fn send_forged(&mut self, to: NodeId, forgery: ForgeryKind) {
+        if let Some(input) = self.world.udp.forge(forgery) {
             let now = self.now();
-            self.world.queue.push(now, Occurrence::Input(to, input));
+            self.world.queue.push(now, ScheduledEvent::Input(to, input));
         }
     }
 
@@ -378,7 +400,7 @@ impl Network {
     pub fn heal(&mut self) {
         let rules = self.world.fabric.rules().map(|(id, _)| id);
         for rule in rules.collect::<Vec<_>>() {
-            self.lift(rule);
+            self.remove_rule(rule);
         }
         for node in self.nodes() {
             self.resume(node);
@@ -394,33 +416,38 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// The first [`Violation`] of a safety invariant, or of a liveness invariant that did not hold
+    /// The first [`InvariantViolation`] of a safety invariant, or of a liveness invariant that did not hold
     /// in time.
-    pub fn heal_and_judge(&mut self, healing: &Healing) -> Result<Duration, Violation> {
+    pub fn heal_and_check(
+        &mut self,
+        recovery: &RecoveryOptions,
+    ) -> Result<Duration, InvariantViolation> {
         self.heal();
-        let groups = match &healing.groups {
+        let groups = match &recovery.groups {
             Some(groups) => groups.clone(),
             None => compatible_groups(&self.world.hosts),
         };
-        let judge = |network: &Self| {
+        let check_liveness = |network: &Self| {
             let world = &network.world;
-            check(&world.hosts, world.judge.views(), &groups)
+            check(&world.hosts, world.checker.views(), &groups)
         };
         // A large cluster is checked less often, because the cost of a check grows with the square
         // of the number of nodes.
         let is_large = self.world.hosts.len() > 200;
         let step = Duration::from_millis(if is_large { 1_000 } else { 100 });
-        let took = self.run_until(healing.within, step, |network| judge(network).is_ok())?;
+        let took = self.run_until(recovery.timeout, step, |network| {
+            check_liveness(network).is_ok()
+        })?;
         let Some(took) = took else {
-            let finding = judge(self).expect_err("it was not well a moment ago");
-            return Err(self.world.stop(finding));
+            let failure = check_liveness(self).expect_err("it was not well a moment ago");
+            return Err(self.world.stop(failure));
         };
         let before = self.transcript().changes_len();
-        self.run_for(healing.quiet)?;
+        self.run_for(recovery.stable_for)?;
         let first = self.world.hosts.nodes().next();
-        match nobody_flaps(self.transcript(), before, first) {
+        match views_stay_stable(self.transcript(), before, first) {
             Ok(()) => Ok(took),
-            Err(finding) => Err(self.world.stop(finding)),
+            Err(failure) => Err(self.world.stop(failure)),
         }
     }
 }
@@ -437,9 +464,9 @@ impl Network {
         let now = self.world.time_at(node);
         let process = self.world.hosts.process_mut(node)?;
         let outcome = command(&mut process.membership, now);
-        self.world.judge.is_commanded = true;
-        self.world.settle(node);
-        self.world.judge.is_commanded = false;
+        self.world.checker.is_handling_command = true;
+        self.world.run_to_quiescence(node);
+        self.world.checker.is_handling_command = false;
         Some(outcome)
     }
 
@@ -460,12 +487,12 @@ impl Network {
         from: SocketAddr,
         payload: &[u8],
     ) -> Option<Result<(), DatagramError>> {
-        self.world.judge.teller = self.world.hosts.holder(from);
-        let taken = self.command(node, |membership, now| {
+        self.world.checker.sender = self.world.hosts.node_at(from);
+        let result = self.command(node, |membership, now| {
             membership.handle_datagram(now, from, payload)
         });
-        self.world.judge.teller = None;
-        taken
+        self.world.checker.sender = None;
+        result
     }
 }
 
@@ -512,14 +539,14 @@ impl Network {
     /// heard of the other node or does not run.
     #[must_use]
     pub fn state_seen_by(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
-        self.world.judge.views().state(observer, subject)
+        self.world.checker.views().state(observer, subject)
     }
 
     /// Returns the number of live members in a node's view, itself included, or 0 if the node does
     /// not run.
     #[must_use]
     pub fn live_members_seen_by(&self, observer: NodeId) -> usize {
-        let others = self.world.judge.views().live(observer);
+        let others = self.world.checker.views().live(observer);
         usize::from(self.is_running(observer)) + others
     }
 
@@ -533,18 +560,18 @@ impl Network {
             observer == subject || state == Some(MemberState::Alive)
         };
         // The numbers are compared first, because that is cheap.
-        let numbers_agree =
+        let counts_agree =
             |observer: &NodeId| self.live_members_seen_by(*observer) == running.len();
-        let holds_all = |observer: &NodeId| {
+        let sees_all = |observer: &NodeId| {
             let mut subjects = running.iter();
             subjects.all(|subject| is_alive(*observer, *subject))
         };
-        running.iter().all(numbers_agree) && running.iter().all(holds_all)
+        running.iter().all(counts_agree) && running.iter().all(sees_all)
     }
 
     /// Returns the traffic that a node has sent in all its runs.
     #[must_use]
-    pub fn traffic(&self, node: NodeId) -> &Traffic {
+    pub fn traffic(&self, node: NodeId) -> &NodeTraffic {
         self.world.fabric.traffic(node)
     }
 

@@ -1,4 +1,4 @@
-//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`Groups`] and [`Path`].
+//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`NodeGroups`] and [`LinkSet`].
 
 use std::collections::BTreeSet;
 
@@ -56,23 +56,23 @@ impl From<NodeId> for NodeSet {
 
 /// Any number of groups of nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Groups(Vec<NodeSet>);
+pub struct NodeGroups(Vec<NodeSet>);
 
-impl Groups {
+impl NodeGroups {
     /// Creates groups from lists of nodes.
     #[must_use]
     pub fn new(groups: &[&[NodeId]]) -> Self {
         groups.iter().map(|group| NodeSet::from(*group)).collect()
     }
 
-    fn share(&self, one: NodeId, other: NodeId) -> bool {
+    fn share_group(&self, one: NodeId, other: NodeId) -> bool {
         self.0
             .iter()
             .any(|group| group.contains(one) && group.contains(other))
     }
 }
 
-impl FromIterator<NodeSet> for Groups {
+impl FromIterator<NodeSet> for NodeGroups {
     fn from_iter<T: IntoIterator<Item = NodeSet>>(groups: T) -> Self {
         Self(groups.into_iter().collect())
     }
@@ -81,10 +81,10 @@ impl FromIterator<NodeSet> for Groups {
 /// A set of directed pairs of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Path {
+pub enum LinkSet {
     /// The paths between nodes that share no group. A node in two groups is a bridge, and a node in
     /// no group is alone.
-    Across(Groups),
+    Across(NodeGroups),
     /// Every path.
     All,
     /// The paths in both directions between the nodes of two sets.
@@ -104,7 +104,7 @@ pub enum Path {
     Pairs(BTreeSet<(NodeId, NodeId)>),
 }
 
-impl Path {
+impl LinkSet {
     /// Returns the nodes that the path names, or none if it covers most of the network.
     pub(super) fn nodes(&self) -> NodeSet {
         match self {
@@ -121,9 +121,9 @@ impl Path {
 
     /// Returns whether the path leads from one node to another.
     #[must_use]
-    pub fn has(&self, from: NodeId, to: NodeId) -> bool {
+    pub fn contains(&self, from: NodeId, to: NodeId) -> bool {
         match self {
-            Self::Across(groups) => from != to && !groups.share(from, to),
+            Self::Across(groups) => from != to && !groups.share_group(from, to),
             Self::All => true,
             Self::Between(one, other) => {
                 one.contains(from) && other.contains(to) || one.contains(to) && other.contains(from)
@@ -140,14 +140,14 @@ impl Path {
 }
 
 /// A function that returns the name of a node.
-pub(super) type Name<'n> = &'n dyn Fn(NodeId) -> &'n str;
+pub(super) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 
 /// The most names that a list shows.
 const NAMES_MAX: usize = 8;
 
 impl NodeSet {
     /// Returns the names of the nodes. A long list has only the first names.
-    fn text(&self, name: Name<'_>) -> String {
+    fn describe(&self, name: NodeNameFn<'_>) -> String {
         let names: Vec<_> = self.iter().map(name).collect();
         match names.len() {
             ..=NAMES_MAX => names.join(", "),
@@ -156,12 +156,12 @@ impl NodeSet {
     }
 }
 
-impl Path {
+impl LinkSet {
     /// Returns the path in words.
-    pub(super) fn text(&self, name: Name<'_>) -> String {
-        let of = |nodes: &NodeSet| nodes.text(name);
+    pub(super) fn describe(&self, name: NodeNameFn<'_>) -> String {
+        let of = |nodes: &NodeSet| nodes.describe(name);
         match self {
-            Self::Across(Groups(groups)) => {
+            Self::Across(NodeGroups(groups)) => {
                 let groups: Vec<_> = groups.iter().map(of).collect();
                 format!("between {}", groups.join(" | "))
             }
@@ -194,63 +194,63 @@ mod tests {
 
     /// The expected answers of a path for the pairs A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
     #[test]
-    fn paths_have_the_pairs_that_they_name() {
+    fn link_set_contains_expected_pairs() {
         let set = |nodes: &[NodeId]| NodeSet::from(nodes);
         let pairs = [(A, B), (B, A), (A, Z), (Z, A), (B, Z), (Z, B), (A, A)];
         for (path, expected) in [
-            (Path::All, [true; 7]),
+            (LinkSet::All, [true; 7]),
             (
-                Path::Across(Groups::new(&[&[A, Z], &[B, Z]])),
+                LinkSet::Across(NodeGroups::new(&[&[A, Z], &[B, Z]])),
                 [true, true, false, false, false, false, false],
             ),
             (
-                Path::Across(Groups::new(&[&[A, B]])),
+                LinkSet::Across(NodeGroups::new(&[&[A, B]])),
                 [false, false, true, true, true, true, false],
             ),
             (
-                Path::Between(set(&[A]), set(&[B, C])),
+                LinkSet::Between(set(&[A]), set(&[B, C])),
                 [true, true, false, false, false, false, false],
             ),
             (
-                Path::OneWay {
+                LinkSet::OneWay {
                     from: set(&[A]),
                     to: set(&[B, Z]),
                 },
                 [true, false, true, false, false, false, false],
             ),
             (
-                Path::Into(set(&[B])),
+                LinkSet::Into(set(&[B])),
                 [true, false, false, false, false, true, false],
             ),
             (
-                Path::OutOf(set(&[B])),
+                LinkSet::OutOf(set(&[B])),
                 [false, true, false, false, true, false, false],
             ),
             (
-                Path::Pairs(BTreeSet::from([(Z, A)])),
+                LinkSet::Pairs(BTreeSet::from([(Z, A)])),
                 [false, false, false, true, false, false, false],
             ),
         ] {
-            let has = pairs.map(|(from, to)| path.has(from, to));
+            let has = pairs.map(|(from, to)| path.contains(from, to));
             assert_eq!(has, expected, "{path:?}");
         }
     }
 
     #[test]
-    fn a_path_in_words_names_a_few_nodes_and_counts_many() {
+    fn link_set_description_truncates_long_lists() {
         const NAMES: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
         let set = |range: std::ops::Range<u32>| range.map(NodeId).collect::<NodeSet>();
         let groups = [set(0..2), set(2..4)].into_iter().collect();
         for (path, expected) in [
-            (Path::Across(groups), "between a, b | c, d"),
-            (Path::Into(set(0..8)), "into a, b, c, d, e, f, g, h"),
+            (LinkSet::Across(groups), "between a, b | c, d"),
+            (LinkSet::Into(set(0..8)), "into a, b, c, d, e, f, g, h"),
             (
-                Path::OutOf(set(0..10)),
+                LinkSet::OutOf(set(0..10)),
                 "out of a, b, c, d, e, f, g, h, … (10)",
             ),
-            (Path::Pairs([(A, B), (C, A)].into()), "on a → b, c → a"),
+            (LinkSet::Pairs([(A, B), (C, A)].into()), "on a → b, c → a"),
         ] {
-            assert_eq!(path.text(&|node| NAMES[node.index()]), expected);
+            assert_eq!(path.describe(&|node| NAMES[node.index()]), expected);
         }
     }
 }

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::latency::Latency;
-use super::link::Link;
-use super::transcript::Detail;
+use super::link::LinkConfig;
+use super::transcript::TranscriptDetail;
 use phalanx_gossip::member::{MemberId, Metadata, Role};
-use phalanx_gossip::swim::Params;
-use phalanx_protocol::admission::DialBack;
-use phalanx_protocol::membership::{LocalMember, Options};
+use phalanx_gossip::swim::SwimConfig;
+use phalanx_protocol::admission::DialBackPolicy;
+use phalanx_protocol::membership::{LocalMember, MembershipOptions};
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// The options of a virtual network.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct NetworkOptions {
     /// The time at which every run starts. Certificates must be valid then.
     pub start: Timestamp,
     /// The link of each direction without a link of its own.
-    pub link: Link,
+    pub link: LinkConfig,
     /// The time that a dial waits for an answer.
     pub connect_timeout: Duration,
     /// The time that the sender on a connection waits for an acknowledgement before it gives up.
@@ -37,7 +37,7 @@ pub struct NetworkOptions {
     /// [`Network::send_forged`](super::Network::send_forged) can then repeat and change them.
     pub eavesdrop: bool,
     /// The level of detail of the transcript.
-    pub detail: Detail,
+    pub detail: TranscriptDetail,
 }
 
 impl Default for NetworkOptions {
@@ -45,7 +45,7 @@ impl Default for NetworkOptions {
     fn default() -> Self {
         Self {
             start: Timestamp::from_secs(1_800_000_000),
-            link: Link::LAN,
+            link: LinkConfig::LAN,
             connect_timeout: Duration::from_secs(5),
             stream_timeout: Duration::from_secs(20),
             leave_timeout: Duration::from_secs(5),
@@ -53,7 +53,7 @@ impl Default for NetworkOptions {
             service_time: Duration::ZERO,
             signing: Latency::between(Duration::from_micros(200), Duration::from_millis(2)),
             eavesdrop: false,
-            detail: Detail::default(),
+            detail: TranscriptDetail::default(),
         }
     }
 }
@@ -61,9 +61,9 @@ impl Default for NetworkOptions {
 /// Returns the default options of a plaintext node. Its member id and address are derived from
 /// `number`. The first address is 10.0.0.0:26502.
 #[must_use]
-pub fn plain_options(number: u32) -> Options {
+pub fn plain_options(number: u32) -> MembershipOptions {
     let [_, b, c, d] = number.to_be_bytes();
-    Options {
+    MembershipOptions {
         local: LocalMember {
             id: MemberId::new(&number.to_string()).expect("digits"),
             role: Role::Broker,
@@ -76,15 +76,15 @@ pub fn plain_options(number: u32) -> Options {
         cluster: "zeebe-cluster".to_owned(),
         cluster_id: None,
         certificate: None,
-        params: Params::lan(),
+        params: SwimConfig::lan(),
         handshake_timeout: Duration::from_secs(10),
-        dial_back: DialBack::Any,
+        dial_back: DialBackPolicy::Any,
         key_rotation: None,
         join_retry_refused: false,
-        ready_apart: false,
+        ready_on_tls_mismatch: false,
         ready_members: 1,
         token: None,
-        expired_member: phalanx_protocol::membership::ExpiredMember::Keep,
+        expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
         trust_age_max: None,
         voters: Vec::new(),
     }
@@ -92,11 +92,11 @@ pub fn plain_options(number: u32) -> Options {
 
 /// Returns the same options with TLS, for a node with the credentials in `trust`.
 #[must_use]
-pub fn tls_options(number: u32, trust: &Trust) -> Options {
+pub fn tls_options(number: u32, trust: &TlsContext) -> MembershipOptions {
     let plain = plain_options(number);
-    Options {
+    MembershipOptions {
         certificate: Some(trust.into()),
-        params: Params {
+        params: SwimConfig {
             tagged: true,
             ..plain.params
         },

@@ -1,4 +1,4 @@
-//! The answers of hosts to a [`PortCheck`], a TCP connection that only shows whether a process
+//! The answers of hosts to a [`PortCheckSyn`], a TCP connection that only shows whether a process
 //! listens.
 //!
 //! ```text
@@ -13,87 +13,89 @@
 
 use std::net::SocketAddr;
 
-use super::fabric::Medium;
-use super::input::{Answer, Input, Occurrence, PortCheck};
+use super::fabric::NetContext;
+use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
 use super::nodes::NodeId;
-use super::tcp::{RETRANSMIT_FIRST, reaches};
-use super::traffic::Kind;
-use super::transcript::{Fate, Sent};
+use super::tcp::{SYN_RETRANSMIT_TIMEOUT, is_path_open};
+use super::traffic::PacketKind;
+use super::transcript::{PacketOutcome, SentPacket};
 use phalanx_gossip::swim::{PORT_CHECK_TIMEOUT, PortState};
 use phalanx_time::Timestamp;
 
-impl PortCheck {
+impl PortCheckSyn {
     /// Sends the SYN of a node. The node always gets exactly one answer.
-    pub(super) fn begin(medium: &mut Medium<'_>, node: NodeId, number: u64, addr: SocketAddr) {
-        let (now, life) = (medium.queue.now(), medium.hosts[node].lives);
+    pub(super) fn begin(net: &mut NetContext<'_>, node: NodeId, seq: u64, addr: SocketAddr) {
+        let (now, process_number) = (net.queue.now(), net.hosts[node].starts);
         let deadline = now + PORT_CHECK_TIMEOUT;
-        let Some(host) = medium.hosts.holder(addr) else {
-            let answer = Answer::PortChecked {
+        let Some(host) = net.hosts.node_at(addr) else {
+            let response = DriverResponse::PortChecked {
                 host: None,
-                number,
-                state: PortState::Silent,
+                seq,
+                state: PortState::NoResponse,
             };
-            let input = Input::Answer(life, answer);
-            return medium.queue.push(deadline, Occurrence::Input(node, input));
+            let input = NodeInput::Response(process_number, response);
+            return net.queue.push(deadline, ScheduledEvent::Input(node, input));
         };
         let check = Self {
             node,
-            life,
-            number,
+            process_number,
+            seq,
             host,
             deadline,
         };
-        if medium.fabric.rejects(node, host) {
-            return check.answer(medium, now, PortState::Refused);
+        if net.fabric.rejects(node, host) {
+            return check.respond(net, now, PortState::Refused);
         }
-        match check.send(medium, (node, host)) {
-            Some(at) => medium.queue.push(at, Occurrence::PortCheck(check)),
-            None => check.answer(medium, deadline, PortState::Silent),
+        match check.send(net, (node, host)) {
+            Some(at) => net.queue.push(at, ScheduledEvent::PortCheck(check)),
+            None => check.respond(net, deadline, PortState::NoResponse),
         }
     }
 
     /// Handles the SYN at the host, whose kernel answers at once.
-    pub(super) fn arrive(self, medium: &mut Medium<'_>) {
-        let host = &medium.hosts[self.host];
+    pub(super) fn arrive(self, net: &mut NetContext<'_>) {
+        let host = &net.hosts[self.host];
         let state = match host.is_reachable {
-            true if medium.hosts.process(self.host).is_some() => PortState::Open,
+            true if net.hosts.process(self.host).is_some() => PortState::Open,
             true => PortState::Refused,
-            false => return self.answer(medium, self.deadline, PortState::Silent),
+            false => return self.respond(net, self.deadline, PortState::NoResponse),
         };
-        match self.send(medium, (self.host, self.node)) {
-            Some(at) => self.answer(medium, at, state),
-            None => self.answer(medium, self.deadline, PortState::Silent),
+        match self.send(net, (self.host, self.node)) {
+            Some(at) => self.respond(net, at, state),
+            None => self.respond(net, self.deadline, PortState::NoResponse),
         }
     }
 
     /// Sends a segment. Returns when it arrives, or `None` if that is too late.
-    fn send(self, medium: &mut Medium<'_>, (from, to): (NodeId, NodeId)) -> Option<Timestamp> {
-        let now = medium.queue.now();
-        let waits = (RETRANSMIT_FIRST, PORT_CHECK_TIMEOUT);
-        let at = match reaches(medium, from, to) {
-            true => medium.fabric.send_segment(now, (from, to), 0, waits),
+    fn send(self, net: &mut NetContext<'_>, (from, to): (NodeId, NodeId)) -> Option<Timestamp> {
+        let now = net.queue.now();
+        let timeouts = (SYN_RETRANSMIT_TIMEOUT, PORT_CHECK_TIMEOUT);
+        let at = match is_path_open(net, from, to) {
+            true => net.fabric.send_segment(now, (from, to), 0, timeouts),
             false => None,
         };
         let at = at.filter(|at| *at <= self.deadline);
-        medium.fabric.count_sent(from, Kind::Control, 0);
-        medium.transcript.sent(Sent {
+        net.fabric.count_sent(from, PacketKind::Control, 0);
+        net.transcript.record_sent(SentPacket {
             at: now,
             from,
             to,
-            kind: Kind::Control,
+            kind: PacketKind::Control,
             len: 0,
-            fate: at.map_or(Fate::Lost, |at| Fate::Arrives(at.saturating_since(now))),
+            outcome: at.map_or(PacketOutcome::Lost, |at| {
+                PacketOutcome::Arrives(at.saturating_since(now))
+            }),
         });
         at
     }
 
-    fn answer(self, medium: &mut Medium<'_>, at: Timestamp, state: PortState) {
-        let answer = Answer::PortChecked {
+    fn respond(self, net: &mut NetContext<'_>, at: Timestamp, state: PortState) {
+        let response = DriverResponse::PortChecked {
             host: Some(self.host),
-            number: self.number,
+            seq: self.seq,
             state,
         };
-        let input = Input::Answer(self.life, answer);
-        medium.queue.push(at, Occurrence::Input(self.node, input));
+        let input = NodeInput::Response(self.process_number, response);
+        net.queue.push(at, ScheduledEvent::Input(self.node, input));
     }
 }

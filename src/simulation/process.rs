@@ -1,8 +1,8 @@
-//! [`Process`]: one run of a node. It drives the node's core, as a node's driver does in
+//! [`SimProcess`]: one run of a node. It drives the node's core, as a node's driver does in
 //! production.
 //!
 //! The world gives the process its inputs, and carries out its requests. The process owns its core
-//! and its [`Processor`]. The processor decides how fast messages are processed, and how the
+//! and its [`InputProcessor`]. The processor decides how fast messages are processed, and how the
 //! process behaves in these states:
 //!
 //! | | messages | timers | sends |
@@ -17,16 +17,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::clock::Anchor;
-use super::input::{Answer, Input, Segment, StreamEvent};
-use super::tls::Credentials;
-use phalanx_gossip::wire::refusal::Code;
+use super::clock::ClockAnchor;
+use super::input::{DriverResponse, NodeInput, TcpEvent, TcpSegment};
+use super::tls::HostCredentials;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
-use phalanx_node::succession::Succession;
+use phalanx_node::succession::CertRotation;
 use phalanx_protocol::admission::LinkChange;
 use phalanx_protocol::membership::{Membership, Output};
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// The bytes that the kernel counts against a receive buffer in addition to the payload. They were
 /// measured on Linux with datagrams of 400 bytes.
@@ -34,12 +34,12 @@ const DATAGRAM_OVERHEAD: usize = 404;
 
 /// One run of a node.
 #[derive(Debug)]
-pub(super) struct Process {
+pub(super) struct SimProcess {
     pub(super) membership: Membership,
-    pub(super) processor: Processor,
+    pub(super) processor: InputProcessor,
     /// The values of its clocks at its start, from which it computes the time.
-    pub(super) anchor: Anchor,
-    pub(super) credentials: Option<Credentials>,
+    pub(super) anchor: ClockAnchor,
+    pub(super) credentials: Option<HostCredentials>,
     /// The time at which the core wants to be woken, by the clock of the process.
     pub(super) wakeup: Option<Timestamp>,
     /// The time at which the queue will wake the process, by the clock of the network. It is no
@@ -50,15 +50,15 @@ pub(super) struct Process {
     pub(super) is_ending: bool,
 }
 
-impl Process {
+impl SimProcess {
     pub(super) fn new(
         membership: Membership,
-        anchor: Anchor,
-        credentials: Option<Credentials>,
+        anchor: ClockAnchor,
+        credentials: Option<HostCredentials>,
     ) -> Self {
         Self {
             membership,
-            processor: Processor::default(),
+            processor: InputProcessor::default(),
             anchor,
             credentials,
             wakeup: None,
@@ -68,70 +68,79 @@ impl Process {
     }
 
     /// Reports an event of a connection to the core.
-    pub(super) fn handle_stream(&mut self, now: Timestamp, event: StreamEvent) {
+    pub(super) fn handle_stream(&mut self, now: Timestamp, event: TcpEvent) {
         match event {
             // The core itself refuses a node that breaks the protocol.
-            StreamEvent::Frame(link, frame) => {
+            TcpEvent::Frame(link, frame) => {
                 let _ = self.membership.handle_frame(now, link, frame);
             }
-            StreamEvent::Link(link, change) => self.membership.handle_link(now, link, change),
-            StreamEvent::Refused(refused) => self.membership.handle_refused(now, refused),
+            TcpEvent::Link(link, change) => self.membership.handle_link(now, link, change),
+            TcpEvent::Refused(refused) => self.membership.handle_refused(now, refused),
         }
     }
 
     /// Gives the core the answer to one of its requests.
-    pub(super) fn handle_answer(&mut self, now: Timestamp, answer: Answer) {
+    pub(super) fn handle_response(&mut self, now: Timestamp, response: DriverResponse) {
         let membership = &mut self.membership;
-        match answer {
-            Answer::ChainJudged(id, fault) => membership.handle_chain_judged(now, id, fault),
-            Answer::NobodyThere(link) => {
-                membership.handle_link(now, link, LinkChange::Failed(Code::Unreachable));
+        match response {
+            DriverResponse::ChainVerified(id, fault) => {
+                membership.handle_chain_verified(now, id, fault)
             }
-            Answer::PortChecked { number, state, .. } => {
-                membership.handle_port(now, number, state);
+            DriverResponse::DialFailed(link) => {
+                membership.handle_link(now, link, LinkChange::Failed(RefusalCode::Unreachable));
             }
-            Answer::Resolved(point, addrs) => membership.handle_resolved(now, &point, &addrs),
-            Answer::ReviewTrust => {}
-            Answer::Signed(introduction) => {
+            DriverResponse::PortChecked { seq, state, .. } => {
+                membership.handle_port(now, seq, state);
+            }
+            DriverResponse::Resolved(point, addrs) => {
+                membership.handle_resolved(now, &point, &addrs)
+            }
+            DriverResponse::ReviewTrust => {}
+            DriverResponse::Signed(identity) => {
                 if let Some(credentials) = &mut self.credentials {
-                    credentials.present(&introduction);
+                    credentials.present(&identity);
                 }
-                membership.handle_signed(now, *introduction);
+                membership.handle_signed(now, *identity);
             }
-            Answer::Verified(id, outcome) => {
+            DriverResponse::Verified(id, outcome) => {
                 membership.handle_verified(now, id, outcome.map(|verified| *verified));
             }
         }
     }
 
     /// Loads new certificate files, as a node does in production.
-    pub(super) fn load(&mut self, now: Timestamp, files: Trust, date: (Timestamp, Duration)) {
+    pub(super) fn reload_certificates(
+        &mut self,
+        now: Timestamp,
+        files: TlsContext,
+        date: (Timestamp, Duration),
+    ) {
         let members: Vec<_> = self.membership.certificates().all().cloned().collect();
-        let succession = self.succession();
-        succession.replace(files, &members, date);
-        let offer = succession.offer(date.0, DEFAULT_RELOAD_INTERVAL);
-        self.membership.reload_trust(now);
+        let rotation = self.cert_rotation();
+        rotation.replace(files, &members, date);
+        let offer = rotation.offer(date.0, DEFAULT_RELOAD_INTERVAL);
+        self.membership.reload_tls(now);
         self.membership.offer_certificate(now, offer);
     }
 
     /// Drops former trust anchors that no member needs. Returns whether some are left.
     pub(super) fn review_trust(&mut self, now: Timestamp, date: Timestamp) -> bool {
         let members: Vec<_> = self.membership.certificates().all().cloned().collect();
-        let succession = self.succession();
-        let review = succession.review(&members, date);
-        let has_changed = succession.take_review(review, date);
-        let has_former = succession.former_ends().is_some();
+        let rotation = self.cert_rotation();
+        let review = rotation.review(&members, date);
+        let has_changed = rotation.apply_review(review, date);
+        let has_previous = rotation.overlap_deadline().is_some();
         if has_changed {
-            self.membership.reload_trust(now);
+            self.membership.reload_tls(now);
         }
-        has_former
+        has_previous
     }
 
-    fn succession(&mut self) -> &mut Succession {
+    fn cert_rotation(&mut self) -> &mut CertRotation {
         let credentials = self.credentials.as_mut();
         credentials
             .expect("only nodes with TLS need it")
-            .succession()
+            .cert_rotation()
     }
 
     /// Sets the timer, unless a timer that fires no later is already set. Returns whether it was
@@ -146,29 +155,32 @@ impl Process {
 
     /// Handles a timer that fires. Returns whether the process must be woken. It must not if
     /// another timer has replaced this one, or if no timers fire in its present state.
-    pub(super) fn take_timer(&mut self, now: Timestamp) -> bool {
-        self.timer.take_if(|timer| *timer == now).is_some() && self.processor.has_time()
+    pub(super) fn handle_timer(&mut self, now: Timestamp) -> bool {
+        self.timer.take_if(|timer| *timer == now).is_some() && self.processor.timers_enabled()
     }
 }
 
 /// The time that a node needs for each message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ServiceTime {
-    pub(super) each: Duration,
+    pub(super) per_message: Duration,
     pub(super) factor: u32,
 }
 
 impl ServiceTime {
-    pub(super) const fn new(each: Duration) -> Self {
-        Self { each, factor: 1 }
+    pub(super) const fn new(per_message: Duration) -> Self {
+        Self {
+            per_message,
+            factor: 1,
+        }
     }
 
     /// Returns the time that an input takes. Only datagrams and frames take any time, because the
     /// kernel or another thread does the rest.
-    pub(super) fn of(self, input: &Input) -> Duration {
+    pub(super) fn for_input(self, input: &NodeInput) -> Duration {
         match input {
-            Input::Datagram { .. } | Input::Segment(_, Segment::Frame(..)) => {
-                self.each.saturating_mul(self.factor)
+            NodeInput::Datagram { .. } | NodeInput::Segment(_, TcpSegment::Frame(..)) => {
+                self.per_message.saturating_mul(self.factor)
             }
             _ => Duration::ZERO,
         }
@@ -177,8 +189,8 @@ impl ServiceTime {
 
 /// The input that a process works on, and the inputs that wait.
 #[derive(Debug, Default)]
-pub(super) struct Processor {
-    inbox: VecDeque<Input>,
+pub(super) struct InputProcessor {
+    inbox: VecDeque<NodeInput>,
     datagram_bytes: usize,
     /// The time at which the process is done with the first input in `inbox`, if it has begun with
     /// it.
@@ -187,10 +199,10 @@ pub(super) struct Processor {
     /// The number of inputs that still wait since a pause. Timers fire after them.
     backlog: usize,
     blocked: bool,
-    held: Vec<Output>,
+    blocked_outputs: Vec<Output>,
 }
 
-impl Processor {
+impl InputProcessor {
     /// Pauses the process.
     pub(super) const fn pause(&mut self) {
         self.paused = true;
@@ -224,11 +236,11 @@ impl Processor {
             return None;
         }
         self.blocked = false;
-        Some(std::mem::take(&mut self.held))
+        Some(std::mem::take(&mut self.blocked_outputs))
     }
 
     /// Holds back an output that a blocked process wants to send. Returns any other output.
-    pub(super) fn hold_back(&mut self, output: Output) -> Option<Output> {
+    pub(super) fn defer_if_blocked(&mut self, output: Output) -> Option<Output> {
         let sends = matches!(
             output,
             Output::CheckPort { .. }
@@ -238,15 +250,15 @@ impl Processor {
                 | Output::Transmit { .. }
         );
         if sends && self.blocked {
-            self.held.push(output);
+            self.blocked_outputs.push(output);
             return None;
         }
         Some(output)
     }
 
     /// Queues an input, unless it is a datagram that finds no room.
-    pub(super) fn push(&mut self, input: Input, receive_buffer: usize) {
-        let bytes = buffered(&input);
+    pub(super) fn push(&mut self, input: NodeInput, receive_buffer: usize) {
+        let bytes = buffered_len(&input);
         if bytes == 0 || self.datagram_bytes + bytes <= receive_buffer {
             self.datagram_bytes += bytes;
             self.inbox.push_back(input);
@@ -261,11 +273,11 @@ impl Processor {
     ) -> Option<Timestamp> {
         let is_free = !self.paused && !self.blocked && self.done_at.is_none();
         let next = self.inbox.front().filter(|_| is_free)?;
-        let takes = service_time.of(next);
-        if !takes.is_zero() {
-            self.done_at = Some(now + takes);
+        let duration = service_time.for_input(next);
+        if !duration.is_zero() {
+            self.done_at = Some(now + duration);
         }
-        Some(now + takes)
+        Some(now + duration)
     }
 
     /// Returns whether the process is done with an input now. A pause or a block cancels the
@@ -274,10 +286,10 @@ impl Processor {
         self.done_at == Some(now)
     }
 
-    pub(super) fn pop(&mut self) -> Option<Input> {
+    pub(super) fn pop(&mut self) -> Option<NodeInput> {
         self.done_at = None;
         let input = self.inbox.pop_front()?;
-        self.datagram_bytes -= buffered(&input);
+        self.datagram_bytes -= buffered_len(&input);
         Some(input)
     }
 
@@ -296,7 +308,7 @@ impl Processor {
     }
 
     /// Returns whether timers fire.
-    pub(super) const fn has_time(&self) -> bool {
+    pub(super) const fn timers_enabled(&self) -> bool {
         !self.paused && self.backlog == 0
     }
 
@@ -312,9 +324,9 @@ impl Processor {
 }
 
 /// Returns the bytes that an input takes in the receive buffer.
-fn buffered(input: &Input) -> usize {
+fn buffered_len(input: &NodeInput) -> usize {
     match input {
-        Input::Datagram { payload, .. } => payload.len() + DATAGRAM_OVERHEAD,
+        NodeInput::Datagram { payload, .. } => payload.len() + DATAGRAM_OVERHEAD,
         _ => 0,
     }
 }
@@ -322,24 +334,24 @@ fn buffered(input: &Input) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::traffic::Kind;
+    use crate::traffic::PacketKind;
 
-    fn datagram(number: u8) -> Input {
-        Input::Datagram {
+    fn datagram(number: u8) -> NodeInput {
+        NodeInput::Datagram {
             from: ([10, 0, 0, number], 26_502).into(),
-            kind: Kind::Garbled,
+            kind: PacketKind::Malformed,
             payload: vec![number; 96],
         }
     }
 
     #[test]
-    fn a_full_buffer_keeps_the_oldest_and_has_room_again_once_one_is_taken() {
-        let mut processor = Processor::default();
+    fn full_receive_buffer_drops_newest_datagrams() {
+        let mut processor = InputProcessor::default();
         for number in 1..=4 {
             processor.push(datagram(number), 1_000);
         }
         let mut firsts = || match processor.pop() {
-            Some(Input::Datagram { payload, .. }) => payload[0],
+            Some(NodeInput::Datagram { payload, .. }) => payload[0],
             _ => 0,
         };
         assert_eq!([firsts(), firsts(), firsts()], [1, 2, 0]);

@@ -1,4 +1,4 @@
-//! [`Queue`]: the events to come, and the virtual time, which jumps from each event to the next.
+//! [`EventQueue`]: the events to come, and the virtual time, which jumps from each event to the next.
 //!
 //! Events are ordered by time. Events of the same microsecond keep the order in which they were
 //! queued.
@@ -19,36 +19,36 @@ const BUCKETS: u64 = 4_096;
 /// The binary logarithm of a bucket's length in microseconds.
 const BUCKET_BITS: u32 = 8;
 
-/// The time of an event, its number, and its place in [`Queue::events`]. Later events have higher
+/// The time of an event, its number, and its place in [`EventQueue::events`]. Later events have higher
 /// numbers.
-type Entry = Reverse<(Timestamp, u64, u32)>;
+type HeapEntry = Reverse<(Timestamp, u64, u32)>;
 
 /// The events to come, and the virtual time.
 #[derive(Debug)]
-pub(super) struct Queue<T> {
+pub(super) struct EventQueue<T> {
     now: Timestamp,
     /// The bucket whose turn it is, counted from the beginning of time.
-    turn: u64,
+    current_bucket: u64,
     /// The events up to the end of this bucket.
-    current: BinaryHeap<Entry>,
+    current: BinaryHeap<HeapEntry>,
     /// The buckets after it.
-    near: Vec<Vec<Entry>>,
+    near: Vec<Vec<HeapEntry>>,
     /// The events after these buckets.
-    far: BinaryHeap<Entry>,
+    far: BinaryHeap<HeapEntry>,
     events: Vec<Option<T>>,
     /// The free places in `events`.
     free: Vec<u32>,
     pushed: u64,
 }
 
-impl<T> Queue<T> {
+impl<T> EventQueue<T> {
     /// Creates an empty queue. The virtual time begins at `start`.
     pub(super) fn new(start: Timestamp) -> Self {
         Self {
             now: start,
-            turn: 0,
+            current_bucket: 0,
             current: BinaryHeap::new(),
-            near: vec![Vec::new(); place(BUCKETS - 1) + 1],
+            near: vec![Vec::new(); wheel_index(BUCKETS - 1) + 1],
             far: BinaryHeap::new(),
             events: Vec::new(),
             free: Vec::new(),
@@ -62,18 +62,18 @@ impl<T> Queue<T> {
     }
 
     /// Adds an event that happens at this time.
-    pub(super) fn push(&mut self, at: Timestamp, what: T) {
+    pub(super) fn push(&mut self, at: Timestamp, event: T) {
         let free = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
             u32::try_from(self.events.len() - 1).expect("fewer events than 2^32")
         });
-        self.events[free as usize] = Some(what);
+        self.events[free as usize] = Some(event);
         self.pushed += 1;
         let (bucket, entry) = (bucket(at), Reverse((at, self.pushed, free)));
-        if bucket <= self.turn {
+        if bucket <= self.current_bucket {
             self.current.push(entry);
-        } else if bucket < self.turn + BUCKETS {
-            self.near[place(bucket)].push(entry);
+        } else if bucket < self.current_bucket + BUCKETS {
+            self.near[wheel_index(bucket)].push(entry);
         } else {
             self.far.push(entry);
         }
@@ -82,16 +82,16 @@ impl<T> Queue<T> {
     /// Removes the next event, and moves the time to it, unless it happens later than `limit`.
     pub(super) fn pop(&mut self, limit: Timestamp) -> Option<(Timestamp, T)> {
         if self.current.is_empty() {
-            self.take_turn();
+            self.advance_bucket();
         }
-        let Reverse((at, _, place)) = *self.current.peek()?;
+        let Reverse((at, _, slot)) = *self.current.peek()?;
         if at > limit {
             return None;
         }
         self.current.pop();
         self.now = at;
-        self.free.push(place);
-        Some((at, self.events[place as usize].take()?))
+        self.free.push(slot);
+        Some((at, self.events[slot as usize].take()?))
     }
 
     /// Moves the time to `end`, because nothing happens until then.
@@ -100,17 +100,17 @@ impl<T> Queue<T> {
     }
 
     /// Goes on to the bucket of the next event.
-    fn take_turn(&mut self) {
+    fn advance_bucket(&mut self) {
         let far = self.far.peek().map(|Reverse((at, ..))| bucket(*at));
-        let mut near = self.turn + 1..self.turn + BUCKETS;
-        let near = near.find(|bucket| !self.near[place(*bucket)].is_empty());
-        let Some(turn) = far.into_iter().chain(near).min() else {
+        let mut near = self.current_bucket + 1..self.current_bucket + BUCKETS;
+        let near = near.find(|bucket| !self.near[wheel_index(*bucket)].is_empty());
+        let Some(next) = far.into_iter().chain(near).min() else {
             return;
         };
-        self.turn = turn;
-        self.current = std::mem::take(&mut self.near[place(turn)]).into();
+        self.current_bucket = next;
+        self.current = std::mem::take(&mut self.near[wheel_index(next)]).into();
         while let Some(Reverse((at, ..))) = self.far.peek()
-            && bucket(*at) == turn
+            && bucket(*at) == next
         {
             self.current.extend(self.far.pop());
         }
@@ -122,7 +122,7 @@ const fn bucket(at: Timestamp) -> u64 {
 }
 
 /// Returns the position of a bucket among the near ones.
-fn place(bucket: u64) -> usize {
+fn wheel_index(bucket: u64) -> usize {
     usize::try_from(bucket % BUCKETS).expect("BUCKETS is small")
 }
 
@@ -136,9 +136,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn near_and_far_come_in_one_order_whatever_is_queued_meanwhile() {
+    fn event_queue_pops_in_time_order() {
         let mut rng = Pcg64::seed_from_u64(1);
-        let (mut queue, mut expected) = (Queue::new(Timestamp::ZERO), BTreeSet::new());
+        let (mut queue, mut expected) = (EventQueue::new(Timestamp::ZERO), BTreeSet::new());
         let mut now = Timestamp::from_secs(1_800_000_000).as_micros();
         for number in 0..20_000u64 {
             let span = [1, 300, 100_000, 3_000_000, 60_000_000][rng.random_range(0..5)];

@@ -1,4 +1,4 @@
-//! [`Rule`]: a network fault as a value. It decides the fate of the packets on some paths.
+//! [`FaultRule`]: a network fault as a value. It decides the fate of the packets on some paths.
 //!
 //! All active rules take part, in the order in which they were imposed, and the link comes last. A
 //! packet is lost if any of them loses it. It waits for each of them that makes it wait. The first
@@ -6,10 +6,10 @@
 
 use std::fmt;
 
-use super::chance::Rate;
+use super::chance::Probability;
 use super::latency::Latency;
-use super::link::{Bandwidth, Loss};
-use super::nodes::{Groups, Name, NodeId, Path};
+use super::link::{Bandwidth, LossModel};
+use super::nodes::{LinkSet, NodeGroups, NodeId, NodeNameFn};
 
 /// The number of an active rule, with which it can be lifted. Rules are counted from 0 in the order
 /// in which they are imposed.
@@ -20,7 +20,7 @@ pub struct RuleId(pub(super) usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Protocol {
+pub enum IpProtocol {
     /// A segment of a connection.
     Tcp,
     /// A datagram.
@@ -29,57 +29,57 @@ pub enum Protocol {
 
 /// One fault: the packets that it affects, and its effect on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct FaultRule {
     /// The paths on which packets are affected.
-    pub path: Path,
+    pub links: LinkSet,
     /// The protocol whose packets are affected, or `None` for all packets.
-    pub protocol: Option<Protocol>,
+    pub protocol: Option<IpProtocol>,
     /// The effect on these packets.
-    pub effect: Effect,
+    pub effect: FaultEffect,
 }
 
 /// The effect of a rule on its packets. A [`Link`](super::Link) can have most of these effects too,
 /// and its fields describe them in more detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Effect {
+pub enum FaultEffect {
     /// No packet arrives. Connections wait, and die if this lasts.
     Cut,
     /// Packets take this latency instead of the link's.
     Delay(Latency),
     /// This share of datagrams arrives twice.
-    Duplicate(Rate),
+    Duplicate(Probability),
     /// Datagrams are held back until the rule is lifted. Connections wait, and die if this lasts.
-    Jam,
+    Hold,
     /// This share of packets is lost, in addition to the losses of the link.
-    Lose(Loss),
+    Lose(LossModel),
     /// Datagrams in IP packets longer than this number of bytes are lost.
     Mtu(usize),
     /// A firewall rejects the packets. New connections are refused at once, and nothing else
     /// arrives, as with a cut.
     Reject,
     /// This share of packets takes a second latency.
-    Reorder(Rate),
+    Reorder(Probability),
     /// Any two nodes have only this bandwidth, in each direction.
     Throttle(Bandwidth),
 }
 
-impl Rule {
+impl FaultRule {
     /// Returns a cut between all nodes that share no group.
     #[must_use]
     pub fn partition(groups: &[&[NodeId]]) -> Self {
         Self {
-            path: Path::Across(Groups::new(groups)),
+            links: LinkSet::Across(NodeGroups::new(groups)),
             protocol: None,
-            effect: Effect::Cut,
+            effect: FaultEffect::Cut,
         }
     }
 
     /// Returns a rule for every path, and for the packets of one protocol or of both.
     #[must_use]
-    pub const fn everywhere(protocol: Option<Protocol>, effect: Effect) -> Self {
+    pub const fn everywhere(protocol: Option<IpProtocol>, effect: FaultEffect) -> Self {
         Self {
-            path: Path::All,
+            links: LinkSet::All,
             protocol,
             effect,
         }
@@ -87,51 +87,51 @@ impl Rule {
 
     /// Returns the nodes that the rule names, or none if it affects most of the network.
     pub(super) fn nodes(&self) -> Vec<NodeId> {
-        self.path.nodes().iter().collect()
+        self.links.nodes().iter().collect()
     }
 
     /// Returns whether no packet passes from one node to another while the rule is active.
     #[must_use]
-    pub fn parts(&self, from: NodeId, to: NodeId) -> bool {
-        self.stalls(from, to, Protocol::Tcp) && self.stalls(from, to, Protocol::Udp)
+    pub fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
+        self.blocks(from, to, IpProtocol::Tcp) && self.blocks(from, to, IpProtocol::Udp)
     }
 
     /// Returns whether no packet of this protocol passes while the rule is active.
-    pub(super) fn stalls(&self, from: NodeId, to: NodeId, protocol: Protocol) -> bool {
-        let lets_nothing_through = match self.effect {
-            Effect::Cut | Effect::Jam | Effect::Reject => true,
-            Effect::Lose(loss) => loss.is_total(),
+    pub(super) fn blocks(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
+        let is_total_loss = match self.effect {
+            FaultEffect::Cut | FaultEffect::Hold | FaultEffect::Reject => true,
+            FaultEffect::Lose(loss) => loss.is_total(),
             _ => false,
         };
-        lets_nothing_through && self.is_about(from, to, protocol)
+        is_total_loss && self.matches(from, to, protocol)
     }
 
     /// Returns whether the rule affects packets of this kind on this path.
-    pub(super) fn is_about(&self, from: NodeId, to: NodeId, protocol: Protocol) -> bool {
-        let concerned = self.protocol.is_none_or(|kind| kind == protocol);
-        concerned && self.path.has(from, to)
+    pub(super) fn matches(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
+        let matches_protocol = self.protocol.is_none_or(|kind| kind == protocol);
+        matches_protocol && self.links.contains(from, to)
     }
 }
 
-impl Rule {
+impl FaultRule {
     /// Returns the rule in words.
-    pub(super) fn text(&self, name: Name<'_>) -> String {
+    pub(super) fn describe(&self, name: NodeNameFn<'_>) -> String {
         let packets = match self.protocol {
-            Some(Protocol::Tcp) => "TCP",
-            Some(Protocol::Udp) => "UDP",
+            Some(IpProtocol::Tcp) => "TCP",
+            Some(IpProtocol::Udp) => "UDP",
             None => "packets",
         };
-        format!("{packets} {} {}", self.effect, self.path.text(name))
+        format!("{packets} {} {}", self.effect, self.links.describe(name))
     }
 }
 
-impl fmt::Display for Effect {
+impl fmt::Display for FaultEffect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cut => f.write_str("cut"),
             Self::Delay(latency) => write!(f, "delayed ({latency})"),
             Self::Duplicate(rate) => write!(f, "doubled ({rate})"),
-            Self::Jam => f.write_str("held"),
+            Self::Hold => f.write_str("held"),
             Self::Lose(loss) => write!(f, "lost ({loss})"),
             Self::Mtu(mtu) => write!(f, "lost beyond {mtu} bytes"),
             Self::Reject => f.write_str("rejected"),
@@ -151,67 +151,67 @@ mod tests {
     const B: NodeId = NodeId(1);
 
     #[test]
-    fn a_rule_is_about_one_direction_and_one_protocol() {
-        let rule = Rule {
-            path: Path::OneWay {
+    fn fault_rule_matches_direction_and_protocol() {
+        let rule = FaultRule {
+            links: LinkSet::OneWay {
                 from: A.into(),
                 to: B.into(),
             },
-            protocol: Some(Protocol::Udp),
-            effect: Effect::Cut,
+            protocol: Some(IpProtocol::Udp),
+            effect: FaultEffect::Cut,
         };
-        assert!(rule.stalls(A, B, Protocol::Udp));
-        assert!(!rule.stalls(B, A, Protocol::Udp));
-        assert!(!rule.stalls(A, B, Protocol::Tcp));
+        assert!(rule.blocks(A, B, IpProtocol::Udp));
+        assert!(!rule.blocks(B, A, IpProtocol::Udp));
+        assert!(!rule.blocks(A, B, IpProtocol::Tcp));
     }
 
     #[test]
-    fn only_what_lets_nothing_through_stalls_a_connection() {
+    fn only_total_loss_stalls_tcp() {
         for (effect, expected) in [
-            (Effect::Cut, true),
-            (Effect::Jam, true),
-            (Effect::Reject, true),
-            (Effect::Lose(Loss::percent(100)), true),
-            (Effect::Lose(Loss::percent(99)), false),
-            (Effect::Delay(Latency::constant(Duration::MAX)), false),
-            (Effect::Mtu(0), false),
+            (FaultEffect::Cut, true),
+            (FaultEffect::Hold, true),
+            (FaultEffect::Reject, true),
+            (FaultEffect::Lose(LossModel::percent(100)), true),
+            (FaultEffect::Lose(LossModel::percent(99)), false),
+            (FaultEffect::Delay(Latency::constant(Duration::MAX)), false),
+            (FaultEffect::Mtu(0), false),
         ] {
-            let rule = Rule::everywhere(None, effect);
-            assert_eq!(rule.stalls(A, B, Protocol::Tcp), expected, "{rule:?}");
+            let rule = FaultRule::everywhere(None, effect);
+            assert_eq!(rule.blocks(A, B, IpProtocol::Tcp), expected, "{rule:?}");
         }
     }
 
     #[test]
-    fn rules_print_as_sentences() {
-        let one_way = Path::OneWay {
+    fn fault_rule_description_names_effect_and_links() {
+        let one_way = LinkSet::OneWay {
             from: A.into(),
             to: B.into(),
         };
-        let burst = Loss::Burst {
-            turns_bad: Rate::new(1_000),
-            turns_good: Rate::percent(10),
-            loss_when_bad: Rate::percent(80),
+        let burst = LossModel::Burst {
+            turns_bad: Probability::new(1_000),
+            turns_good: Probability::percent(10),
+            loss_when_bad: Probability::percent(80),
         };
         let slow = Latency::constant(Duration::from_millis(80));
-        for (effect, path, expected) in [
-            (Effect::Cut, one_way, "UDP cut from a to b"),
+        for (effect, links, expected) in [
+            (FaultEffect::Cut, one_way, "UDP cut from a to b"),
             (
-                Effect::Delay(slow),
-                Path::All,
+                FaultEffect::Delay(slow),
+                LinkSet::All,
                 "UDP delayed (80ms) everywhere",
             ),
             (
-                Effect::Lose(burst),
-                Path::Into(B.into()),
+                FaultEffect::Lose(burst),
+                LinkSet::Into(B.into()),
                 "UDP lost (80 % in bursts that begin at 0.1 % and end at 10 %) into b",
             ),
         ] {
-            let rule = Rule {
-                path,
-                protocol: Some(Protocol::Udp),
+            let rule = FaultRule {
+                links,
+                protocol: Some(IpProtocol::Udp),
                 effect,
             };
-            assert_eq!(rule.text(&|node| ["a", "b"][node.index()]), expected);
+            assert_eq!(rule.describe(&|node| ["a", "b"][node.index()]), expected);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! [`Credentials`], with which a node proves who it is, and [`TlsFlights`], the sizes of a TLS
+//! [`HostCredentials`], with which a node proves who it is, and [`TlsFlights`], the sizes of a TLS
 //! handshake.
 //!
 //! The record layer is modelled and does not run. A handshake takes the round trips of TLS 1.3 (RFC
 //! 8446 §2) and the bytes below, and both nodes then have the same exporter value. Certificates are
-//! real, and [`Trust`] verifies their chains.
+//! real, and [`TlsContext`] verifies their chains.
 //!
 //! The sizes are those of rustls with the settings of this project: hybrid key exchange
 //! X25519MLKEM768, AES-256-GCM with SHA-384, ALPN, no tickets. `tests/it/handshake.rs` compares
@@ -17,44 +17,44 @@
 
 use rustls::pki_types::CertificateDer;
 
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
-use phalanx_node::succession::Succession;
-use phalanx_protocol::membership::Common;
-use phalanx_trust::{ClientAuth, Trust};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_node::succession::CertRotation;
+use phalanx_protocol::membership::Interned;
+use phalanx_trust::{ClientAuth, TlsContext};
 
 /// The certificates, the key and the truststore of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Credentials {
-    succession: Succession,
+pub(super) struct HostCredentials {
+    rotation: CertRotation,
     leaf: [u8; 32],
     flights: TlsFlights,
 }
 
-impl Credentials {
-    pub(super) fn new(trust: Trust, common: &Common) -> Self {
-        trust.share_signatures(common.signatures().clone());
+impl HostCredentials {
+    pub(super) fn new(trust: TlsContext, interned: &Interned) -> Self {
+        trust.set_signature_cache(interned.signatures().clone());
         Self {
             leaf: *trust.leaf_sha256().as_bytes(),
             flights: TlsFlights::of(&trust),
-            succession: Succession::new(trust),
+            rotation: CertRotation::new(trust),
         }
     }
 
-    pub(super) const fn trust(&self) -> &Trust {
-        self.succession.trust()
+    pub(super) const fn trust(&self) -> &TlsContext {
+        self.rotation.current()
     }
 
-    pub(super) const fn succession(&mut self) -> &mut Succession {
-        &mut self.succession
+    pub(super) const fn cert_rotation(&mut self) -> &mut CertRotation {
+        &mut self.rotation
     }
 
     /// Selects the certificate that this introduction names, so that the node presents it.
-    pub(super) fn present(&mut self, introduction: &Introduction) {
-        let fields = IntroductionFields::decode(&introduction.fields);
+    pub(super) fn present(&mut self, identity: &SignedIdentity) {
+        let fields = IdentityClaims::decode(&identity.claims);
         let leaf = fields.expect("the core has encoded it").leaf;
-        if self.succession.present(&leaf) {
+        if self.rotation.present(&leaf) {
             self.leaf = leaf;
-            self.flights = TlsFlights::of(self.succession.trust());
+            self.flights = TlsFlights::of(self.rotation.current());
         }
     }
 
@@ -68,18 +68,18 @@ impl Credentials {
     }
 
     /// Returns whether the node, as a listener, asks dialers for a certificate.
-    pub(super) fn asks_for_certificate(&self) -> bool {
+    pub(super) fn requests_client_certificate(&self) -> bool {
         self.trust().client_auth() != ClientAuth::None
     }
 
     /// Signs the fields of an introduction.
-    pub(super) fn sign(&mut self, fields: Vec<u8>) -> Introduction {
-        let signer = self.succession.signer(&fields);
-        let signature = signer.sign_introduction(&fields);
+    pub(super) fn sign(&mut self, claims: Vec<u8>) -> SignedIdentity {
+        let signer = self.rotation.signer(&claims);
+        let signature = signer.sign_identity(&claims);
         let signature = signature.expect("a key in memory signs");
         let chain = signer.chain().iter();
-        Introduction {
-            fields,
+        SignedIdentity {
+            claims,
             chain: chain.map(|certificate| certificate.to_vec()).collect(),
             scheme: signature.scheme,
             signature: signature.bytes,
@@ -107,7 +107,7 @@ impl TlsFlights {
     ///
     /// If the key cannot sign.
     #[must_use]
-    pub fn of(trust: &Trust) -> Self {
+    pub fn of(trust: &TlsContext) -> Self {
         let proof = proof_len(trust);
         Self {
             client_hello: CLIENT_HELLO_LEN,
@@ -125,7 +125,7 @@ pub(super) const fn records_len(len: usize) -> usize {
 }
 
 /// Returns the length of the messages Certificate and CertificateVerify.
-fn proof_len(trust: &Trust) -> usize {
+fn proof_len(trust: &TlsContext) -> usize {
     let entry = |certificate: &CertificateDer<'_>| 3 + certificate.len() + 2;
     let entries: usize = trust.chain().iter().map(entry).sum();
     CERTIFICATE_LEN + entries + CERTIFICATE_VERIFY_LEN + signature_len(trust)
@@ -133,8 +133,8 @@ fn proof_len(trust: &Trust) -> usize {
 
 /// Returns the length of a signature. ECDSA's signatures differ in length, so the longest possible
 /// length counts.
-fn signature_len(trust: &Trust) -> usize {
-    let signature = trust.sign_introduction(&[]).expect("a key in memory signs");
+fn signature_len(trust: &TlsContext) -> usize {
+    let signature = trust.sign_identity(&[]).expect("a key in memory signs");
     match signature.scheme {
         0x0403 => 72,
         0x0503 => 104,
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_record_of_a_long_frame_adds_its_own() {
+    fn tls_overhead_is_added_per_record() {
         for (len, expected) in [(0, 0), (1, 22), (16_384, 22), (16_385, 44), (65_536, 88)] {
             assert_eq!(records_len(len), expected, "{len} bytes");
         }

@@ -1,4 +1,4 @@
-//! [`Traffic`]: the numbers of packets and bytes that each node has sent, by kind. Tests compare
+//! [`NodeTraffic`]: the numbers of packets and bytes that each node has sent, by kind. Tests compare
 //! them with budgets.
 
 use phalanx_gossip::wire::datagram;
@@ -8,7 +8,7 @@ use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
 /// The kind of a datagram, frame or segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub enum Kind {
+pub enum PacketKind {
     /// A datagram: the answer to a probe.
     Ack,
     /// A datagram that has only updates.
@@ -20,13 +20,13 @@ pub enum Kind {
     /// A datagram: a request to probe another member.
     PingReq,
     /// A datagram of no known kind.
-    Garbled,
+    Malformed,
     /// A segment that opens, secures or ends a connection.
     Control,
     /// A frame of the handshake, or of a join.
     Admission,
     /// A frame of a sync.
-    PushPull,
+    Sync,
     /// A frame that probes a member, or answers a probe.
     StreamProbe,
     /// A frame with the body of a datagram, for members without a datagram socket.
@@ -39,7 +39,7 @@ pub enum Kind {
     Application,
 }
 
-impl Kind {
+impl PacketKind {
     /// Returns the word used in transcripts.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -49,10 +49,10 @@ impl Kind {
             Self::Nack => "nack",
             Self::Ping => "ping",
             Self::PingReq => "ping-req",
-            Self::Garbled => "garbled",
+            Self::Malformed => "garbled",
             Self::Control => "control",
             Self::Admission => "admission",
-            Self::PushPull => "push-pull",
+            Self::Sync => "push-pull",
             Self::StreamProbe => "stream probe",
             Self::StreamBody => "stream body",
             Self::Keys => "keys",
@@ -64,7 +64,7 @@ impl Kind {
     pub(super) fn of_datagram(payload: &[u8]) -> Self {
         let body = datagram::parse(payload).ok().map(|datagram| datagram.body);
         match body.and_then(|body| GossipBody::decode(body).ok()) {
-            None => Self::Garbled,
+            None => Self::Malformed,
             Some(body) => match body.message {
                 GossipMessage::Ack { .. } => Self::Ack,
                 GossipMessage::Gossip => Self::Gossip,
@@ -85,7 +85,7 @@ impl Kind {
             | Frame::Page { .. }
             | Frame::Same
             | Frame::Sync { .. }
-            | Frame::Want(_) => Self::PushPull,
+            | Frame::Want(_) => Self::Sync,
             _ => Self::Admission,
         }
     }
@@ -93,21 +93,21 @@ impl Kind {
 
 /// A number of packets and of their payload bytes, without the headers of UDP, TCP and IP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Count {
+pub struct TrafficCount {
     /// The number of datagrams, frames or segments.
     pub packets: u64,
     /// The number of their bytes.
     pub bytes: u64,
 }
 
-impl Count {
+impl TrafficCount {
     pub(super) const fn add(&mut self, len: usize) {
         self.packets += 1;
         self.bytes += len as u64;
     }
 }
 
-impl std::iter::Sum for Count {
+impl std::iter::Sum for TrafficCount {
     fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
         counts.fold(Self::default(), |sum, count| Self {
             packets: sum.packets + count.packets,
@@ -118,32 +118,32 @@ impl std::iter::Sum for Count {
 
 /// The traffic that a node has sent in all its runs, by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct NodeTraffic {
     /// One count per kind, those of datagrams first.
-    sent: [Count; Kind::Application as usize + 1],
+    sent: [TrafficCount; PacketKind::Application as usize + 1],
 }
 
-impl Traffic {
+impl NodeTraffic {
     /// Returns the packets of one kind that the node sent, whether they arrived or not.
     #[must_use]
-    pub const fn sent(&self, kind: Kind) -> Count {
+    pub const fn sent(&self, kind: PacketKind) -> TrafficCount {
         self.sent[kind as usize]
     }
 
     /// Returns all datagrams that the node sent.
     #[must_use]
-    pub fn datagrams_sent(&self) -> Count {
-        let datagrams = &self.sent[..=Kind::Garbled as usize];
+    pub fn datagrams_sent(&self) -> TrafficCount {
+        let datagrams = &self.sent[..=PacketKind::Malformed as usize];
         datagrams.iter().copied().sum()
     }
 
     /// Returns everything that the node sent, in datagrams and on connections.
     #[must_use]
-    pub fn all_sent(&self) -> Count {
+    pub fn all_sent(&self) -> TrafficCount {
         self.sent.iter().copied().sum()
     }
 
-    pub(super) const fn count_sent(&mut self, kind: Kind, len: usize) {
+    pub(super) const fn count_sent(&mut self, kind: PacketKind, len: usize) {
         self.sent[kind as usize].add(len);
     }
 }
@@ -153,13 +153,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_are_by_datagram_and_over_all() {
-        let mut traffic = Traffic::default();
-        traffic.count_sent(Kind::Ping, 50);
-        traffic.count_sent(Kind::Ping, 70);
-        traffic.count_sent(Kind::Keys, 40);
-        let count = |packets, bytes| Count { packets, bytes };
-        assert_eq!(traffic.sent(Kind::Ping), count(2, 120));
+    fn node_traffic_sums_datagrams_and_total() {
+        let mut traffic = NodeTraffic::default();
+        traffic.count_sent(PacketKind::Ping, 50);
+        traffic.count_sent(PacketKind::Ping, 70);
+        traffic.count_sent(PacketKind::Keys, 40);
+        let count = |packets, bytes| TrafficCount { packets, bytes };
+        assert_eq!(traffic.sent(PacketKind::Ping), count(2, 120));
         assert_eq!(traffic.datagrams_sent(), count(2, 120));
         assert_eq!(traffic.all_sent(), count(3, 160));
     }

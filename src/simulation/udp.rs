@@ -1,4 +1,4 @@
-//! [`Datagrams`]: the datagrams that leave a host, and [`Forgery`], the datagrams of an attacker.
+//! [`UdpStack`]: the datagrams that leave a host, and [`ForgeryKind`], the datagrams of an attacker.
 //!
 //! An attacker is not a member, but can hear all datagrams that members send. This part owns the
 //! datagrams that the attacker has heard.
@@ -6,24 +6,24 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use super::chance::Chance;
-use super::fabric::Medium;
-use super::input::{Input, Occurrence};
+use super::chance::SimRng;
+use super::fabric::NetContext;
+use super::input::{NodeInput, ScheduledEvent};
 use super::nodes::NodeId;
-use super::traffic::Kind;
+use super::traffic::PacketKind;
 
 /// The most datagrams that an attacker stores.
-const OVERHEARD_MAX: usize = 64;
+const CAPTURED_MAX: usize = 64;
 /// The longest datagram of random bytes.
 const RANDOM_LEN_MAX: u64 = 1_400;
 /// An address that no node has (RFC 5737).
-const STRANGER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66)), 26_502);
+const ATTACKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66)), 26_502);
 
 /// A forged or repeated datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Forgery {
+pub enum ForgeryKind {
     /// Random bytes.
     Random,
     /// A repeated datagram of a member.
@@ -36,17 +36,17 @@ pub enum Forgery {
 
 /// The datagrams on their way.
 #[derive(Debug)]
-pub(super) struct Datagrams {
+pub(super) struct UdpStack {
     attacker: Attacker,
     /// True if the attacker can read what members send.
     eavesdrop: bool,
 }
 
-impl Datagrams {
+impl UdpStack {
     pub(super) fn new(seed: u64, eavesdrop: bool) -> Self {
         let attacker = Attacker {
-            chance: Chance::new(seed, "eavesdropper"),
-            overheard: VecDeque::new(),
+            rng: SimRng::new(seed, "eavesdropper"),
+            captured: VecDeque::new(),
         };
         Self {
             attacker,
@@ -56,11 +56,11 @@ impl Datagrams {
 
     /// Returns a datagram of the attacker, or `None` if the attacker needs a member's datagram and
     /// has heard none.
-    pub(super) fn forge(&mut self, forgery: Forgery) -> Option<Input> {
+    pub(super) fn forge(&mut self, forgery: ForgeryKind) -> Option<NodeInput> {
         let (from, payload) = self.attacker.forge(forgery)?;
-        Some(Input::Datagram {
+        Some(NodeInput::Datagram {
             from,
-            kind: Kind::of_datagram(&payload),
+            kind: PacketKind::of_datagram(&payload),
             payload,
         })
     }
@@ -68,36 +68,35 @@ impl Datagrams {
     /// Sends a datagram to the node at this address, if there is one.
     pub(super) fn send(
         &mut self,
-        medium: &mut Medium<'_>,
+        net: &mut NetContext<'_>,
         from: NodeId,
         to: SocketAddr,
         payload: Vec<u8>,
     ) {
-        let Some(recipient) = medium.hosts.holder(to) else {
+        let Some(recipient) = net.hosts.node_at(to) else {
             return;
         };
         if self.eavesdrop {
-            self.attacker.hear(medium.hosts[from].addr(), &payload);
+            self.attacker.capture(net.hosts[from].addr(), &payload);
         }
-        let (now, addr) = (medium.queue.now(), medium.hosts[from].addr());
-        let (path, kind) = ((from, recipient), Kind::of_datagram(&payload));
+        let (now, addr) = (net.queue.now(), net.hosts[from].addr());
+        let (path, kind) = ((from, recipient), PacketKind::of_datagram(&payload));
         let (held_by, copies) =
-            medium
-                .fabric
-                .send_datagram(now, path, (kind, payload), medium.transcript);
-        if !medium.hosts[recipient].options().local.udp {
+            net.fabric
+                .send_datagram(now, path, (kind, payload), net.transcript);
+        if !net.hosts[recipient].options().local.udp {
             return;
         }
         for (at, payload) in copies {
-            let input = Input::Datagram {
+            let input = NodeInput::Datagram {
                 from: addr,
                 kind,
                 payload,
             };
-            let arrival = Occurrence::Input(recipient, input);
+            let arrival = ScheduledEvent::Input(recipient, input);
             match held_by {
-                Some(rule) => medium.fabric.hold(rule, at.saturating_since(now), arrival),
-                None => medium.queue.push(at, arrival),
+                Some(rule) => net.fabric.hold(rule, at.saturating_since(now), arrival),
+                None => net.queue.push(at, arrival),
             }
         }
     }
@@ -106,37 +105,37 @@ impl Datagrams {
 /// An attacker who hears all datagrams.
 #[derive(Debug)]
 struct Attacker {
-    chance: Chance,
+    rng: SimRng,
     /// Senders and payloads, the oldest first.
-    overheard: VecDeque<(SocketAddr, Box<[u8]>)>,
+    captured: VecDeque<(SocketAddr, Box<[u8]>)>,
 }
 
 impl Attacker {
-    fn hear(&mut self, from: SocketAddr, payload: &[u8]) {
-        if self.overheard.len() == OVERHEARD_MAX {
-            self.overheard.pop_front();
+    fn capture(&mut self, from: SocketAddr, payload: &[u8]) {
+        if self.captured.len() == CAPTURED_MAX {
+            self.captured.pop_front();
         }
-        self.overheard.push_back((from, payload.into()));
+        self.captured.push_back((from, payload.into()));
     }
 
     /// Returns a datagram and its forged sender, or `None` if the attacker needs a member's
     /// datagram and has heard none.
-    fn forge(&mut self, forgery: Forgery) -> Option<(SocketAddr, Vec<u8>)> {
-        if forgery == Forgery::Random {
-            let len = self.chance.between(1, RANDOM_LEN_MAX);
-            let bytes = (0..len).map(|_| self.chance.byte()).collect();
-            return Some((STRANGER, bytes));
+    fn forge(&mut self, forgery: ForgeryKind) -> Option<(SocketAddr, Vec<u8>)> {
+        if forgery == ForgeryKind::Random {
+            let len = self.rng.between(1, RANDOM_LEN_MAX);
+            let bytes = (0..len).map(|_| self.rng.byte()).collect();
+            return Some((ATTACKER_ADDR, bytes));
         }
-        let last = u64::try_from(self.overheard.len()).ok()?.checked_sub(1)?;
-        let drawn = usize::try_from(self.chance.between(0, last)).ok()?;
-        let (from, payload) = self.overheard.get(drawn)?;
+        let last = u64::try_from(self.captured.len()).ok()?.checked_sub(1)?;
+        let drawn = usize::try_from(self.rng.between(0, last)).ok()?;
+        let (from, payload) = self.captured.get(drawn)?;
         let (from, mut payload) = (*from, payload.to_vec());
         let end = u64::try_from(payload.len()).ok()?.checked_sub(1)?;
-        let at = usize::try_from(self.chance.between(0, end)).ok()?;
+        let at = usize::try_from(self.rng.between(0, end)).ok()?;
         match forgery {
-            Forgery::Random | Forgery::Replayed => {}
-            Forgery::Spoiled => payload[at] ^= self.chance.byte() | 1,
-            Forgery::Truncated => payload.truncate(at),
+            ForgeryKind::Random | ForgeryKind::Replayed => {}
+            ForgeryKind::Spoiled => payload[at] ^= self.rng.byte() | 1,
+            ForgeryKind::Truncated => payload.truncate(at),
         }
         Some((from, payload))
     }

@@ -1,4 +1,4 @@
-//! [`Views`]: the view of every running node, rebuilt from the events that its core has reported.
+//! [`ObservedViews`]: the view of every running node, rebuilt from the events that its core has reported.
 //!
 //! The judge compares these views with the invariants.
 
@@ -10,38 +10,38 @@ use phalanx_time::Timestamp;
 
 /// The views of all nodes. The view of a node that does not run is empty.
 #[derive(Debug, Default)]
-pub(super) struct Views {
-    versions: Versions,
+pub(super) struct ObservedViews {
+    versions: VersionInterner,
     /// The views, by observer.
-    views: Vec<View>,
+    views: Vec<ObservedView>,
 }
 
-impl Views {
+impl ObservedViews {
     /// Empties the view of a node, because its process begins or ends.
     pub(super) fn clear(&mut self, observer: NodeId) {
-        *self.view_mut(observer) = View::default();
+        *self.view_mut(observer) = ObservedView::default();
     }
 
-    pub(super) fn set(&mut self, observer: NodeId, subject: NodeId, held: Held) {
-        let number = self.versions.number(held.version);
+    pub(super) fn set(&mut self, observer: NodeId, subject: NodeId, record: ObservedRecord) {
+        let number = self.versions.intern(record.version);
         let view = self.view_mut(observer);
-        if view.held.len() <= subject.index() {
-            view.held.resize(subject.index() + 1, Belief::NONE);
+        if view.records.len() <= subject.index() {
+            view.records.resize(subject.index() + 1, PackedRecord::NONE);
         }
-        let belief = Belief::new(number, held.version.state, held.since);
-        let before = std::mem::replace(&mut view.held[subject.index()], belief);
-        view.live = view.live + usize::from(belief.is_live()) - usize::from(before.is_live());
+        let packed = PackedRecord::new(number, record.version.state, record.since);
+        let before = std::mem::replace(&mut view.records[subject.index()], packed);
+        view.live = view.live + usize::from(packed.is_live()) - usize::from(before.is_live());
         view.live_max = view.live_max.max(view.live);
     }
 
     /// Returns the record that a node has of a member, or `None` if the node never heard of it.
-    pub(super) fn get(&self, observer: NodeId, subject: NodeId) -> Option<Held> {
-        self.versions.held(self.belief(observer, subject)?)
+    pub(super) fn get(&self, observer: NodeId, subject: NodeId) -> Option<ObservedRecord> {
+        self.versions.unpack(self.packed_record(observer, subject)?)
     }
 
     /// Returns only the state from that record.
     pub(super) fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
-        self.belief(observer, subject)?.state()
+        self.packed_record(observer, subject)?.state()
     }
 
     /// Returns how many other members a node sees as live.
@@ -55,14 +55,15 @@ impl Views {
         view.map_or(0, |view| view.live_max)
     }
 
-    fn belief(&self, observer: NodeId, subject: NodeId) -> Option<Belief> {
+    fn packed_record(&self, observer: NodeId, subject: NodeId) -> Option<PackedRecord> {
         let view = self.views.get(observer.index())?;
-        view.held.get(subject.index()).copied()
+        view.records.get(subject.index()).copied()
     }
 
-    fn view_mut(&mut self, observer: NodeId) -> &mut View {
+    fn view_mut(&mut self, observer: NodeId) -> &mut ObservedView {
         if self.views.len() <= observer.index() {
-            self.views.resize_with(observer.index() + 1, View::default);
+            self.views
+                .resize_with(observer.index() + 1, ObservedView::default);
         }
         &mut self.views[observer.index()]
     }
@@ -70,16 +71,16 @@ impl Views {
 
 /// The view of one node.
 #[derive(Debug, Default)]
-struct View {
+struct ObservedView {
     /// The records, by node.
-    held: Vec<Belief>,
+    records: Vec<PackedRecord>,
     live: usize,
     live_max: usize,
 }
 
 /// The record that a node has of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct ObservedRecord {
     pub(super) version: MemberVersion,
     /// The time of the last change, by the observer's own clock.
     pub(super) since: Timestamp,
@@ -87,7 +88,7 @@ pub(super) struct Held {
 
 /// The same record in twelve bytes, because there is one for each pair of nodes.
 #[derive(Clone, Copy, Debug)]
-struct Belief {
+struct PackedRecord {
     /// The lowest two bits are the state. The bits above are the version's number plus one. 0 means
     /// that there is no record.
     version_and_state: u32,
@@ -95,13 +96,13 @@ struct Belief {
     since: [u32; 2],
 }
 
-impl Belief {
+impl PackedRecord {
     const NONE: Self = Self {
         version_and_state: 0,
         since: [0; 2],
     };
 
-    fn new(version: VersionNumber, state: MemberState, since: Timestamp) -> Self {
+    fn new(version: VersionIndex, state: MemberState, since: Timestamp) -> Self {
         let number = version.0 + 1;
         assert!(number < 1 << 30, "fewer versions than 2^30");
         let micros = since.as_micros();
@@ -111,10 +112,10 @@ impl Belief {
         }
     }
 
-    fn version(self) -> Option<VersionNumber> {
+    fn version(self) -> Option<VersionIndex> {
         (self.version_and_state >> 2)
             .checked_sub(1)
-            .map(VersionNumber)
+            .map(VersionIndex)
     }
 
     fn state(self) -> Option<MemberState> {
@@ -140,35 +141,35 @@ impl Belief {
 /// Every generation and incarnation that any node has seen. A view has a small number instead of
 /// each.
 #[derive(Debug, Default)]
-struct Versions {
+struct VersionInterner {
     seen: Vec<(Generation, Incarnation)>,
     // The map is never iterated, so its order cannot affect an output.
-    numbers: HashMap<(Generation, Incarnation), VersionNumber>,
+    indices: HashMap<(Generation, Incarnation), VersionIndex>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct VersionNumber(u32);
+struct VersionIndex(u32);
 
-impl Versions {
-    fn number(&mut self, version: MemberVersion) -> VersionNumber {
+impl VersionInterner {
+    fn intern(&mut self, version: MemberVersion) -> VersionIndex {
         let version = (version.generation, version.incarnation);
-        let next = VersionNumber(u32::try_from(self.seen.len()).expect("fewer versions than 2^32"));
-        *self.numbers.entry(version).or_insert_with(|| {
+        let next = VersionIndex(u32::try_from(self.seen.len()).expect("fewer versions than 2^32"));
+        *self.indices.entry(version).or_insert_with(|| {
             self.seen.push(version);
             next
         })
     }
 
-    fn held(&self, belief: Belief) -> Option<Held> {
-        let number = belief.version()?;
+    fn unpack(&self, packed: PackedRecord) -> Option<ObservedRecord> {
+        let number = packed.version()?;
         let (generation, incarnation) = self.seen[number.0 as usize];
-        Some(Held {
+        Some(ObservedRecord {
             version: MemberVersion {
                 generation,
                 incarnation,
-                state: belief.state()?,
+                state: packed.state()?,
             },
-            since: belief.since(),
+            since: packed.since(),
         })
     }
 }

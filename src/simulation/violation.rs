@@ -1,4 +1,4 @@
-//! [`Invariant`]: every promise with its number and name; and [`Violation`], a broken promise.
+//! [`Invariant`]: every promise with its number and name; and [`InvariantViolation`], a broken promise.
 
 use std::fmt;
 use std::time::Duration;
@@ -37,78 +37,78 @@ macro_rules! invariants {
 invariants! {
     /// The version that a node has recorded for a live member is replaced only by a version that
     /// supersedes it.
-    VersionsNeverFall = "S1" versions_never_fall,
+    VersionsNeverDecrease = "S1" versions_never_fall,
     /// A dead or left member becomes live again only in a higher incarnation or a later generation.
     /// After its tombstone has expired, an older version comes back only if another member reports
     /// it.
-    NoMemberReturnsFromTheDead = "S2" no_member_returns_from_the_dead,
+    RevivalRequiresNewerVersion = "S2" no_member_returns_from_the_dead,
     /// The member itself has issued every generation and incarnation that any node has seen.
-    OnlyTheOwnerRaisesItsOwn = "S3" only_the_owner_raises_its_own,
+    OnlyOwnerIssuesVersions = "S3" only_the_owner_raises_its_own,
     /// The generation and incarnation of a running node never fall.
-    OwnNumbersNeverFall = "S4" own_numbers_never_fall,
+    LocalVersionNeverDecreases = "S4" own_numbers_never_fall,
     /// No node suspects itself, reports itself dead or sends datagrams to itself.
-    NobodyTalksToItself = "S5" nobody_talks_to_itself,
+    NodeNeverTargetsItself = "S5" nobody_talks_to_itself,
     /// If a node receives an accusation that its own version does not outrank, it has outranked it
     /// by the end of the step.
-    AccusationsAreRefutedAtOnce = "S6" accusations_are_refuted_at_once,
+    AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_at_once,
     /// A suspicion follows a probe that failed in the same step, a refused connection, or the
     /// report of another member. A death follows a suspicion, and the report of another member is
     /// not enough. Both concern a member that the node sees as live.
-    EveryVerdictHasACause = "S7" every_verdict_has_a_cause,
+    SuspicionAndDeathHaveCause = "S7" every_verdict_has_a_cause,
     /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
     /// timeout apart. The suspicion has lasted between its floor and its ceiling, or the suspect's
     /// host has refused a connection.
-    DeathsFollowAFinalCheck = "S8" deaths_follow_a_final_check,
+    DeathsFollowFinalCheck = "S8" deaths_follow_a_final_check,
     /// The score of local health stays within its bounds. It multiplies the time between probes by
     /// the score plus one. The probes after a roll call are out of turn and do not count.
-    LocalHealthStretchesProbes = "S9" local_health_stretches_probes,
+    LocalHealthScalesProbeInterval = "S9" local_health_stretches_probes,
     /// Only live members are probed. No member is probed over and over while others wait, except
     /// after a roll call. No member waits for longer than two rounds.
-    MembersAreProbedInTurn = "S10" members_are_probed_in_turn,
+    MembersAreProbedRoundRobin = "S10" members_are_probed_in_turn,
     /// The events that a node has reported to its application add up to its view.
-    EventsAddUpToTheView = "S11" events_add_up_to_the_view,
+    EventsMatchView = "S11" events_add_up_to_the_view,
     /// No datagram is longer than the agreed limit.
-    DatagramsAreWithinTheLimit = "S12" datagrams_are_within_the_limit,
+    DatagramsRespectSizeLimit = "S12" datagrams_are_within_the_limit,
     /// A datagram that is refused changes no view.
     RefusedDatagramsChangeNothing = "S13" refused_datagrams_change_nothing,
     /// All members have the same cluster name and the same security mode.
     MembersAreAdmissible = "S14" members_are_admissible,
     /// After all views agree, none has two live members at one address.
-    OneAddressLeadsToOneMember = "S15" one_address_leads_to_one_member,
+    LiveAddressesAreUnique = "S15" one_address_leads_to_one_member,
     /// A member that has left is not reported dead.
-    TheLeftAreNotReportedDead = "S16" the_left_are_not_reported_dead,
+    LeftMembersAreNotReportedDead = "S16" the_left_are_not_reported_dead,
     /// No tombstone exists for longer than its lifetime.
-    TombstonesAreForgotten = "S18" tombstones_are_forgotten,
+    TombstonesExpire = "S18" tombstones_are_forgotten,
     /// No node asks to be woken in the past, or over and over while time stands still.
-    NobodyIsWokenForNothing = "S20" nobody_is_woken_for_nothing,
+    NoSpuriousWakeups = "S20" nobody_is_woken_for_nothing,
     /// A node sends datagrams only to members that it has admitted.
     DatagramsGoToMembersOnly = "S21" datagrams_go_to_members_only,
     /// The answer to a refused datagram is no longer than that datagram. Otherwise an attacker
     /// could use a node to amplify traffic against others.
-    NobodyAmplifies = "S22" nobody_amplifies,
+    NoAmplification = "S22" nobody_amplifies,
     /// No update is sent more often than the number of members demands.
-    UpdatesAreSentSoOften = "S23" updates_are_sent_so_often,
+    RetransmitsAreBounded = "S23" updates_are_sent_so_often,
     /// Every node that does not run is seen as live by no other node.
-    TheCrashedAreDeadEverywhere = "L1" the_crashed_are_dead_everywhere,
+    CrashesAreDetected = "L1" the_crashed_are_dead_everywhere,
     /// Every running node is seen as alive by all nodes that belong to its cluster, in its latest
     /// version.
-    ViewsAgreeWithTheTruth = "L3" views_agree_with_the_truth,
+    ViewsConverge = "L3" views_agree_with_the_truth,
     /// No running node is seen in an earlier generation.
-    ANewLifeReplacesTheOld = "L6" a_new_life_replaces_the_old,
+    NewGenerationReplacesOld = "L6" a_new_life_replaces_the_old,
     /// No update is still waiting to be sent.
-    NewsDiesDown = "L7" news_dies_down,
+    GossipQueueEmpties = "L7" news_dies_down,
     /// The score of local health is back at 0.
     LocalHealthRecovers = "L8" local_health_recovers,
     /// The latest metadata of each running node are known to all nodes that belong to its cluster.
-    TheLastMetadataIsEverywhere = "L10" the_last_metadata_is_everywhere,
+    MetadataConverges = "L10" the_last_metadata_is_everywhere,
     /// Views that agree stay unchanged.
-    NobodyFlaps = "L9" nobody_flaps,
+    ViewsStayStable = "L9" nobody_flaps,
 }
 
 /// A broken promise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Violation {
+pub struct InvariantViolation {
     /// The seed that reproduces the violation.
     pub seed: u64,
     /// The time since the start of the run.
@@ -125,7 +125,7 @@ pub struct Violation {
     pub seen: String,
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             seed,
@@ -144,11 +144,11 @@ impl fmt::Display for Violation {
     }
 }
 
-impl std::error::Error for Violation {}
+impl std::error::Error for InvariantViolation {}
 
 /// The result of a check that failed. It does not yet have the node and the time.
 #[derive(Debug)]
-pub(super) struct Broken {
+pub(super) struct InvariantFailure {
     pub(super) invariant: Invariant,
     /// The member that the node's error concerns.
     pub(super) subject: Option<NodeId>,
@@ -158,8 +158,12 @@ pub(super) struct Broken {
 
 impl Invariant {
     /// Reports this invariant as broken.
-    pub(super) fn broken(self, expected: impl Into<String>, seen: impl Into<String>) -> Broken {
-        Broken {
+    pub(super) fn failure(
+        self,
+        expected: impl Into<String>,
+        seen: impl Into<String>,
+    ) -> InvariantFailure {
+        InvariantFailure {
             invariant: self,
             subject: None,
             expected: expected.into(),
@@ -167,22 +171,22 @@ impl Invariant {
         }
     }
 
-    /// Reports this invariant as broken unless `holds` is true. `finding` returns the expected and
+    /// Reports this invariant as broken unless `holds` is true. `describe` returns the expected and
     /// the actual result.
     pub(super) fn require<E: Into<String>, S: Into<String>>(
         self,
         holds: bool,
-        finding: impl FnOnce() -> (E, S),
-    ) -> Result<(), Broken> {
+        describe: impl FnOnce() -> (E, S),
+    ) -> Result<(), InvariantFailure> {
         if holds {
             return Ok(());
         }
-        let (expected, seen) = finding();
-        Err(self.broken(expected, seen))
+        let (expected, seen) = describe();
+        Err(self.failure(expected, seen))
     }
 }
 
-impl Broken {
+impl InvariantFailure {
     /// Names the member that the node's error concerns.
     pub(super) fn about(self, subject: impl Into<Option<NodeId>>) -> Self {
         let subject = subject.into();

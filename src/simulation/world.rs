@@ -1,7 +1,7 @@
 //! [`World`]: all parts of the virtual network, and the loop that gives each event to its node.
 //!
-//! An event comes from the [`Queue`]. [`World::feed`] gives it to the core of its node as an input.
-//! [`World::settle`] then asks the core for outputs, one after the other, and [`World::carry_out`]
+//! An event comes from the [`EventQueue`]. [`World::handle_input`] gives it to the core of its node as an input.
+//! [`World::run_to_quiescence`] then asks the core for outputs, one after the other, and [`World::handle_output`]
 //! carries out each of them. For example, it sends, dials or signs. The turn of the node ends when
 //! the core has no more outputs.
 //!
@@ -17,26 +17,26 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::chance::Chance;
-use super::fabric::{Fabric, Medium};
-use super::hosts::Hosts;
-use super::input::{Answer, Input, Occurrence, PortCheck};
-use super::invariants::{Judge, Scene};
+use super::chance::SimRng;
+use super::fabric::{Fabric, NetContext};
+use super::hosts::HostTable;
+use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
+use super::invariants::{CheckContext, InvariantChecker};
 use super::nodes::NodeId;
 use super::options::NetworkOptions;
-use super::process::Process;
-use super::queue::Queue;
-use super::tcp::{Resume, Tcp};
-use super::traffic::Kind;
-use super::transcript::{Activity, Transcript};
-use super::udp::Datagrams;
-use super::violation::{Broken, Violation};
+use super::process::SimProcess;
+use super::queue::EventQueue;
+use super::tcp::{ResumeMode, TcpStack};
+use super::traffic::PacketKind;
+use super::transcript::{ProcessState, Transcript};
+use super::udp::UdpStack;
+use super::violation::{InvariantFailure, InvariantViolation};
 use phalanx_gossip::swim::PortState;
-use phalanx_gossip::wire::hello::Introduction;
+use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_node::transport::introduction;
 use phalanx_protocol::admission::VerificationId;
-use phalanx_protocol::membership::{ChainId, ContactPoint, JudgedChain, Membership, Output};
+use phalanx_protocol::membership::{ChainId, ChainToVerify, ContactPoint, Membership, Output};
 use phalanx_time::Timestamp;
 
 /// All parts of the virtual network.
@@ -44,33 +44,33 @@ use phalanx_time::Timestamp;
 pub(super) struct World {
     pub(super) options: NetworkOptions,
     pub(super) seed: u64,
-    pub(super) queue: Queue<Occurrence>,
-    pub(super) hosts: Hosts,
+    pub(super) queue: EventQueue<ScheduledEvent>,
+    pub(super) hosts: HostTable,
     pub(super) fabric: Fabric,
-    pub(super) datagrams: Datagrams,
-    pub(super) tcp: Tcp,
+    pub(super) udp: UdpStack,
+    pub(super) tcp: TcpStack,
     pub(super) transcript: Transcript,
-    pub(super) judge: Judge,
+    pub(super) checker: InvariantChecker,
     /// Draws the time that signatures and verifications take.
-    signing: Chance,
+    signing: SimRng,
     #[cfg(test)]
-    pub(super) interference: super::tests::interference::InForce,
+    pub(super) interference: super::tests::interference::ActiveInterference,
 }
 
 impl World {
     pub(super) fn new(options: NetworkOptions, seed: u64) -> Self {
         Self {
             seed,
-            queue: Queue::new(options.start),
-            hosts: Hosts::new(),
+            queue: EventQueue::new(options.start),
+            hosts: HostTable::new(),
             fabric: Fabric::new(seed, options.link),
-            datagrams: Datagrams::new(seed, options.eavesdrop),
-            tcp: Tcp::new(seed, &options),
+            udp: UdpStack::new(seed, options.eavesdrop),
+            tcp: TcpStack::new(seed, &options),
             transcript: Transcript::new(seed, options.start, options.detail),
-            judge: Judge::default(),
-            signing: Chance::new(seed, "signing"),
+            checker: InvariantChecker::default(),
+            signing: SimRng::new(seed, "signing"),
             #[cfg(test)]
-            interference: super::tests::interference::InForce::default(),
+            interference: super::tests::interference::ActiveInterference::default(),
             options,
         }
     }
@@ -91,29 +91,35 @@ impl World {
     }
 
     /// Records an event of a node in the transcript.
-    pub(super) fn note(&mut self, node: NodeId, activity: Option<Activity>, text: &str) {
-        self.transcript.note(self.queue.now(), node, activity, text);
+    pub(super) fn record_node_event(
+        &mut self,
+        node: NodeId,
+        activity: Option<ProcessState>,
+        text: &str,
+    ) {
+        self.transcript
+            .record_node_event(self.queue.now(), node, activity, text);
     }
 
     /// Lends connections the parts that they need to send.
-    pub(super) const fn tcp(&mut self) -> (&mut Tcp, Medium<'_>) {
-        let medium = Medium {
+    pub(super) const fn tcp(&mut self) -> (&mut TcpStack, NetContext<'_>) {
+        let net = NetContext {
             fabric: &mut self.fabric,
             hosts: &self.hosts,
             queue: &mut self.queue,
             transcript: &mut self.transcript,
         };
-        (&mut self.tcp, medium)
+        (&mut self.tcp, net)
     }
 
     /// Lends the judge the parts that it needs to see.
-    pub(super) const fn scene(&mut self) -> (&mut Judge, Scene<'_>) {
-        let scene = Scene {
+    pub(super) const fn checker_context(&mut self) -> (&mut InvariantChecker, CheckContext<'_>) {
+        let context = CheckContext {
             now: self.queue.now(),
             hosts: &self.hosts,
             transcript: &mut self.transcript,
         };
-        (&mut self.judge, scene)
+        (&mut self.checker, context)
     }
 }
 
@@ -122,52 +128,52 @@ impl World {
     /// Handles the next event. Returns false if there is none before `end`, or if a violation has
     /// stopped the run.
     pub(super) fn step(&mut self, end: Timestamp) -> bool {
-        if self.judge.violation().is_some() {
+        if self.checker.violation().is_some() {
             return false;
         }
-        let Some((_, occurrence)) = self.queue.pop(end) else {
+        let Some((_, event)) = self.queue.pop(end) else {
             return false;
         };
-        self.happen(occurrence);
-        let (judge, mut scene) = self.scene();
-        judge.audit_now_and_then(&mut scene);
+        self.dispatch(event);
+        let (checker, mut context) = self.checker_context();
+        checker.audit_periodically(&mut context);
         true
     }
 
-    fn happen(&mut self, occurrence: Occurrence) {
-        let (tcp, mut medium) = self.tcp();
-        let given = match occurrence {
-            Occurrence::ConnectTimeout(connection) => tcp.connect_timeout(connection),
-            Occurrence::Input(node, input) => Some((node, input)),
-            Occurrence::PortCheck(check) => return check.arrive(&mut medium),
-            Occurrence::Segment(end, segment) => tcp.arrive(&mut medium, end, segment),
-            Occurrence::Served(node) => return self.served(node),
-            Occurrence::StreamTimeout(end, since) => tcp.stream_timeout(&mut medium, end, since),
-            Occurrence::Timer(node) => return self.timer(node),
+    fn dispatch(&mut self, event: ScheduledEvent) {
+        let (tcp, mut net) = self.tcp();
+        let next_input = match event {
+            ScheduledEvent::ConnectTimeout(connection) => tcp.connect_timeout(connection),
+            ScheduledEvent::Input(node, input) => Some((node, input)),
+            ScheduledEvent::PortCheck(check) => return check.arrive(&mut net),
+            ScheduledEvent::Segment(end, segment) => tcp.arrive(&mut net, end, segment),
+            ScheduledEvent::ServiceDone(node) => return self.handle_service_done(node),
+            ScheduledEvent::StreamTimeout(end, since) => tcp.stream_timeout(&mut net, end, since),
+            ScheduledEvent::Timer(node) => return self.handle_timer(node),
         };
-        if let Some((node, input)) = given {
-            self.give(node, input);
+        if let Some((node, input)) = next_input {
+            self.enqueue_input(node, input);
         }
     }
 
     /// Gives a node an input, or keeps it until the node has time for it.
-    pub(super) fn give(&mut self, node: NodeId, input: Input) {
-        let takes = self.hosts[node].service_time.of(&input);
+    pub(super) fn enqueue_input(&mut self, node: NodeId, input: NodeInput) {
+        let service_time = self.hosts[node].service_time.for_input(&input);
         let Some(process) = self.hosts.process_mut(node) else {
             return;
         };
-        if process.processor.is_idle() && takes.is_zero() {
-            return self.feed(node, input);
+        if process.processor.is_idle() && service_time.is_zero() {
+            return self.handle_input(node, input);
         }
         process.processor.push(input, self.options.receive_buffer);
         self.serve(node);
     }
 
     /// Handles the end of a message, unless a pause or a block has cancelled it.
-    fn served(&mut self, node: NodeId) {
+    fn handle_service_done(&mut self, node: NodeId) {
         let (now, process) = (self.now(), self.hosts.process(node));
         if process.is_some_and(|process| process.processor.is_done(now)) {
-            self.take_next(node);
+            self.process_next(node);
             self.serve(node);
         }
     }
@@ -178,18 +184,18 @@ impl World {
         let now = self.now();
         while let Some(done_at) = self.hosts[node].begin_next(now) {
             if done_at > now {
-                return self.queue.push(done_at, Occurrence::Served(node));
+                return self.queue.push(done_at, ScheduledEvent::ServiceDone(node));
             }
-            self.take_next(node);
+            self.process_next(node);
         }
     }
 
-    fn take_next(&mut self, node: NodeId) {
+    fn process_next(&mut self, node: NodeId) {
         let process = self.hosts.process_mut(node);
         let Some(input) = process.and_then(|process| process.processor.pop()) else {
             return;
         };
-        self.feed(node, input);
+        self.handle_input(node, input);
         let process = self.hosts.process_mut(node);
         if process.is_some_and(|process| process.processor.catch_up()) {
             self.wake(node);
@@ -197,9 +203,9 @@ impl World {
     }
 
     /// Handles a timer. It does nothing if an earlier timer has replaced this one.
-    fn timer(&mut self, node: NodeId) {
+    fn handle_timer(&mut self, node: NodeId) {
         let (now, process) = (self.now(), self.hosts.process_mut(node));
-        if process.is_some_and(|process| process.take_timer(now)) {
+        if process.is_some_and(|process| process.handle_timer(now)) {
             self.wake(node);
         }
     }
@@ -209,73 +215,82 @@ impl World {
 impl World {
     /// Gives an input to the core of a node, and carries out the core's requests. Every input from
     /// the network passes through this function.
-    pub(super) fn feed(&mut self, node: NodeId, input: Input) {
+    pub(super) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
         #[cfg(test)]
         let Some(input) = self.interfere_with_input(node, input) else {
             return;
         };
-        let (judge, scene) = self.scene();
-        judge.note_late(&scene, node);
+        let (checker, context) = self.checker_context();
+        checker.record_lateness(&context, node);
         match input {
-            Input::Datagram {
+            NodeInput::Datagram {
                 from,
                 kind,
                 payload,
-            } => self.feed_datagram(node, from, kind, &payload),
-            Input::Segment(..) | Input::TimedOut(_) => self.feed_stream(node, input),
-            Input::Answer(life, answer) if life == self.hosts[node].lives => {
-                self.feed_answer(node, answer);
+            } => self.handle_datagram(node, from, kind, &payload),
+            NodeInput::Segment(..) | NodeInput::TimedOut(_) => self.handle_tcp_input(node, input),
+            NodeInput::Response(process_number, response)
+                if process_number == self.hosts[node].starts =>
+            {
+                self.handle_response(node, response);
             }
-            Input::Answer(..) => {}
+            NodeInput::Response(..) => {}
         }
-        self.settle(node);
-        self.judge.end_turn();
+        self.run_to_quiescence(node);
+        self.checker.end_turn();
     }
 
-    fn feed_answer(&mut self, node: NodeId, answer: Answer) {
-        match &answer {
-            Answer::PortChecked {
+    fn handle_response(&mut self, node: NodeId, response: DriverResponse) {
+        match &response {
+            DriverResponse::PortChecked {
                 host: Some(host),
                 state: PortState::Refused,
                 ..
-            } => self.judge.note_refused(node, *host),
-            Answer::ReviewTrust => self.review_trust(node),
+            } => self.checker.record_refused_connection(node, *host),
+            DriverResponse::ReviewTrust => self.review_trust(node),
             _ => {}
         }
         let now = self.time_at(node);
         if let Some(process) = self.hosts.process_mut(node) {
-            process.handle_answer(now, answer);
+            process.handle_response(now, response);
         }
     }
 
-    fn feed_datagram(&mut self, node: NodeId, from: SocketAddr, kind: Kind, payload: &[u8]) {
+    fn handle_datagram(
+        &mut self,
+        node: NodeId,
+        from: SocketAddr,
+        kind: PacketKind,
+        payload: &[u8],
+    ) {
         let (now, len) = (self.queue.now(), payload.len());
-        self.transcript.delivered(now, node, kind, len);
-        self.judge.teller = self.hosts.holder(from);
+        self.transcript.record_delivery(now, node, kind, len);
+        self.checker.sender = self.hosts.node_at(from);
         let now = self.time_at(node);
         if let Some(process) = self.hosts.process_mut(node) {
             let view = process.membership.swim().view().hash();
             // The core counts what it refuses.
-            let taken = process.membership.handle_datagram(now, from, payload);
-            let (judge, mut scene) = self.scene();
-            judge.check_received(&mut scene, node, (payload.len(), view), taken);
+            let result = process.membership.handle_datagram(now, from, payload);
+            let (checker, mut context) = self.checker_context();
+            checker.check_received(&mut context, node, (payload.len(), view), result);
         }
     }
 
     /// Gives the event of a connection to the core.
-    fn feed_stream(&mut self, node: NodeId, input: Input) {
-        if let Input::Segment(to, segment) = &input {
+    fn handle_tcp_input(&mut self, node: NodeId, input: NodeInput) {
+        if let NodeInput::Segment(to, segment) = &input {
             let Some((from, _)) = self.tcp.nodes_if_open(*to) else {
                 return;
             };
             let (now, kind) = (self.queue.now(), segment.kind());
-            self.transcript.delivered(now, node, kind, segment.len());
-            self.judge.teller = Some(from);
+            self.transcript
+                .record_delivery(now, node, kind, segment.len());
+            self.checker.sender = Some(from);
         }
-        let (tcp, mut medium) = self.tcp();
+        let (tcp, mut net) = self.tcp();
         let event = match input {
-            Input::Segment(to, segment) => tcp.receive(&mut medium, to, segment),
-            Input::TimedOut(end) => tcp.time_out(end),
+            NodeInput::Segment(to, segment) => tcp.receive(&mut net, to, segment),
+            NodeInput::TimedOut(end) => tcp.time_out(end),
             _ => None,
         };
         let now = self.time_at(node);
@@ -285,9 +300,10 @@ impl World {
     }
 
     /// Carries out the requests of a node until it has no more. This ends the node's turn.
-    pub(super) fn settle(&mut self, node: NodeId) {
+    pub(super) fn run_to_quiescence(&mut self, node: NodeId) {
         if let Some(process) = self.hosts.process(node) {
-            self.judge.note_issued(node, &process.membership);
+            self.checker
+                .record_issued_version(node, &process.membership);
         }
         while let Some(output) = self.next_output(node) {
             match output {
@@ -295,22 +311,22 @@ impl World {
                     if let Some(process) = self.hosts.process_mut(node) {
                         process.wakeup = wakeup.map(|wakeup| wakeup.at);
                     }
-                    let (judge, mut scene) = self.scene();
-                    judge.check_wakeup(&mut scene, node);
+                    let (checker, mut context) = self.checker_context();
+                    checker.check_wakeup(&mut context, node);
                     break;
                 }
-                output => self.carry_out(node, output),
+                output => self.handle_output(node, output),
             }
         }
-        let (judge, mut scene) = self.scene();
-        judge.check_step(&mut scene, node);
+        let (checker, mut context) = self.checker_context();
+        checker.check_step(&mut context, node);
         self.set_timer(node);
         if self
             .hosts
             .process(node)
             .is_some_and(|process| process.is_ending)
         {
-            self.note(node, Some(Activity::Down), "ends");
+            self.record_node_event(node, Some(ProcessState::Down), "ends");
             self.end_process(node);
         }
     }
@@ -326,99 +342,102 @@ impl World {
 
     /// Carries out an output of a node's core. Every output passes through this function, except
     /// [`Output::Wait`].
-    pub(super) fn carry_out(&mut self, node: NodeId, output: Output) {
+    pub(super) fn handle_output(&mut self, node: NodeId, output: Output) {
         let now = self.time_at(node);
         let Some(process) = self.hosts.process_mut(node) else {
             return;
         };
-        let Some(output) = process.processor.hold_back(output) else {
+        let Some(output) = process.processor.defer_if_blocked(output) else {
             return;
         };
         match output {
             Output::CheckPort { check, addr } => {
-                let (_, mut medium) = self.tcp();
-                PortCheck::begin(&mut medium, node, check, addr);
+                let (_, mut net) = self.tcp();
+                PortCheckSyn::begin(&mut net, node, check, addr);
             }
             Output::Close(link) => {
-                let (tcp, mut medium) = self.tcp();
-                tcp.close(&mut medium, node, link);
+                let (tcp, mut net) = self.tcp();
+                tcp.close(&mut net, node, link);
             }
             Output::Event(event) => {
-                let (judge, mut scene) = self.scene();
-                if judge.handle_event(&mut scene, node, &event)
+                let (checker, mut context) = self.checker_context();
+                if checker.handle_event(&mut context, node, &event)
                     && let Some(process) = self.hosts.process_mut(node)
                 {
                     process.is_ending = true;
                 }
-                self.hosts[node].tell(now, event);
+                self.hosts[node].record_event(now, event);
             }
-            Output::Unheard(event) => {
-                let (judge, mut scene) = self.scene();
-                judge.handle_unheard(&mut scene, node, &event);
+            Output::SuppressedEvent(event) => {
+                let (checker, mut context) = self.checker_context();
+                checker.handle_suppressed_event(&mut context, node, &event);
             }
             // No scenario asks for an examination, and nobody sends messages.
             Output::ConnectFailed { .. }
-            | Output::Examined(_)
-            | Output::Rehearsed(_)
+            | Output::ConnectivityChecked(_)
+            | Output::DryRunFinished(_)
             | Output::Wait(_) => {}
-            Output::JudgeChain { id, judged } => self.judge_chain(node, id, &judged),
+            Output::VerifyChain { id, chain: request } => self.verify_chain(node, id, &request),
             Output::HandOver { link, first, .. } => {
                 if let Some(first) = first {
-                    let (tcp, mut medium) = self.tcp();
-                    tcp.send_frame(&mut medium, node, link, &first);
+                    let (tcp, mut net) = self.tcp();
+                    tcp.send_frame(&mut net, node, link, &first);
                 }
             }
             Output::Open { link, addr, .. } => {
-                let (tcp, mut medium) = self.tcp();
-                tcp.dial(&mut medium, node, link, addr);
+                let (tcp, mut net) = self.tcp();
+                tcp.dial(&mut net, node, link, addr);
             }
             Output::Resolve(point) => self.resolve(node, point),
             Output::Send(link, frame) => {
-                let (tcp, mut medium) = self.tcp();
-                tcp.send_frame(&mut medium, node, link, &frame);
+                let (tcp, mut net) = self.tcp();
+                tcp.send_frame(&mut net, node, link, &frame);
             }
-            Output::SignIntroduction(fields) => self.sign(node, fields),
+            Output::SignIdentity(fields) => self.sign(node, fields),
             Output::Transmit { to, payload } => self.transmit(node, to, payload),
-            Output::VerifyIntroduction { id, introduction } => {
-                self.verify(node, id, &introduction);
+            Output::VerifyIdentity {
+                id,
+                signed_identity: identity,
+            } => {
+                self.verify(node, id, &identity);
             }
         }
     }
 
     /// Sends a datagram of a node.
     pub(super) fn transmit(&mut self, from: NodeId, to: SocketAddr, payload: Vec<u8>) {
-        let (judge, mut scene) = self.scene();
-        judge.check_datagram(&mut scene, from, to, &payload);
-        let mut medium = Medium {
+        let (checker, mut context) = self.checker_context();
+        checker.check_datagram(&mut context, from, to, &payload);
+        let mut net = NetContext {
             fabric: &mut self.fabric,
             hosts: &self.hosts,
             queue: &mut self.queue,
             transcript: &mut self.transcript,
         };
-        self.datagrams.send(&mut medium, from, to, payload);
+        self.udp.send(&mut net, from, to, payload);
     }
 
     /// Wakes a node, so that it does the work that is due.
     pub(super) fn wake(&mut self, node: NodeId) {
         let now = self.time_at(node);
-        let (judge, mut scene) = self.scene();
-        judge.note_late(&scene, node);
-        let process = scene.hosts.process(node);
+        let (checker, mut context) = self.checker_context();
+        checker.record_lateness(&context, node);
+        let process = context.hosts.process(node);
         let wakeup = process.and_then(|process| process.wakeup);
         let is_due = wakeup.is_some_and(|at| at <= now);
         if is_due {
-            judge.check_wake(&mut scene, node);
+            checker.check_wakeup_rate(&mut context, node);
         }
         if let Some(process) = self.hosts.process_mut(node).filter(|_| is_due) {
             process.membership.handle_timeout(now);
         }
-        self.settle(node);
+        self.run_to_quiescence(node);
     }
 
     /// Sets a timer, so that a node is woken in time.
     pub(super) fn set_timer(&mut self, node: NodeId) {
         if let Some(at) = self.hosts[node].set_timer(self.queue.now()) {
-            self.queue.push(at, Occurrence::Timer(node));
+            self.queue.push(at, ScheduledEvent::Timer(node));
         }
     }
 }
@@ -430,30 +449,30 @@ impl World {
         let ip = point.host.parse();
         let addr = ip.map(|ip| SocketAddr::new(ip, point.port));
         let addrs = addr.into_iter().collect();
-        self.answer(node, Duration::ZERO, Answer::Resolved(point, addrs));
+        self.respond_after(node, Duration::ZERO, DriverResponse::Resolved(point, addrs));
     }
 
     fn sign(&mut self, node: NodeId, fields: Vec<u8>) {
         let process = self.hosts.process_mut(node);
         let credentials = process.and_then(|process| process.credentials.as_mut());
         let credentials = credentials.expect("only processes with TLS sign");
-        let signed = Answer::Signed(Box::new(credentials.sign(fields)));
-        self.answer_later(node, signed);
+        let signed = DriverResponse::Signed(Box::new(credentials.sign(fields)));
+        self.respond_after_crypto_delay(node, signed);
     }
 
-    fn verify(&mut self, node: NodeId, id: VerificationId, introduction: &Introduction) {
+    fn verify(&mut self, node: NodeId, id: VerificationId, identity: &SignedIdentity) {
         let (host, now) = (&self.hosts[node], self.now());
-        let verified = introduction::verify(host.trust(), introduction, host.wall_clock(now));
+        let verified = introduction::verify(host.trust(), identity, host.wall_clock(now));
         let outcome = verified.map(Box::new).map_err(|rejected| rejected.code);
-        self.answer_later(node, Answer::Verified(id, outcome));
+        self.respond_after_crypto_delay(node, DriverResponse::Verified(id, outcome));
     }
 
-    fn judge_chain(&mut self, node: NodeId, id: ChainId, judged: &JudgedChain) {
+    fn verify_chain(&mut self, node: NodeId, id: ChainId, request: &ChainToVerify) {
         let (host, now) = (&self.hosts[node], self.now());
-        let member = (&judged.id, judged.advertised.as_str());
+        let member = (&request.id, request.advertised.as_str());
         let date = host.wall_clock(now);
-        let fault = introduction::judge(host.trust(), member, &judged.chain, date);
-        self.answer_later(node, Answer::ChainJudged(id, fault));
+        let fault = introduction::check_chain(host.trust(), member, &request.chain, date);
+        self.respond_after_crypto_delay(node, DriverResponse::ChainVerified(id, fault));
     }
 
     /// Makes a process drop the former trust anchors that no member needs. This is repeated later
@@ -462,21 +481,26 @@ impl World {
         let (now, date) = (self.time_at(node), self.hosts[node].wall_clock(self.now()));
         let process = self.hosts.process_mut(node);
         if process.is_some_and(|process| process.review_trust(now, date)) {
-            self.answer(node, DEFAULT_RELOAD_INTERVAL, Answer::ReviewTrust);
+            self.respond_after(node, DEFAULT_RELOAD_INTERVAL, DriverResponse::ReviewTrust);
         }
     }
 
     /// Gives a node an answer after the time that a signature or a verification takes.
-    fn answer_later(&mut self, node: NodeId, answer: Answer) {
-        let delay = self.options.signing.draw(&mut self.signing);
-        self.answer(node, delay, answer);
+    fn respond_after_crypto_delay(&mut self, node: NodeId, response: DriverResponse) {
+        let delay = self.options.signing.sample(&mut self.signing);
+        self.respond_after(node, delay, response);
     }
 
     /// Gives the present process of a node an answer after this delay.
-    pub(super) fn answer(&mut self, node: NodeId, delay: Duration, answer: Answer) {
-        let input = Input::Answer(self.hosts[node].lives, answer);
+    pub(super) fn respond_after(
+        &mut self,
+        node: NodeId,
+        delay: Duration,
+        response: DriverResponse,
+    ) {
+        let input = NodeInput::Response(self.hosts[node].starts, response);
         let at = self.now() + delay;
-        self.queue.push(at, Occurrence::Input(node, input));
+        self.queue.push(at, ScheduledEvent::Input(node, input));
     }
 }
 
@@ -484,25 +508,25 @@ impl World {
 impl World {
     /// Starts a process on a host.
     pub(super) fn start(&mut self, node: NodeId) {
-        let life = self.hosts.start(node, self.now(), self.seed);
-        self.judge.forget(node);
-        let text = match life {
+        let process_number = self.hosts.start(node, self.now(), self.seed);
+        self.checker.reset_node(node);
+        let text = match process_number {
             1 => "starts".to_owned(),
             later => format!("starts life {later}"),
         };
-        self.note(node, Some(Activity::Up), &text);
+        self.record_node_event(node, Some(ProcessState::Up), &text);
         if !std::mem::replace(&mut self.hosts[node].is_reachable, true) {
-            self.resume_connections(Resume::AfterBackoff);
+            self.resume_connections(ResumeMode::AfterBackoff);
         }
-        self.settle(node);
+        self.run_to_quiescence(node);
     }
 
     /// Ends a process. The kernel closes its connections.
-    pub(super) fn end_process(&mut self, node: NodeId) -> Option<Process> {
+    pub(super) fn end_process(&mut self, node: NodeId) -> Option<SimProcess> {
         let process = self.hosts[node].end_process();
-        self.judge.forget(node);
-        let (tcp, mut medium) = self.tcp();
-        tcp.close_all(&mut medium, node);
+        self.checker.reset_node(node);
+        let (tcp, mut net) = self.tcp();
+        tcp.close_all(&mut net, node);
         process
     }
 
@@ -510,30 +534,33 @@ impl World {
     pub(super) fn vanish(&mut self, node: NodeId) {
         self.hosts[node].end_process();
         self.hosts[node].is_reachable = false;
-        self.judge.forget(node);
-        self.tcp.forget_all(node);
+        self.checker.reset_node(node);
+        self.tcp.abandon_all(node);
     }
 
     /// Continues the connections whose path is open again.
-    pub(super) fn resume_connections(&mut self, resume: Resume) {
-        let (tcp, mut medium) = self.tcp();
-        tcp.resume(&mut medium, resume);
+    pub(super) fn resume_connections(&mut self, resume: ResumeMode) {
+        let (tcp, mut net) = self.tcp();
+        tcp.resume(&mut net, resume);
     }
 
     /// Stops the run because of this finding. Returns the violation that has stopped it.
-    pub(super) fn stop(&mut self, (node, broken): (NodeId, Broken)) -> Violation {
-        let (judge, mut scene) = self.scene();
-        judge.note(&mut scene, node, Err(broken));
-        let violation = judge.violation().cloned();
+    pub(super) fn stop(
+        &mut self,
+        (node, failure): (NodeId, InvariantFailure),
+    ) -> InvariantViolation {
+        let (checker, mut context) = self.checker_context();
+        checker.record_result(&mut context, node, Err(failure));
+        let violation = checker.violation().cloned();
         violation.expect("a run with a violation has stopped")
     }
 
     /// Moves the time to `end`, because nothing happens until then, unless the run has stopped.
-    pub(super) fn halt(&mut self, end: Timestamp) {
-        if self.judge.violation().is_none() {
+    pub(super) fn advance_to(&mut self, end: Timestamp) {
+        if self.checker.violation().is_none() {
             self.queue.skip_to(end);
-            let (judge, mut scene) = self.scene();
-            judge.audit_one_node(&mut scene);
+            let (checker, mut context) = self.checker_context();
+            checker.audit_one_node(&mut context);
         }
     }
 }

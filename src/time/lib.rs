@@ -3,13 +3,13 @@
 //! No state machine reads a clock. Each input has the argument `now`, so that a test can write a
 //! literal time, and the same inputs always give the same outputs. This package does not read a
 //! clock either. `phalanx-node` does that, and `phalanx-simulation` computes a virtual time.
-//! [`Utc`] shows a timestamp as a date.
+//! [`UtcDateTime`] shows a timestamp as a date.
 //!
 //! A node reads the wall clock once, at its start. After that, its time follows the monotonic
 //! clock, so no deadline moves when somebody sets the wall clock. [`WallClock`] compares the two,
 //! because certificate dates follow the wall clock.
 //!
-//! [`Chain`] and [`debug_as_text!`] define the texts of errors. They are here because every package
+//! [`ErrorChain`] and [`debug_as_text!`] define the texts of errors. They are here because every package
 //! with errors depends on this one.
 //!
 //! The package depends on no other. Arithmetic saturates and never panics. Run its tests with
@@ -23,8 +23,8 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-pub use report::Chain;
-pub use utc::Utc;
+pub use report::ErrorChain;
+pub use utc::UtcDateTime;
 pub use wall_clock::WallClock;
 
 /// A point in time, in microseconds since the Unix epoch. A node reads the wall clock at its start,
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arithmetic_saturates() {
+    fn timestamp_arithmetic_saturates() {
         assert_eq!(Timestamp::MAX + Duration::from_secs(1), Timestamp::MAX);
         assert_eq!(
             Timestamp::from_secs(1) - Duration::from_secs(2),
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn prints_seconds_and_micros() {
+    fn timestamp_displays_seconds_and_micros() {
         assert_eq!(Timestamp::from_micros(41_230_512).to_string(), "41.230512");
     }
 }

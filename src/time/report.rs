@@ -1,4 +1,4 @@
-//! [`Chain`]: an error with all its causes, as text.
+//! [`ErrorChain`]: an error with all its causes, as text.
 
 use std::error::Error;
 use std::fmt;
@@ -6,9 +6,9 @@ use std::fmt;
 /// Shows an error with all its causes on one line, for example `cannot read the key: no such file`.
 /// If an error already has the text of its cause, that text appears only once.
 #[derive(Clone, Copy, Debug)]
-pub struct Chain<'a>(pub &'a dyn Error);
+pub struct ErrorChain<'a>(pub &'a dyn Error);
 
-impl fmt::Display for Chain<'_> {
+impl fmt::Display for ErrorChain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = self.0.to_string();
         let causes = std::iter::successors(self.0.source(), |error| (*error).source());
@@ -30,7 +30,7 @@ macro_rules! debug_as_text {
     ($($error:ty $(, $remedy:ident)?;)+) => {$(
         impl ::std::fmt::Debug for $error {
             fn fmt(&self, f: &mut ::std::fmt::Formatter<'_>) -> ::std::fmt::Result {
-                ::std::write!(f, "{}", $crate::Chain(self))?;
+                ::std::write!(f, "{}", $crate::ErrorChain(self))?;
                 $(if let Some(remedy) = self.$remedy() {
                     ::std::write!(f, "; {remedy}")?;
                 })?
@@ -44,41 +44,41 @@ macro_rules! debug_as_text {
 mod tests {
     use super::*;
 
-    enum Failed {
-        Deep,
-        Repeats,
+    enum TestError {
+        WithCause,
+        RepeatsCause,
     }
 
-    crate::debug_as_text! { Failed, remedy; }
+    crate::debug_as_text! { TestError, remedy; }
 
-    impl Failed {
+    impl TestError {
         fn remedy(&self) -> Option<&'static str> {
-            matches!(self, Self::Deep).then_some("mend it")
+            matches!(self, Self::WithCause).then_some("mend it")
         }
     }
 
-    impl fmt::Display for Failed {
+    impl fmt::Display for TestError {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str(match self {
-                Self::Deep => "cannot start",
-                Self::Repeats => "cannot parse: an error occurred when formatting an argument",
+                Self::WithCause => "cannot start",
+                Self::RepeatsCause => "cannot parse: an error occurred when formatting an argument",
             })
         }
     }
 
-    impl Error for Failed {
+    impl Error for TestError {
         fn source(&self) -> Option<&(dyn Error + 'static)> {
             Some(&fmt::Error)
         }
     }
 
     #[test]
-    fn main_prints_the_text_the_causes_once_and_the_remedy() {
+    fn debug_prints_message_causes_and_remedy() {
         let cause = "an error occurred when formatting an argument";
         let text = format!("cannot start: {cause}; mend it");
-        assert_eq!(format!("{:?}", Failed::Deep), text);
+        assert_eq!(format!("{:?}", TestError::WithCause), text);
         assert_eq!(
-            format!("{:?}", Failed::Repeats),
+            format!("{:?}", TestError::RepeatsCause),
             format!("cannot parse: {cause}")
         );
     }

@@ -1,4 +1,4 @@
-//! [`Utc`]: dates for people and for JSON, such as `2022-11-11T22:25:28Z`.
+//! [`UtcDateTime`]: dates for people and for JSON, such as `2022-11-11T22:25:28Z`.
 
 use std::fmt;
 
@@ -6,16 +6,16 @@ use super::Timestamp;
 
 /// Shows a timestamp as a date and time in UTC, to the second, in the format of RFC 3339.
 #[derive(Clone, Copy, Debug)]
-pub struct Utc(pub Timestamp);
+pub struct UtcDateTime(pub Timestamp);
 
-impl Utc {
-    /// Reads a date and time in the format of [`Utc`]. Returns `None` if the text has another
+impl UtcDateTime {
+    /// Reads a date and time in the format of [`UtcDateTime`]. Returns `None` if the text has another
     /// format, or if the date is before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Timestamp> {
         let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-        let [year, month, day] = numbers(date, '-')?;
-        let [hour, minute, second] = numbers(time, ':')?;
+        let [year, month, day] = parse_three_numbers(date, '-')?;
+        let [hour, minute, second] = parse_three_numbers(time, ':')?;
         if hour > 23 || minute > 59 || second > 59 || !(1..=12).contains(&month) || day == 0 {
             return None;
         }
@@ -27,7 +27,7 @@ impl Utc {
 }
 
 /// Reads three numbers with a separator between them.
-fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
+fn parse_three_numbers(text: &str, separator: char) -> Option<[u64; 3]> {
     let parts: Option<Vec<u64>> = text
         .split(separator)
         .map(|part| part.parse().ok())
@@ -49,10 +49,10 @@ fn days_until(year: u64, month: u64) -> Option<u64> {
     Some(years + months.map(|(days, _)| days).sum::<u64>())
 }
 
-impl fmt::Display for Utc {
+impl fmt::Display for UtcDateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let secs = self.0.as_secs();
-        let (year, month, day) = civil(secs / SECS_PER_DAY);
+        let (year, month, day) = civil_from_days(secs / SECS_PER_DAY);
         let of_day = secs % SECS_PER_DAY;
         let (hour, minute, second) = (of_day / 3_600, of_day / 60 % 60, of_day % 60);
         write!(
@@ -64,7 +64,7 @@ impl fmt::Display for Utc {
 
 /// Returns the year, month and day that is `days` after 1970-01-01. It first goes in steps of four
 /// hundred years, and then by single years and months.
-fn civil(days: u64) -> (u64, u64, u64) {
+fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let (mut year, mut left) = (
         1970 + days / DAYS_PER_400_YEARS * 400,
         days % DAYS_PER_400_YEARS,
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_the_calendar() {
+    fn utc_formats_and_parses_rfc3339() {
         for (secs, expected) in [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400, "2000-02-29T00:00:00Z"),
@@ -107,13 +107,19 @@ mod tests {
             (1_735_689_599, "2024-12-31T23:59:59Z"),
             (253_402_300_799, "9999-12-31T23:59:59Z"),
         ] {
-            assert_eq!(Utc(Timestamp::from_secs(secs)).to_string(), expected);
-            assert_eq!(Utc::parse(expected), Some(Timestamp::from_secs(secs)));
+            assert_eq!(
+                UtcDateTime(Timestamp::from_secs(secs)).to_string(),
+                expected
+            );
+            assert_eq!(
+                UtcDateTime::parse(expected),
+                Some(Timestamp::from_secs(secs))
+            );
         }
     }
 
     #[test]
-    fn what_is_no_date_is_not_read() {
+    fn parse_rejects_invalid_dates() {
         for text in [
             "",
             "2026-12-31",
@@ -127,7 +133,7 @@ mod tests {
             "99999999999999999999-01-01T00:00:00Z",
             "2026-1-1T0:0:0Z",
         ] {
-            assert_eq!(Utc::parse(text), None, "{text}");
+            assert_eq!(UtcDateTime::parse(text), None, "{text}");
         }
     }
 }

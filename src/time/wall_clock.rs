@@ -13,31 +13,31 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// Compares the two clocks. When the time of the node is `now`, the wall clock shows `shows`.
+    /// Compares the two clocks. When the time of the node is `now`, the wall clock shows `wall_time`.
     #[must_use]
-    pub const fn new(now: Timestamp, shows: Timestamp) -> Self {
+    pub const fn new(now: Timestamp, wall_time: Timestamp) -> Self {
         Self {
-            ahead: shows.saturating_since(now),
-            behind: now.saturating_since(shows),
+            ahead: wall_time.saturating_since(now),
+            behind: now.saturating_since(wall_time),
         }
     }
 
     /// Returns the date that the wall clock shows at this time of the node.
     #[must_use]
-    pub fn at(&self, now: Timestamp) -> Timestamp {
+    pub fn to_wall_time(&self, now: Timestamp) -> Timestamp {
         now + self.ahead - self.behind
     }
 
     /// Returns the time of the node at which the wall clock shows this date.
     #[must_use]
-    pub fn when(&self, date: Timestamp) -> Timestamp {
+    pub fn to_node_time(&self, date: Timestamp) -> Timestamp {
         date + self.behind - self.ahead
     }
 
-    /// Returns by how much the wall clock was set since the `former` comparison.
+    /// Returns by how much the wall clock was set since the `previous` comparison.
     #[must_use]
-    pub fn set_by(&self, former: &Self) -> Duration {
-        let (one, other) = (self.ahead + former.behind, former.ahead + self.behind);
+    pub fn jump_since(&self, previous: &Self) -> Duration {
+        let (one, other) = (self.ahead + previous.behind, previous.ahead + self.behind);
         one.abs_diff(other)
     }
 }
@@ -47,19 +47,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_follow_the_wall_clock_in_both_directions() {
+    fn wall_clock_converts_with_either_offset_sign() {
         let secs = Timestamp::from_secs;
-        for (now, shows) in [(100, 100), (100, 130), (100, 70)] {
-            let clock = WallClock::new(secs(now), secs(shows));
-            assert_eq!(clock.at(secs(now + 5)), secs(shows + 5));
-            assert_eq!(clock.when(secs(shows + 5)), secs(now + 5));
-            let right = WallClock::default();
-            let expected = Duration::from_secs(now.abs_diff(shows));
-            assert_eq!(clock.set_by(&right), expected);
-            assert_eq!(right.set_by(&clock), expected);
+        for (now, wall_time) in [(100, 100), (100, 130), (100, 70)] {
+            let clock = WallClock::new(secs(now), secs(wall_time));
+            assert_eq!(clock.to_wall_time(secs(now + 5)), secs(wall_time + 5));
+            assert_eq!(clock.to_node_time(secs(wall_time + 5)), secs(now + 5));
+            let unshifted = WallClock::default();
+            let expected = Duration::from_secs(now.abs_diff(wall_time));
+            assert_eq!(clock.jump_since(&unshifted), expected);
+            assert_eq!(unshifted.jump_since(&clock), expected);
         }
         let (ahead, behind) = (secs(130), secs(70));
-        let by = WallClock::new(secs(100), ahead).set_by(&WallClock::new(secs(100), behind));
+        let by = WallClock::new(secs(100), ahead).jump_since(&WallClock::new(secs(100), behind));
         assert_eq!(by, Duration::from_secs(60));
     }
 }

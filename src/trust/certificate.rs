@@ -1,4 +1,4 @@
-//! [`Certificate`]: the facts of one X.509 certificate that the rules of this package need. They
+//! [`ParsedCertificate`]: the facts of one X.509 certificate that the rules of this package need. They
 //! are read once, and owned.
 //!
 //! The source is RFC 5280 §4. Parsing is as strict as webpki's. It refuses repeated extensions,
@@ -18,28 +18,28 @@ use x509_parser::extensions::{self, X509Extension};
 use x509_parser::nom::Parser;
 use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 
-use super::der::{BIT_STRING, Fields, SEQUENCE, tlv};
-use super::distinguished_name::Name;
+use super::der::{BIT_STRING, DerFields, SEQUENCE, tlv};
+use super::distinguished_name::DistinguishedName;
 use super::verify_error::PeerRole;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The facts of one certificate.
 #[derive(Clone)]
-pub(super) struct Certificate {
+pub(super) struct ParsedCertificate {
     der: CertificateDer<'static>,
-    version: Version,
-    subject: Name,
-    issuer: Name,
-    validity: Validity,
+    version: CertVersion,
+    subject: DistinguishedName,
+    issuer: DistinguishedName,
+    validity: ValidityPeriod,
     spki: SubjectPublicKeyInfoDer<'static>,
-    signed: Signed,
+    signed: SignedData,
     extensions: Extensions,
     is_for_development: bool,
 }
 
 /// The supported versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Version {
+pub(super) enum CertVersion {
     /// Version 1 has no extensions, so it does not say how the certificate may be used.
     V1,
     /// Version 3 is used for all certificates since 1996.
@@ -48,14 +48,14 @@ pub(super) enum Version {
 
 /// The time in which a certificate is valid, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Validity {
+pub(super) struct ValidityPeriod {
     pub(super) not_before: Timestamp,
     pub(super) not_after: Timestamp,
 }
 
 /// The signed part, and its signature.
 #[derive(Clone)]
-pub(super) struct Signed {
+pub(super) struct SignedData {
     /// The original bytes of the signed part, never re-encoded.
     pub(super) message: Vec<u8>,
     /// The contents of the outer AlgorithmIdentifier, in the form that webpki's algorithms use.
@@ -74,7 +74,7 @@ pub(super) struct Extensions {
     /// True if one of its policies belongs to the CA/Browser Forum. Every certificate that browsers
     /// accept has such a policy (Baseline Requirements §7.1.6.4). Therefore anybody can get a
     /// certificate from the same issuer.
-    pub(super) is_public: bool,
+    pub(super) is_publicly_trusted: bool,
     /// A critical extension that this package does not know.
     pub(super) unknown_critical: Option<String>,
 }
@@ -141,21 +141,21 @@ pub enum CertificateError {
     },
 }
 
-impl Validity {
+impl ValidityPeriod {
     /// Returns whether `now` is in this time.
     pub(super) fn contains(self, now: Timestamp) -> bool {
         self.not_before <= now && now <= self.not_after
     }
 }
 
-impl Certificate {
+impl ParsedCertificate {
     /// Reads the certificate in `der`.
     ///
     /// # Errors
     ///
     /// [`CertificateError`] if it is not a certificate, or if more bytes follow.
     pub(super) fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
-        let (rest, certificate) = Self::first_of(der)?;
+        let (rest, certificate) = Self::parse_prefix(der)?;
         match rest {
             0 => Ok(certificate),
             len => Err(CertificateError::TrailingData { len }),
@@ -164,10 +164,10 @@ impl Certificate {
 
     /// Reads the certificate at the beginning of `der`. OpenSSL may write trust settings after it.
     pub(super) fn from_der_with_trailer(der: &[u8]) -> Result<Self, CertificateError> {
-        Ok(Self::first_of(der)?.1)
+        Ok(Self::parse_prefix(der)?.1)
     }
 
-    fn first_of(der: &[u8]) -> Result<(usize, Self), CertificateError> {
+    fn parse_prefix(der: &[u8]) -> Result<(usize, Self), CertificateError> {
         let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
         let (rest, parsed) = parser.parse(der).map_err(|_| CertificateError::BadDer)?;
         Ok((rest.len(), Self::from_parsed(&parsed)?))
@@ -185,8 +185,8 @@ impl Certificate {
             X509Version::V1 if !tbs.extensions().is_empty() => {
                 return Err(CertificateError::ExtensionsInVersion1);
             }
-            X509Version::V1 => Version::V1,
-            X509Version::V3 => Version::V3,
+            X509Version::V1 => CertVersion::V1,
+            X509Version::V3 => CertVersion::V3,
             X509Version(other) => {
                 return Err(CertificateError::UnsupportedVersion {
                     version: other.saturating_add(1),
@@ -196,14 +196,14 @@ impl Certificate {
         Ok(Self {
             der: CertificateDer::from(parsed.as_raw().to_vec()),
             version,
-            subject: Name::from(&tbs.subject),
-            issuer: Name::from(&tbs.issuer),
-            validity: Validity {
+            subject: DistinguishedName::from(&tbs.subject),
+            issuer: DistinguishedName::from(&tbs.issuer),
+            validity: ValidityPeriod {
                 not_before: timestamp(tbs.validity.not_before),
                 not_after: timestamp(tbs.validity.not_after),
             },
             spki: SubjectPublicKeyInfoDer::from(tbs.subject_pki.raw.to_vec()),
-            signed: Signed {
+            signed: SignedData {
                 message: tbs.as_ref().to_vec(),
                 algorithm: outer_algorithm(parsed).ok_or(CertificateError::BadDer)?,
                 signature: parsed.signature_value.data.to_vec(),
@@ -218,19 +218,19 @@ impl Certificate {
         &self.der
     }
 
-    pub(super) const fn version(&self) -> Version {
+    pub(super) const fn version(&self) -> CertVersion {
         self.version
     }
 
-    pub(super) const fn subject(&self) -> &Name {
+    pub(super) const fn subject(&self) -> &DistinguishedName {
         &self.subject
     }
 
-    pub(super) const fn issuer(&self) -> &Name {
+    pub(super) const fn issuer(&self) -> &DistinguishedName {
         &self.issuer
     }
 
-    pub(super) const fn validity(&self) -> Validity {
+    pub(super) const fn validity(&self) -> ValidityPeriod {
         self.validity
     }
 
@@ -238,7 +238,7 @@ impl Certificate {
         &self.spki
     }
 
-    pub(super) const fn signed(&self) -> &Signed {
+    pub(super) const fn signed(&self) -> &SignedData {
         &self.signed
     }
 
@@ -246,7 +246,7 @@ impl Certificate {
         &self.extensions
     }
 
-    /// Returns whether its organization is [`DEVELOPMENT`].
+    /// Returns whether its organization is [`DEV_ORGANIZATION`].
     pub(super) const fn is_for_development(&self) -> bool {
         self.is_for_development
     }
@@ -257,14 +257,14 @@ impl Certificate {
     }
 }
 
-impl fmt::Debug for Certificate {
+impl fmt::Debug for ParsedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
             "Certificate({:?}, {}, until {})",
             self.version,
             self.subject,
-            Utc(self.validity.not_after)
+            UtcDateTime(self.validity.not_after)
         )
     }
 }
@@ -297,19 +297,19 @@ impl Extensions {
 
     fn add(&mut self, extension: &X509Extension<'_>) -> Result<(), CertificateError> {
         if extension.oid == BASIC_CONSTRAINTS {
-            let value: extensions::BasicConstraints = whole(extension)?;
+            let value: extensions::BasicConstraints = parse_exact(extension)?;
             self.basic_constraints = Some(BasicConstraints {
                 is_ca: value.ca,
                 path_len_max: value.path_len_constraint,
             });
         } else if extension.oid == KEY_USAGE {
-            let value: extensions::KeyUsage = whole(extension)?;
+            let value: extensions::KeyUsage = parse_exact(extension)?;
             self.key_usage = Some(KeyUsage {
                 digital_signature: value.digital_signature(),
                 key_cert_sign: value.key_cert_sign(),
             });
         } else if extension.oid == EXTENDED_KEY_USAGE {
-            let value: extensions::ExtendedKeyUsage<'_> = whole(extension)?;
+            let value: extensions::ExtendedKeyUsage<'_> = parse_exact(extension)?;
             self.extended_key_usage = Some(ExtendedKeyUsage {
                 any: value.any,
                 server_auth: value.server_auth,
@@ -318,8 +318,8 @@ impl Extensions {
         } else if extension.oid == NAME_CONSTRAINTS {
             self.has_name_constraints = true;
         } else if extension.oid == CERTIFICATE_POLICIES {
-            self.is_public = has_public_policy(extension.value);
-        } else if !PASSED_OVER.contains(&extension.oid) && extension.critical {
+            self.is_publicly_trusted = has_public_policy(extension.value);
+        } else if !IGNORED_EXTENSIONS.contains(&extension.oid) && extension.critical {
             self.unknown_critical = Some(extension.oid.to_id_string());
         }
         Ok(())
@@ -329,14 +329,14 @@ impl Extensions {
 /// Returns whether the certificate policies include one of a public CA. They are a
 /// `SEQUENCE OF SEQUENCE { OBJECT IDENTIFIER, .. }` (RFC 5280 §4.2.1.4).
 fn has_public_policy(value: &[u8]) -> bool {
-    let mut policies = Fields::of(value).into_iter().flatten();
+    let mut policies = DerFields::of(value).into_iter().flatten();
     policies.any(|policy| {
         Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
     })
 }
 
 /// Returns the extension's value, if nothing follows it.
-fn whole<'a, T, E>(extension: &X509Extension<'a>) -> Result<T, CertificateError>
+fn parse_exact<'a, T, E>(extension: &X509Extension<'a>) -> Result<T, CertificateError>
 where
     T: FromDer<'a, E>,
 {
@@ -371,7 +371,7 @@ fn outer_algorithm(parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
 
 fn is_for_development(subject: &X509Name<'_>) -> bool {
     let mut organizations = subject.iter_organization();
-    organizations.any(|organization| organization.as_str() == Ok(DEVELOPMENT))
+    organizations.any(|organization| organization.as_str() == Ok(DEV_ORGANIZATION))
 }
 
 /// Converts a date. Dates before 1970 count as 1970.
@@ -388,7 +388,7 @@ pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
 }
 
 /// The organization of certificates that are made for development.
-pub const DEVELOPMENT: &str = "Phalanx development, not for production";
+pub const DEV_ORGANIZATION: &str = "Phalanx development, not for production";
 const KEY_USAGE: Oid<'static> = oid!(2.5.29.15);
 const CERTIFICATE_POLICIES: Oid<'static> = oid!(2.5.29.32);
 /// 2.23.140.1, which is the beginning of all policies of the CA/Browser Forum.
@@ -397,7 +397,7 @@ const PUBLIC_POLICIES: &[u8] = &[0x67, 0x81, 0x0c, 0x01];
 /// reads the subjectAltName. policyMappings and inhibitAnyPolicy have no meaning for a verifier
 /// that needs no policy (RFC 5280 §6.1). policyConstraints are not in this list, because they
 /// demand a policy of the whole path.
-const PASSED_OVER: [Oid<'static>; 3] = [oid!(2.5.29.17), oid!(2.5.29.33), oid!(2.5.29.54)];
+const IGNORED_EXTENSIONS: [Oid<'static>; 3] = [oid!(2.5.29.17), oid!(2.5.29.33), oid!(2.5.29.54)];
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
 const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);
 const EXTENDED_KEY_USAGE: Oid<'static> = oid!(2.5.29.37);

@@ -18,25 +18,25 @@ use rustls::{
     RootCertStore, ServerConfig, SignatureScheme,
 };
 
-use super::Trust;
-use super::certificate::Certificate;
-use super::load::{Input, LoadError, LoadProblem, Material};
+use super::TlsContext;
+use super::certificate::ParsedCertificate;
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
 use super::signature::provider;
-use super::tls::{self, Over};
+use super::tls::{self, TlsTransport};
 use super::truststore::Truststore;
 
 /// Returns a verifier for the certificates of clients, with the CAs in `file` (PEM). Unless
 /// `is_required` is true, clients need no certificate.
 ///
 /// # Errors
-/// [`LoadError`] if the file has no usable CA.
+/// [`CertLoadError`] if the file has no usable CA.
 pub fn client_verifier(
     file: &Path,
     is_required: bool,
-) -> Result<Arc<dyn ClientCertVerifier>, LoadError> {
-    let input = Input::read(Material::TrustedCertificates, file)?;
+) -> Result<Arc<dyn ClientCertVerifier>, CertLoadError> {
+    let input = CertInput::read(CertSource::TrustedCertificates, file)?;
     let unusable = |detail: String| {
-        input.error(LoadProblem::NoCertificate {
+        input.error(CertLoadErrorKind::NoCertificate {
             found: format!("it has no usable CA ({detail})"),
         })
     };
@@ -53,20 +53,20 @@ pub fn client_verifier(
     builder.build().map_err(|error| unusable(error.to_string()))
 }
 
-impl Trust {
+impl TlsContext {
     /// Returns TLS 1.3 settings for other connections than those between nodes. The server sends
-    /// [`Trust::chain`], and `clients` verifies the certificates of clients, if it is set.
-    pub fn serving(
+    /// [`TlsContext::chain`], and `clients` verifies the certificates of clients, if it is set.
+    pub fn https_server_config(
         &self,
         protocol: &[u8],
         clients: Option<Arc<dyn ClientCertVerifier>>,
     ) -> Arc<ServerConfig> {
-        let clients = clients.map(|rules| -> Arc<dyn ClientCertVerifier> {
-            let truststore = Arc::clone(&self.shared.truststore);
-            Arc::new(Unrevoked { rules, truststore })
+        let clients = clients.map(|inner| -> Arc<dyn ClientCertVerifier> {
+            let truststore = Arc::clone(&self.inner.truststore);
+            Arc::new(RevocationVerifier { inner, truststore })
         });
-        let (over, provider) = (Over::Tcp, Over::Tcp.provider(None));
-        let mut config = tls::server_config(&self.shared.credentials, clients, over, provider);
+        let (transport, provider) = (TlsTransport::Tcp, TlsTransport::Tcp.provider(None));
+        let mut config = tls::server_config(&self.inner.credentials, clients, transport, provider);
         config.alpn_protocols = vec![protocol.to_vec()];
         Arc::new(config)
     }
@@ -75,22 +75,22 @@ impl Trust {
 /// Applies the usual rules. It also refuses revoked certificates, and certificates that anybody can
 /// get.
 #[derive(Debug)]
-struct Unrevoked {
-    rules: Arc<dyn ClientCertVerifier>,
+struct RevocationVerifier {
+    inner: Arc<dyn ClientCertVerifier>,
     truststore: Arc<Truststore>,
 }
 
-impl ClientCertVerifier for Unrevoked {
+impl ClientCertVerifier for RevocationVerifier {
     fn offer_client_auth(&self) -> bool {
-        self.rules.offer_client_auth()
+        self.inner.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.rules.client_auth_mandatory()
+        self.inner.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.rules.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -100,15 +100,17 @@ impl ClientCertVerifier for Unrevoked {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         // Anybody can get a certificate from a public CA.
-        if Certificate::from_der(end_entity).is_ok_and(|client| client.extensions().is_public) {
+        if ParsedCertificate::from_der(end_entity)
+            .is_ok_and(|client| client.extensions().is_publicly_trusted)
+        {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         let verified = self
-            .rules
+            .inner
             .verify_client_cert(end_entity, intermediates, now)?;
         let own = std::slice::from_ref(end_entity);
-        let mut shown = [own, intermediates].into_iter();
-        match shown.all(|path| self.truststore.check_revocation(path).is_ok()) {
+        let mut presented = [own, intermediates].into_iter();
+        match presented.all(|path| self.truststore.check_revocation(path).is_ok()) {
             true => Ok(verified),
             false => Err(CertificateError::Revoked.into()),
         }
@@ -120,7 +122,7 @@ impl ClientCertVerifier for Unrevoked {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.rules.verify_tls12_signature(message, cert, dss)
+        self.inner.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -129,30 +131,30 @@ impl ClientCertVerifier for Unrevoked {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.rules.verify_tls13_signature(message, cert, dss)
+        self.inner.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.rules.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
 /// The mistake of a client that got no connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClientFault {
+pub struct ClientHandshakeFailure {
     /// The mistake of the client.
-    pub what: &'static str,
+    pub cause: &'static str,
     /// The remedy.
     pub remedy: &'static str,
 }
 
-impl ClientFault {
+impl ClientHandshakeFailure {
     /// Returns why a handshake has failed, or `None` if the client only closed the connection.
     #[must_use]
-    pub fn of(error: &io::Error) -> Option<Self> {
+    pub fn from_io_error(error: &io::Error) -> Option<Self> {
         let error: &rustls::Error = error.get_ref()?.downcast_ref()?;
         let (what, remedy) = match error {
-            rustls::Error::InvalidCertificate(cause) => of_certificate(cause),
+            rustls::Error::InvalidCertificate(cause) => describe_certificate_error(cause),
             rustls::Error::NoCertificatesPresented => (
                 "it has no certificate",
                 "give it a certificate of a CA in ssl.trustCertificate, or set ssl.clientAuth to want",
@@ -176,11 +178,14 @@ impl ClientFault {
             ),
             _ => return None,
         };
-        Some(Self { what, remedy })
+        Some(Self {
+            cause: what,
+            remedy,
+        })
     }
 }
 
-fn of_certificate(cause: &CertificateError) -> (&'static str, &'static str) {
+fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'static str) {
     let other = match cause {
         CertificateError::Other(other) => other.0.downcast_ref::<webpki::Error>(),
         _ => None,
@@ -227,58 +232,65 @@ mod tests {
     use std::time::Duration;
 
     use super::super::forge::{
-        ANY_POLICY, Forge, Key, NOW, PUBLIC, chain_file, extended_key_usage, policies,
+        ANY_POLICY, CertBuilder, NOW, PUBLIC_POLICY, TestKey, chain_file, extended_key_usage,
+        policies,
     };
     use super::super::identity::IdentityRules;
-    use super::super::revocation::Revocations;
+    use super::super::revocation::RevokedKeys;
     use super::*;
 
     #[test]
-    fn each_certificate_that_is_refused_has_a_reason_of_its_own() {
+    fn each_rejected_client_certificate_has_distinct_reason() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, key) = (directory.path().join("scrapers.pem"), Key::new());
-        let authority = Forge::ca("scrapers", "scrapers").self_signed(&key);
-        fs::write(&file, chain_file(&[&authority])).unwrap();
-        let issue = |forge: Forge| forge.sign(&Key::new(), &key);
-        let leaf = || Forge::v3("prometheus", "scrapers");
+        let (file, key) = (directory.path().join("scrapers.pem"), TestKey::new());
+        let ca = CertBuilder::ca("scrapers", "scrapers").self_signed(&key);
+        fs::write(&file, chain_file(&[&ca])).unwrap();
+        let issue = |builder: CertBuilder| builder.sign(&TestKey::new(), &key);
+        let leaf = || CertBuilder::v3("prometheus", "scrapers");
         let (good, revoked) = (issue(leaf()), issue(leaf()));
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         let entries = chain_file(&[&revoked]);
-        let entries = Input::from_bytes(Material::RevokedCertificates, entries.as_bytes());
-        truststore.revoke(Revocations::read(&entries).unwrap().0);
-        let verifier = Unrevoked {
-            rules: client_verifier(&file, false).unwrap(),
+        let entries = CertInput::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
+        truststore.set_revocations(RevokedKeys::read(&entries).unwrap().0);
+        let verifier = RevocationVerifier {
+            inner: client_verifier(&file, false).unwrap(),
             truststore: Arc::new(truststore),
         };
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
-        let fault = |shown: &CertificateDer<'_>| {
-            let verdict = verifier.verify_client_cert(shown, &[], now).err()?;
+        let fault = |presented: &CertificateDer<'_>| {
+            let verdict = verifier.verify_client_cert(presented, &[], now).err()?;
             let error = io::Error::new(io::ErrorKind::InvalidData, verdict);
-            Some(ClientFault::of(&error).unwrap().what)
+            Some(ClientHandshakeFailure::from_io_error(&error).unwrap().cause)
         };
         assert_eq!(fault(&good), None);
-        let expired = leaf().ending("250201000000Z");
-        for (shown, expected) in [
+        let expired = leaf().valid_until("250201000000Z");
+        for (presented, expected) in [
             (revoked, "is revoked"),
             (
-                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC]))),
+                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY]))),
                 "public CA",
             ),
-            (issue(Forge::v1("prometheus", "scrapers")), "of version 1"),
+            (
+                issue(CertBuilder::v1("prometheus", "scrapers")),
+                "of version 1",
+            ),
             (issue(expired), "has expired"),
             (
                 issue(leaf().with(extended_key_usage(&[1]))),
                 "not for clients",
             ),
-            (issue(Forge::ca("prometheus", "scrapers")), "that of a CA"),
-            (leaf().sign(&Key::new(), &Key::new()), "no CA in"),
             (
-                Forge::v3("stranger", "others").sign(&Key::new(), &key),
+                issue(CertBuilder::ca("prometheus", "scrapers")),
+                "that of a CA",
+            ),
+            (leaf().sign(&TestKey::new(), &TestKey::new()), "no CA in"),
+            (
+                CertBuilder::v3("stranger", "others").sign(&TestKey::new(), &key),
                 "no CA in",
             ),
         ] {
-            let what = fault(&shown).unwrap();
-            assert!(what.contains(expected), "{what}: {expected}");
+            let cause = fault(&presented).unwrap();
+            assert!(cause.contains(expected), "{cause}: {expected}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Constraints`]: the names for which a CA may sign certificates (RFC 5280 §4.2.1.10), as far as
+//! [`NameConstraints`]: the names for which a CA may sign certificates (RFC 5280 §4.2.1.10), as far as
 //! webpki does not check them.
 //!
 //! webpki refuses all names if there are constraints of directory names or URIs. CAs of companies
@@ -9,25 +9,25 @@ use x509_parser::asn1_rs::{Any, FromDer, Tag};
 use x509_parser::prelude::X509Name;
 
 use super::der::{SEQUENCE, tlv};
-use super::distinguished_name::Name;
-use super::names::Names;
+use super::distinguished_name::DistinguishedName;
+use super::names::CertNames;
 
 /// The name constraints of one CA.
-pub(super) struct Constraints {
-    permitted: Vec<Base>,
-    excluded: Vec<Base>,
+pub(super) struct NameConstraints {
+    permitted: Vec<Subtree>,
+    excluded: Vec<Subtree>,
     /// The constraints that webpki checks, in the form that it needs.
     others: Vec<u8>,
 }
 
 /// A name that a constraint allows or forbids, with all names below it.
-enum Base {
-    Directory(Name),
+enum Subtree {
+    Directory(DistinguishedName),
     Host(String),
     Uri(String),
 }
 
-impl Constraints {
+impl NameConstraints {
     /// Reads the contents of the extension's sequence. Returns `None` if a part cannot be read.
     pub(super) fn read(contents: &[u8]) -> Option<Self> {
         let mut read = Self {
@@ -51,14 +51,14 @@ impl Constraints {
                 match base.tag() {
                     Tag(4) => {
                         let (_, name) = X509Name::from_der(base.data).ok()?;
-                        bases.push(Base::Directory(Name::from(&name)));
+                        bases.push(Subtree::Directory(DistinguishedName::from(&name)));
                         continue;
                     }
                     Tag(6) => {
-                        bases.push(Base::Uri(text()?.to_ascii_lowercase()));
+                        bases.push(Subtree::Uri(text()?.to_ascii_lowercase()));
                         continue;
                     }
-                    Tag(2) => bases.push(Base::Host(text()?.to_ascii_lowercase())),
+                    Tag(2) => bases.push(Subtree::Host(text()?.to_ascii_lowercase())),
                     _ => {}
                 }
                 others.extend(tlv(SEQUENCE, subtree.data));
@@ -80,48 +80,48 @@ impl Constraints {
     /// A common name is not a host name, but `peerIdentity.commonName` and many programs use it.
     /// Therefore, if it looks like a DNS name, it must obey the constraints of DNS names. OpenSSL
     /// checks it only if the subjectAltName has no DNS name.
-    pub(super) fn permit_common_names(&self, names: &Names) -> bool {
+    pub(super) fn permits_common_names(&self, names: &CertNames) -> bool {
         // Names of people can have dots too, but they also have spaces.
         let hosts = names.common_names().iter();
         let hosts = hosts.filter(|name| name.contains('.') && !name.contains(' '));
         let hosts = hosts.map(|name| name.to_ascii_lowercase());
-        self.allow(hosts, |name, base| match base {
-            Base::Host(base) => Some(is_below(name, base)),
+        self.allows(hosts, |name, base| match base {
+            Subtree::Host(base) => Some(is_below(name, base)),
             _ => None,
         })
     }
 
     /// Returns whether a certificate with this subject and these names is permitted. This does not
     /// check common names.
-    pub(super) fn permit(&self, subject: &Name, names: &Names) -> bool {
-        let is_directory = |name: &&Name, base: &Base| match base {
-            Base::Directory(base) => Some(name.is_below(base)),
+    pub(super) fn permits(&self, subject: &DistinguishedName, names: &CertNames) -> bool {
+        let is_directory = |name: &&DistinguishedName, base: &Subtree| match base {
+            Subtree::Directory(base) => Some(name.is_below(base)),
             _ => None,
         };
-        let is_uri = |host: &String, base: &Base| match base {
-            Base::Uri(base) if base.starts_with('.') => Some(host.ends_with(base)),
-            Base::Uri(base) => Some(host == base),
+        let is_uri = |host: &String, base: &Subtree| match base {
+            Subtree::Uri(base) if base.starts_with('.') => Some(host.ends_with(base)),
+            Subtree::Uri(base) => Some(host == base),
             _ => None,
         };
         let subject = Some(subject).filter(|subject| !subject.is_empty());
-        let uris: Option<Vec<String>> = names.uris().iter().map(|uri| host_of(uri)).collect();
-        self.allow(subject.into_iter().chain(names.directories()), is_directory)
+        let uris: Option<Vec<String>> = names.uris().iter().map(|uri| uri_host(uri)).collect();
+        self.allows(subject.into_iter().chain(names.directories()), is_directory)
             && match uris {
-                Some(uris) => self.allow(uris.into_iter(), |host, base| is_uri(host, base)),
+                Some(uris) => self.allows(uris.into_iter(), |host, base| is_uri(host, base)),
                 // A URI without a host does not obey any constraint.
-                None => !self.bases().any(|base| matches!(base, Base::Uri(_))),
+                None => !self.subtrees().any(|base| matches!(base, Subtree::Uri(_))),
             }
     }
 
-    fn bases(&self) -> impl Iterator<Item = &Base> {
+    fn subtrees(&self) -> impl Iterator<Item = &Subtree> {
         self.permitted.iter().chain(&self.excluded)
     }
 
     /// Checks names of one kind. `is_within` returns `None` for a constraint of another kind.
-    fn allow<T>(
+    fn allows<T>(
         &self,
         mut names: impl Iterator<Item = T>,
-        is_within: impl Fn(&T, &Base) -> Option<bool>,
+        is_within: impl Fn(&T, &Subtree) -> Option<bool>,
     ) -> bool {
         names.all(|name| {
             let mut permitted = self
@@ -160,7 +160,7 @@ fn is_below(name: &str, base: &str) -> bool {
 
 /// Returns the host of a URI, without user and port. An IP address does not count, because
 /// constraints apply to names.
-fn host_of(uri: &str) -> Option<String> {
+fn uri_host(uri: &str) -> Option<String> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
     let host = authority.rsplit('@').next()?;
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_of_a_uri_is_found() {
+    fn uri_host_is_extracted_without_user_or_port() {
         for (uri, host) in [
             ("spiffe://Trust.Domain/ns/a", Some("trust.domain")),
             ("https://user:word@a.example:8443?b#c", Some("a.example")),
@@ -184,7 +184,7 @@ mod tests {
             ("urn:a.example", None),
             ("https:///a", None),
         ] {
-            assert_eq!(host_of(uri).as_deref(), host, "{uri}");
+            assert_eq!(uri_host(uri).as_deref(), host, "{uri}");
         }
     }
 }

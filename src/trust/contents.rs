@@ -2,12 +2,12 @@
 
 use x509_parser::asn1_rs::Tag;
 
-use super::certificate::Certificate;
-use super::der::Fields;
+use super::certificate::ParsedCertificate;
+use super::der::DerFields;
 use super::pem;
 
 /// Describes a file that should be PEM with a certain block, or PKCS#12.
-pub(super) fn format_of(bytes: &[u8]) -> String {
+pub(super) fn describe_format(bytes: &[u8]) -> String {
     let blocks = pem::blocks(bytes).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
@@ -23,7 +23,7 @@ pub(super) fn format_of(bytes: &[u8]) -> String {
         }
         [0xfe, 0xff, ..] | [0xff, 0xfe, ..] => UTF16,
         [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
-        _ if is_material(&String::from_utf8_lossy(bytes)) => "it is PEM in base64",
+        _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => "it is PEM in base64",
         _ => der_format(bytes).unwrap_or("it has no BEGIN line"),
     };
     format.to_owned()
@@ -31,7 +31,7 @@ pub(super) fn format_of(bytes: &[u8]) -> String {
 
 /// Returns the kind of a value in DER, or `None` if it is not a sequence of at least two values.
 fn der_format(der: &[u8]) -> Option<&'static str> {
-    if Certificate::from_der_with_trailer(der).is_ok() {
+    if ParsedCertificate::from_der_with_trailer(der).is_ok() {
         return Some(
             "it is a certificate in DER, which `openssl x509 -inform DER` converts to PEM",
         );
@@ -40,7 +40,7 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
     if let [0x30, 0x80, 0x02, 0x01, 0x03, ..] = der {
         return Some(PKCS12);
     }
-    let mut fields = Fields::of(der)?;
+    let mut fields = DerFields::of(der)?;
     let (first, second) = (fields.next()?, fields.next()?);
     Some(match (first.tag(), second.tag()) {
         (Tag::Integer, Tag::Sequence) if first.data == [3] => PKCS12,
@@ -60,7 +60,7 @@ pub(super) fn is_pkcs12(bytes: &[u8]) -> bool {
 /// Returns whether `text` is itself the content of a file of certificates or keys, possibly in
 /// base64, and not the path of such a file.
 #[must_use]
-pub fn is_material(text: &str) -> bool {
+pub fn is_inline_pem_or_der(text: &str) -> bool {
     text.contains("-----BEGIN ")
         || text.contains("LS0tLS1CRUdJTi")
         || pem::decode_base64(text.as_bytes()).is_some_and(|bytes| {

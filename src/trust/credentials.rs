@@ -1,4 +1,4 @@
-//! [`Credentials`]: the node's own certificate, the path that it presents, and its private key.
+//! [`NodeCredentials`]: the node's own certificate, the path that it presents, and its private key.
 //!
 //! The chain file also lists trusted certificates, so it may have some that do not belong to the
 //! node's own path. The node sends only its own certificate and the CAs above it.
@@ -9,9 +9,9 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::key;
-use super::load::{Input, LoadError, LoadProblem};
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind};
 use super::secret::Secret;
 use super::signature;
 use super::truststore::is_self_signed;
@@ -21,32 +21,32 @@ use phalanx_time::Timestamp;
 
 /// The certificate and the key with which a node proves who it is.
 #[derive(Clone)]
-pub(super) struct Credentials {
-    leaf: Certificate,
+pub(super) struct NodeCredentials {
+    leaf: ParsedCertificate,
     path: Vec<CertificateDer<'static>>,
     /// The presented path and the key. If another certificate will soon replace this one, it
     /// follows the path.
     certified: Arc<CertifiedKey>,
 }
 
-impl Credentials {
+impl NodeCredentials {
     /// Reads the certificates of a chain file and the private key. The first certificate must be
     /// the node's own.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] like [`read_pair`], or if every other node would refuse the certificate `now`.
+    /// [`CertLoadError`] like [`read_pair`], or if every other node would refuse the certificate `now`.
     pub(super) fn read(
-        chain: &Input,
-        key: &Input,
+        chain: &CertInput,
+        key: &CertInput,
         passphrase: Option<&Secret>,
         now: Timestamp,
-    ) -> Result<(Self, Vec<Certificate>), LoadError> {
+    ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
         let (certificates, key) = read_pair(chain, key, passphrase)?;
         let leaf = certificates[0].clone();
         check_end_entity(&leaf, PeerRole::Server, now)
-            .map_err(|cause| chain.error(LoadProblem::Unusable(cause)))?;
-        let path = presented(&certificates);
+            .map_err(|cause| chain.error(CertLoadErrorKind::Unusable(cause)))?;
+        let path = presented_chain(&certificates);
         let credentials = Self {
             leaf,
             certified: Arc::new(CertifiedKey::new(path.clone(), key)),
@@ -56,17 +56,17 @@ impl Credentials {
     }
 
     /// Returns the same credentials, but TLS also shows the next certificate, if there is one.
-    pub(super) fn announcing(&self, next: Option<&Self>) -> Self {
+    pub(super) fn with_next(&self, next: Option<&Self>) -> Self {
         let next = next.map(|next| next.path.clone()).unwrap_or_default();
-        let shown = [self.path.clone(), next].concat();
+        let tls_chain = [self.path.clone(), next].concat();
         let key = Arc::clone(&self.certified.key);
         Self {
-            certified: Arc::new(CertifiedKey::new(shown, key)),
+            certified: Arc::new(CertifiedKey::new(tls_chain, key)),
             ..self.clone()
         }
     }
 
-    pub(super) const fn leaf(&self) -> &Certificate {
+    pub(super) const fn leaf(&self) -> &ParsedCertificate {
         &self.leaf
     }
 
@@ -77,7 +77,7 @@ impl Credentials {
 
     /// Returns the certificates that the node shows in TLS. These are the same, followed by the
     /// next ones if there are any.
-    pub(super) fn shown(&self) -> &[CertificateDer<'static>] {
+    pub(super) fn tls_chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 
@@ -91,7 +91,7 @@ impl Credentials {
     }
 }
 
-impl fmt::Debug for Credentials {
+impl fmt::Debug for NodeCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials")
             .field("leaf", &self.leaf)
@@ -103,12 +103,12 @@ impl fmt::Debug for Credentials {
 ///
 /// # Errors
 ///
-/// [`LoadError`] if a file cannot be used, or if the key belongs to another certificate.
+/// [`CertLoadError`] if a file cannot be used, or if the key belongs to another certificate.
 pub(super) fn read_pair(
-    chain: &Input,
-    key: &Input,
+    chain: &CertInput,
+    key: &CertInput,
     passphrase: Option<&Secret>,
-) -> Result<(Vec<Certificate>, Arc<dyn SigningKey>), LoadError> {
+) -> Result<(Vec<ParsedCertificate>, Arc<dyn SigningKey>), CertLoadError> {
     let certificates = chain.certificates()?;
     let signer = key::load(key, passphrase)?;
     let own = &certificates[0];
@@ -119,8 +119,8 @@ pub(super) fn read_pair(
     }
     let owner = certificates
         .iter()
-        .position(|one| belongs_to(&*signer, one));
-    Err(key.error(LoadProblem::KeyMismatch {
+        .position(|certificate| belongs_to(&*signer, certificate));
+    Err(key.error(CertLoadErrorKind::KeyMismatch {
         chain: chain.name(),
         subject: own.subject().to_string(),
         owner: owner.map(|index| (index + 1, certificates[index].subject().to_string())),
@@ -128,7 +128,7 @@ pub(super) fn read_pair(
 }
 
 /// Returns whether the public keys are equal, byte for byte.
-pub(super) fn belongs_to(key: &dyn SigningKey, certificate: &Certificate) -> bool {
+pub(super) fn belongs_to(key: &dyn SigningKey, certificate: &ParsedCertificate) -> bool {
     key.public_key()
         .is_some_and(|spki| spki == *certificate.spki())
 }
@@ -139,7 +139,7 @@ pub(super) fn belongs_to(key: &dyn SigningKey, certificate: &Certificate) -> boo
 ///
 /// There may be several certificates of one CA. While a company replaces its root, both the old and
 /// the new root have signed the CA, and some nodes know only one of them.
-pub(super) fn presented(chain: &[Certificate]) -> Vec<CertificateDer<'static>> {
+pub(super) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
     let mut path = vec![&chain[0]];
     let mut next = 0;
     while let Some(child) = path.get(next).copied() {
@@ -147,7 +147,9 @@ pub(super) fn presented(chain: &[Certificate]) -> Vec<CertificateDer<'static>> {
         for candidate in chain {
             if path.len() < PRESENTED_MAX
                 && candidate.subject() == child.issuer()
-                && !path.iter().any(|held| held.der() == candidate.der())
+                && !path
+                    .iter()
+                    .any(|existing| existing.der() == candidate.der())
                 && signature::verify_issued(child, candidate).is_ok()
                 && !is_self_signed(candidate)
             {

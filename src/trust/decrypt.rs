@@ -13,18 +13,18 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use zeroize::Zeroizing;
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::credentials::belongs_to;
-use super::load::LoadProblem;
+use super::load::CertLoadErrorKind;
 use super::pem;
 
 /// Decrypts a PKCS#8 key.
 ///
 /// # Errors
 ///
-/// [`LoadProblem::UnsupportedEncryption`] or [`LoadProblem::WrongPassphrase`].
-pub(super) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, LoadProblem> {
-    let unsupported = |form: &str| LoadProblem::UnsupportedEncryption {
+/// [`CertLoadErrorKind::UnsupportedEncryption`] or [`CertLoadErrorKind::WrongPassphrase`].
+pub(super) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    let unsupported = |form: &str| CertLoadErrorKind::UnsupportedEncryption {
         form: form.to_owned(),
     };
     let encrypted = EncryptedPrivateKeyInfoRef::try_from(der)
@@ -42,7 +42,7 @@ pub(super) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
             error @ pkcs8::pkcs5::Error::UnsupportedAlgorithm { .. },
         )) => Err(unsupported(&error.to_string())),
         // One wrong passphrase in 256 seems to be right, but the result is not a key.
-        Err(_) => Err(LoadProblem::WrongPassphrase),
+        Err(_) => Err(CertLoadErrorKind::WrongPassphrase),
     }
 }
 
@@ -51,21 +51,24 @@ pub(super) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
 ///
 /// # Errors
 ///
-/// [`LoadProblem`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly one
+/// [`CertLoadErrorKind`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly one
 /// private key.
-pub(super) fn pkcs12(bytes: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, LoadProblem> {
-    let archive = Pkcs12Archive::from_pkcs12(bytes, passphrase).map_err(store_problem)?;
+pub(super) fn pkcs12(
+    bytes: &[u8],
+    passphrase: &str,
+) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    let archive = Pkcs12Archive::from_pkcs12(bytes, passphrase).map_err(key_store_error)?;
     let key = match &archive.keys[..] {
         [bag] => bag.key.as_der(),
         [] => {
             let found = "it is a trust store, which has certificates only".to_owned();
-            return Err(LoadProblem::NoKey { found });
+            return Err(CertLoadErrorKind::NoKey { found });
         }
-        keys => return Err(LoadProblem::AmbiguousKey { count: keys.len() }),
+        keys => return Err(CertLoadErrorKind::AmbiguousKey { count: keys.len() }),
     };
     let signer = any_supported_type(&PrivatePkcs8KeyDer::from(key).into()).ok();
     let is_own = |der: &[u8]| {
-        let certificate = Certificate::from_der(der).ok();
+        let certificate = ParsedCertificate::from_der(der).ok();
         let signer = signer.as_deref();
         certificate.is_some_and(|own| signer.is_some_and(|key| belongs_to(key, &own)))
     };
@@ -81,17 +84,17 @@ pub(super) fn pkcs12(bytes: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>
     ))
 }
 
-fn store_problem(error: StoreError) -> LoadProblem {
+fn key_store_error(error: StoreError) -> CertLoadErrorKind {
     match error {
         StoreError::MacError(_) | StoreError::Pkcs5Error(_) | StoreError::UnpadError => {
-            LoadProblem::WrongPassphrase
+            CertLoadErrorKind::WrongPassphrase
         }
         StoreError::UnsupportedEncryptionScheme | StoreError::UnsupportedMacAlgorithm => {
-            LoadProblem::UnsupportedEncryption {
+            CertLoadErrorKind::UnsupportedEncryption {
                 form: error.to_string(),
             }
         }
-        error => LoadProblem::BadKeyStore {
+        error => CertLoadErrorKind::BadKeyStore {
             found: error.to_string(),
         },
     }

@@ -2,16 +2,16 @@
 
 use zeroize::Zeroizing;
 
-use super::load::LoadProblem;
+use super::load::CertLoadErrorKind;
 
-pub(super) fn pkcs8(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, LoadProblem> {
+pub(super) fn pkcs8(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
     Err(refused())
 }
 
-pub(super) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, LoadProblem> {
+pub(super) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
     Err(refused())
 }
 
-fn refused() -> LoadProblem {
-    LoadProblem::MissingFeature { feature: "pkcs12" }
+fn missing_feature() -> CertLoadErrorKind {
+    CertLoadErrorKind::MissingFeature { feature: "pkcs12" }
 }

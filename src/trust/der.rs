@@ -29,9 +29,9 @@ pub(super) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
 }
 
 /// Iterates over the fields of a DER sequence, up to the first that cannot be read.
-pub(super) struct Fields<'a>(&'a [u8]);
+pub(super) struct DerFields<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> DerFields<'a> {
     /// Returns the fields of the sequence at the beginning of `der`.
     pub(super) fn of(der: &'a [u8]) -> Option<Self> {
         let (_, sequence) = Any::from_der(der).ok()?;
@@ -39,7 +39,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-impl<'a> Iterator for Fields<'a> {
+impl<'a> Iterator for DerFields<'a> {
     type Item = Any<'a>;
 
     fn next(&mut self) -> Option<Any<'a>> {
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_take_their_shortest_form() {
+    fn der_lengths_use_shortest_form() {
         for (len, header) in [
             (0, &[0x30, 0][..]),
             (0x7f, &[0x30, 0x7f]),

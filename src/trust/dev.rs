@@ -1,30 +1,30 @@
 //! Certificates for a cluster on one machine. Their CA exists only while they are made.
 //!
-//! They are for development and demonstrations. Their organization is [`DEVELOPMENT`], and nodes
+//! They are for development and demonstrations. Their organization is [`DEV_ORGANIZATION`], and nodes
 //! that start with them log a warning. The CA's key is never written, so nobody can add a node to
 //! such a cluster later. To add one, make new certificates for all nodes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::certificate::DEVELOPMENT;
+use super::certificate::DEV_ORGANIZATION;
 use super::issue::{
-    Authority, AuthorityRequest, IssueError, Issued, KeyKind, NewFiles, NodeKey, NodeRequest,
+    Ca, CaRequest, IssueError, IssuedCertificate, KeyKind, NewFiles, NodeCertRequest, NodeKey,
     self_signed,
 };
-use super::options::{Inline, TrustOptions};
+use super::options::{InlinePem, TlsConfig};
 use phalanx_time::Timestamp;
 
 /// A development CA, in memory.
 pub struct DevCertificates {
-    authority: Authority,
-    life: Duration,
+    ca: Ca,
+    lifetime: Duration,
     now: Timestamp,
 }
 
 /// The paths of a node's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DevNode {
+pub struct DevNodeFiles {
     /// The path for `certificateChainPath`. The file has the node's certificate, followed by the
     /// CA's.
     pub certificate_chain: PathBuf,
@@ -39,27 +39,23 @@ impl DevCertificates {
     ///
     /// [`IssueError::Generate`].
     pub fn new(now: Timestamp) -> Result<Self, IssueError> {
-        Self::lasting(LIFE, now)
+        Self::with_lifetime(DEFAULT_LIFETIME, now)
     }
 
-    /// Like [`DevCertificates::new`], but the CA is valid for `life`.
+    /// Like [`DevCertificates::new`], but the CA is valid for `lifetime`.
     ///
     /// # Errors
     ///
     /// [`IssueError::Generate`].
-    pub fn lasting(life: Duration, now: Timestamp) -> Result<Self, IssueError> {
-        let request = AuthorityRequest {
+    pub fn with_lifetime(lifetime: Duration, now: Timestamp) -> Result<Self, IssueError> {
+        let request = CaRequest {
             common_name: "Phalanx development authority".to_owned(),
-            organization: Some(DEVELOPMENT.to_owned()),
-            life,
+            organization: Some(DEV_ORGANIZATION.to_owned()),
+            lifetime,
             key: KeyKind::default(),
         };
-        let authority = Authority::create(&request, now)?;
-        Ok(Self {
-            authority,
-            life,
-            now,
-        })
+        let ca = Ca::create(&request, now)?;
+        Ok(Self { ca, lifetime, now })
     }
 
     /// Creates a certificate and its key for one node, in memory. It has the same hosts as one from
@@ -68,14 +64,14 @@ impl DevCertificates {
     /// # Errors
     ///
     /// [`IssueError`].
-    pub fn trust_options(&self, name: &str) -> Result<TrustOptions, IssueError> {
+    pub fn tls_config(&self, name: &str) -> Result<TlsConfig, IssueError> {
         let issued = self.issue(name)?;
-        Ok(TrustOptions {
-            inline: Inline {
+        Ok(TlsConfig {
+            inline: InlinePem {
                 certificate_chain: Some(issued.chain_pem),
                 private_key: issued.key_pem.map(|key| key.as_str().into()),
             },
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         })
     }
 
@@ -86,7 +82,7 @@ impl DevCertificates {
     /// # Errors
     ///
     /// [`IssueError`]. Existing files stay unchanged.
-    pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNode, IssueError> {
+    pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNodeFiles, IssueError> {
         let mut nodes = self.write_nodes(directory, &[name.to_owned()])?;
         Ok(nodes.pop().expect("one was asked for"))
     }
@@ -101,7 +97,7 @@ impl DevCertificates {
         &self,
         directory: &Path,
         names: &[String],
-    ) -> Result<Vec<DevNode>, IssueError> {
+    ) -> Result<Vec<DevNodeFiles>, IssueError> {
         let mut files = NewFiles::default();
         let mut nodes = Vec::with_capacity(names.len());
         for name in names {
@@ -111,15 +107,14 @@ impl DevCertificates {
         Ok(nodes)
     }
 
-    fn issue(&self, name: &str) -> Result<Issued, IssueError> {
+    fn issue(&self, name: &str) -> Result<IssuedCertificate, IssueError> {
         let key = NodeKey::New(KeyKind::default());
-        self.authority
-            .issue(&request(name, self.life), key, self.now)
+        self.ca.issue(&request(name, self.lifetime), key, self.now)
     }
 }
 
 /// Writes `NAME.pem` and `NAME.key` below `directory`. They have one self-signed certificate, which
-/// all nodes share. It is valid from an hour before `now`, for `life`, and cannot sign others.
+/// all nodes share. It is valid from an hour before `now`, for `lifetime`, and cannot sign others.
 ///
 /// # Errors
 ///
@@ -127,27 +122,32 @@ impl DevCertificates {
 pub fn write_shared(
     directory: &Path,
     name: &str,
-    life: Duration,
+    lifetime: Duration,
     now: Timestamp,
-) -> Result<DevNode, IssueError> {
-    let issued = self_signed(&request(name, life), KeyKind::default(), now)?;
+) -> Result<DevNodeFiles, IssueError> {
+    let issued = self_signed(&request(name, lifetime), KeyKind::default(), now)?;
     let mut files = NewFiles::default();
     let node = add(&mut files, issued, directory, name);
     files.write()?;
     Ok(node)
 }
 
-fn request(name: &str, life: Duration) -> NodeRequest {
-    NodeRequest {
+fn request(name: &str, lifetime: Duration) -> NodeCertRequest {
+    NodeCertRequest {
         common_name: name.to_owned(),
-        organization: Some(DEVELOPMENT.to_owned()),
-        life,
-        ..NodeRequest::default()
+        organization: Some(DEV_ORGANIZATION.to_owned()),
+        lifetime,
+        ..NodeCertRequest::default()
     }
 }
 
-fn add(files: &mut NewFiles, issued: Issued, directory: &Path, name: &str) -> DevNode {
-    let node = DevNode {
+fn add(
+    files: &mut NewFiles,
+    issued: IssuedCertificate,
+    directory: &Path,
+    name: &str,
+) -> DevNodeFiles {
+    let node = DevNodeFiles {
         certificate_chain: directory.join(format!("{name}.pem")),
         private_key: directory.join(format!("{name}.key")),
     };
@@ -157,33 +157,33 @@ fn add(files: &mut NewFiles, issued: Issued, directory: &Path, name: &str) -> De
     node
 }
 
-const LIFE: Duration = Duration::from_secs(30 * 86_400);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 #[cfg(test)]
 mod tests {
     use rustls::pki_types::ServerName;
 
-    use super::super::{AnchorOrigin, PeerRole, Trust, TrustOptions, TrustWarning};
+    use super::super::{AnchorOrigin, PeerRole, TlsConfig, TlsContext, TlsWarning};
     use super::*;
 
     const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
     /// Starts a node with these files. It must warn that they are for development.
-    fn load(node: DevNode) -> Trust {
-        let options = TrustOptions {
+    fn load(node: DevNodeFiles) -> TlsContext {
+        let options = TlsConfig {
             certificate_chain: node.certificate_chain,
             private_key: node.private_key,
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        let (trust, warnings) = Trust::load(&options, NOW).unwrap();
+        let (context, warnings) = TlsContext::load(&options, NOW).unwrap();
         assert!(
-            matches!(&warnings[..], [TrustWarning::ForDevelopment { .. }]),
+            matches!(&warnings[..], [TlsWarning::ForDevelopment { .. }]),
             "{warnings:?}"
         );
-        trust
+        context
     }
 
     #[test]
-    fn nodes_of_one_authority_believe_each_other_and_nobody_else() {
+    fn dev_nodes_trust_only_their_own_ca() {
         let directory = tempfile::tempdir().unwrap();
         let make = |certificates: &DevCertificates, name| {
             let made = directory.path().join("made");
@@ -191,12 +191,12 @@ mod tests {
         };
         let certificates = DevCertificates::new(NOW).unwrap();
         let (one, two) = (make(&certificates, "one"), make(&certificates, "two"));
-        let stranger = make(&DevCertificates::new(NOW).unwrap(), "stranger");
+        let outsider = make(&DevCertificates::new(NOW).unwrap(), "stranger");
         for role in [PeerRole::Client, PeerRole::Server] {
             let peer = one.verify_peer(two.chain(), role, NOW).unwrap();
             assert!(peer.subject().contains("CN=two"), "{}", peer.subject());
             assert_eq!(peer.anchor().origin, AnchorOrigin::ChainFile);
-            let refused = one.verify_peer(stranger.chain(), role, NOW);
+            let refused = one.verify_peer(outsider.chain(), role, NOW);
             assert_eq!(refused.unwrap_err().reason(), "bad-signature");
         }
         let leaf = webpki::EndEntityCert::try_from(&one.chain()[0]).unwrap();
@@ -207,13 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_certificate_is_believed_by_all_that_have_it() {
+    fn shared_dev_certificate_trusts_only_itself() {
         let directory = tempfile::tempdir().unwrap();
-        let make = |name| load(write_shared(directory.path(), name, LIFE, NOW).unwrap());
+        let make =
+            |name| load(write_shared(directory.path(), name, DEFAULT_LIFETIME, NOW).unwrap());
         let (one, other) = (make("one"), make("other"));
         for role in [PeerRole::Client, PeerRole::Server] {
             let peer = one.verify_peer(one.chain(), role, NOW).unwrap();
-            assert!(peer.anchor().is_peer_itself);
+            assert!(peer.anchor().is_pinned);
             let refused = one.verify_peer(other.chain(), role, NOW);
             assert_eq!(refused.unwrap_err().reason(), "unknown-issuer");
         }

@@ -1,4 +1,4 @@
-//! [`Name`]: a distinguished name. Names are compared as in RFC 5280 §7.1.
+//! [`DistinguishedName`]: a distinguished name. Names are compared as in RFC 5280 §7.1.
 //!
 //! Tools write the same name with several string types. If a newer OpenSSL renews a CA, the new
 //! certificate has a UTF8String, and the old one a PrintableString. Therefore text is compared as
@@ -14,13 +14,13 @@ use super::der::{SEQUENCE, SET, UTF8_STRING, tlv};
 
 /// A distinguished name: the subject or the issuer of a certificate.
 #[derive(Clone, Debug, Eq)]
-pub(super) struct Name {
+pub(super) struct DistinguishedName {
     /// The attributes in a form that is equal for equal names.
     canonical: Vec<u8>,
     text: String,
 }
 
-impl Name {
+impl DistinguishedName {
     pub(super) const fn is_empty(&self) -> bool {
         self.canonical.is_empty()
     }
@@ -31,7 +31,7 @@ impl Name {
     }
 }
 
-impl From<&X509Name<'_>> for Name {
+impl From<&X509Name<'_>> for DistinguishedName {
     fn from(name: &X509Name<'_>) -> Self {
         let sets = name.iter().map(|set| {
             // DER sorts a set by its bytes, and these differ between string types.
@@ -41,18 +41,18 @@ impl From<&X509Name<'_>> for Name {
         });
         Self {
             canonical: sets.flatten().collect(),
-            text: show(name),
+            text: display_text(name),
         }
     }
 }
 
-impl PartialEq for Name {
+impl PartialEq for DistinguishedName {
     fn eq(&self, other: &Self) -> bool {
         self.canonical == other.canonical
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for DistinguishedName {
     /// Prints the name. Control characters are escaped, and the length is limited, because another
     /// node has chosen the text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,7 +60,7 @@ impl fmt::Display for Name {
     }
 }
 
-fn show(name: &X509Name<'_>) -> String {
+fn display_text(name: &X509Name<'_>) -> String {
     let text = name.to_string();
     let shown: String = text
         .chars()
@@ -78,7 +78,7 @@ fn show(name: &X509Name<'_>) -> String {
 fn canonical(attribute: &AttributeTypeAndValue<'_>) -> Vec<u8> {
     let value = attribute.attr_value();
     let value = match text(value) {
-        Some(text) => tlv(UTF8_STRING, folded(&text).as_bytes()),
+        Some(text) => tlv(UTF8_STRING, fold_case(&text).as_bytes()),
         None => [&value.tag().0.to_be_bytes(), value.data].concat(),
     };
     let kind = attribute.attr_type().as_bytes();
@@ -115,7 +115,7 @@ fn text(value: &Any<'_>) -> Option<String> {
 }
 
 /// Returns the text in lower case and with single spaces.
-fn folded(text: &str) -> String {
+fn fold_case(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let upper = words.join(" ").to_uppercase();
     upper.chars().flat_map(char::to_lowercase).collect()
@@ -137,18 +137,18 @@ mod tests {
     type Attribute<'a> = (&'a [u8], u8, &'a [u8]);
 
     /// Returns a name with these sets of attributes.
-    fn name(sets: &[&[Attribute<'_>]]) -> Name {
+    fn name(sets: &[&[Attribute<'_>]]) -> DistinguishedName {
         let attribute = |(kind, tag, value): &Attribute<'_>| {
             tlv(SEQUENCE, &[tlv(OID, kind), tlv(*tag, value)].concat())
         };
         let set =
             |set: &&[Attribute<'_>]| tlv(SET, &set.iter().flat_map(attribute).collect::<Vec<_>>());
         let der = tlv(SEQUENCE, &sets.iter().flat_map(set).collect::<Vec<_>>());
-        Name::from(&X509Name::from_der(&der).unwrap().1)
+        DistinguishedName::from(&X509Name::from_der(&der).unwrap().1)
     }
 
     #[test]
-    fn a_name_is_the_same_in_any_string_type_case_and_spacing() {
+    fn distinguished_name_ignores_string_type_case_spacing() {
         let of = |tag, value: &[u8]| name(&[&[(COMMON_NAME, tag, value)]]);
         let utf8 = of(0x0c, "Größe  CA".as_bytes());
         for (tag, value) in [
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_differ_in_more_are_different() {
+    fn distinguished_names_with_other_attributes_differ() {
         let acme = name(&[&[(COMMON_NAME, 0x13, b"Acme")]]);
         for other in [
             name(&[]),
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_counts_between_sets_and_not_within_one() {
+    fn distinguished_name_order_matters_only_between_sets() {
         let (common, organization) = (
             (COMMON_NAME, 0x13, &b"a"[..]),
             (ORGANIZATION, 0x13, &b"b"[..]),

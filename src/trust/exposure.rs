@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::fingerprint::Fingerprint;
 use super::key;
-use super::load::{Input, Material};
-use super::options::TrustOptions;
-use super::truststore::anchor_authority;
+use super::load::{CertInput, CertSource};
+use super::options::TlsConfig;
+use super::truststore::check_anchor_ca;
 
 /// The most files that are checked.
 const FILES_MAX: usize = 1_000;
@@ -18,7 +18,7 @@ const FILE_LEN_MAX: u64 = 64 << 10;
 
 /// A file that has the private key of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorityKey {
+pub struct ExposedCaKey {
     /// The file.
     pub file: PathBuf,
     /// The subject of the CA.
@@ -28,41 +28,36 @@ pub struct AuthorityKey {
 /// Looks for private keys of CAs in the directories of a node's certificate files. Encrypted keys
 /// do not count.
 #[must_use]
-pub fn authority_keys_beside(options: &TrustOptions) -> Vec<AuthorityKey> {
+pub fn find_exposed_ca_keys(options: &TlsConfig) -> Vec<ExposedCaKey> {
     let files = candidates(options);
     let certificates = files.iter().filter_map(|file| {
-        let input = Input::read(Material::TrustedCertificates, file);
+        let input = CertInput::read(CertSource::TrustedCertificates, file);
         input.and_then(|input| input.certificates()).ok()
     });
-    let authorities = certificates
+    let cas = certificates
         .flatten()
-        .filter(|one| anchor_authority(one).is_ok());
-    let authorities: BTreeMap<_, _> = authorities
-        .map(|authority| {
-            (
-                Fingerprint::of(authority.spki()),
-                authority.subject().to_string(),
-            )
-        })
+        .filter(|certificate| check_anchor_ca(certificate).is_ok());
+    let cas: BTreeMap<_, _> = cas
+        .map(|ca| (Fingerprint::of(ca.spki()), ca.subject().to_string()))
         .collect();
-    let own = public_half(&options.private_key);
+    let own = public_key_fingerprint(&options.private_key);
     let found = files.into_iter().filter_map(|file| {
-        let key = public_half(&file).filter(|key| Some(key) != own.as_ref())?;
-        let subject = authorities.get(&key)?.clone();
-        Some(AuthorityKey { file, subject })
+        let key = public_key_fingerprint(&file).filter(|key| Some(key) != own.as_ref())?;
+        let subject = cas.get(&key)?.clone();
+        Some(ExposedCaKey { file, subject })
     });
     found.collect()
 }
 
 /// Returns the SHA-256 of the public key that belongs to the private key in a file.
-fn public_half(file: &Path) -> Option<Fingerprint> {
-    let input = Input::read(Material::PrivateKey, file).ok()?;
+fn public_key_fingerprint(file: &Path) -> Option<Fingerprint> {
+    let input = CertInput::read(CertSource::PrivateKey, file).ok()?;
     let key = key::load(&input, None).ok()?;
     key.public_key().map(|public| Fingerprint::of(&public))
 }
 
 /// Returns the short files in the directories that have one of the node's files.
-fn candidates(options: &TrustOptions) -> BTreeSet<PathBuf> {
+fn candidates(options: &TlsConfig) -> BTreeSet<PathBuf> {
     let named = [&options.certificate_chain, &options.private_key];
     let store = options.key_store.as_ref().map(|store| &store.file);
     let named = named

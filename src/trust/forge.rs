@@ -6,19 +6,19 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair
 use rustls::pki_types::CertificateDer;
 
 use super::der::{SEQUENCE, tlv};
-use super::{LoadError, Trust, TrustPem, TrustWarning};
+use super::{CertLoadError, TlsContext, TlsPem, TlsWarning};
 use phalanx_time::Timestamp;
 
 /// 2026-01-01, the present time in these tests.
 pub(super) const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
 /// A P-256 key.
-pub(super) struct Key {
+pub(super) struct TestKey {
     pair: EcdsaKeyPair,
     pkcs8: Vec<u8>,
 }
 
-impl Key {
+impl TestKey {
     pub(super) fn new() -> Self {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
         let pkcs8 = pair.to_pkcs8v1().unwrap().as_ref().to_vec();
@@ -36,9 +36,9 @@ impl Key {
     }
 }
 
-/// The contents of a certificate. [`Forge::sign`] signs it.
+/// The contents of a certificate. [`CertBuilder::sign`] signs it.
 #[derive(Clone)]
-pub(super) struct Forge {
+pub(super) struct CertBuilder {
     pub(super) version: u8,
     pub(super) subject: &'static str,
     pub(super) issuer: &'static str,
@@ -53,7 +53,7 @@ pub(super) struct Forge {
     pub(super) serial: u8,
 }
 
-impl Forge {
+impl CertBuilder {
     /// Returns a version 3 certificate without extensions.
     pub(super) fn v3(subject: &'static str, issuer: &'static str) -> Self {
         Self {
@@ -79,7 +79,7 @@ impl Forge {
 
     /// Returns a version 3 CA.
     pub(super) fn ca(subject: &'static str, issuer: &'static str) -> Self {
-        Self::v3(subject, issuer).with(authority(None))
+        Self::v3(subject, issuer).with(ca_constraints(None))
     }
 
     pub(super) const fn with_issuer(mut self, issuer: &'static str) -> Self {
@@ -87,12 +87,12 @@ impl Forge {
         self
     }
 
-    pub(super) const fn beginning(mut self, not_before: &'static str) -> Self {
+    pub(super) const fn valid_from(mut self, not_before: &'static str) -> Self {
         self.not_before = not_before;
         self
     }
 
-    pub(super) const fn ending(mut self, not_after: &'static str) -> Self {
+    pub(super) const fn valid_until(mut self, not_after: &'static str) -> Self {
         self.not_after = not_after;
         self
     }
@@ -112,8 +112,8 @@ impl Forge {
         self
     }
 
-    /// Returns the certificate of `key`, signed by `by`.
-    pub(super) fn sign(&self, key: &Key, by: &Key) -> CertificateDer<'static> {
+    /// Returns the certificate of `key`, signed by `issuer_key`.
+    pub(super) fn sign(&self, key: &TestKey, issuer_key: &TestKey) -> CertificateDer<'static> {
         let name = |text: &str| {
             let attribute = sequence(&[&[0x06, 3, 0x55, 4, 3], &tlv(0x0c, text.as_bytes())]);
             sequence(&[&tlv(0x31, &attribute)])
@@ -143,7 +143,7 @@ impl Forge {
             &key.spki(),
             &extensions,
         ]);
-        let signature = by.pair.sign(&SystemRandom::new(), &tbs).unwrap();
+        let signature = issuer_key.pair.sign(&SystemRandom::new(), &tbs).unwrap();
         let bits = [&[0][..], signature.as_ref()].concat();
         CertificateDer::from(sequence(&[
             &tbs,
@@ -152,7 +152,7 @@ impl Forge {
         ]))
     }
 
-    pub(super) fn self_signed(&self, key: &Key) -> CertificateDer<'static> {
+    pub(super) fn self_signed(&self, key: &TestKey) -> CertificateDer<'static> {
         self.sign(key, key)
     }
 }
@@ -164,7 +164,7 @@ pub(super) fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
 }
 
 /// Returns basicConstraints with `CA:TRUE`, with or without a path length.
-pub(super) fn authority(path_len: Option<u8>) -> Vec<u8> {
+pub(super) fn ca_constraints(path_len: Option<u8>) -> Vec<u8> {
     let path_len = path_len.map_or_else(Vec::new, |len| tlv(0x02, &[len]));
     extension(
         &[0x55, 0x1d, 19],
@@ -174,7 +174,7 @@ pub(super) fn authority(path_len: Option<u8>) -> Vec<u8> {
 }
 
 /// Returns basicConstraints with `CA:FALSE`.
-pub(super) fn no_authority() -> Vec<u8> {
+pub(super) fn not_ca_constraints() -> Vec<u8> {
     extension(&[0x55, 0x1d, 19], true, &sequence(&[]))
 }
 
@@ -251,18 +251,18 @@ pub(super) fn chain_file(certificates: &[&CertificateDer<'_>]) -> String {
 }
 
 /// Returns a node whose chain file has these certificates.
-pub(super) fn node(certificates: &[&CertificateDer<'_>], key: &Key) -> Trust {
+pub(super) fn node(certificates: &[&CertificateDer<'_>], key: &TestKey) -> TlsContext {
     load(&chain_file(certificates), &key.pem()).unwrap().0
 }
 
 /// Loads a chain file and a key file, at the present time of these tests.
-pub(super) fn load(chain: &str, key: &str) -> Result<(Trust, Vec<TrustWarning>), LoadError> {
-    let pem = TrustPem {
+pub(super) fn load(chain: &str, key: &str) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
+    let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, NOW)
+    TlsContext::from_pem(&pem, NOW)
 }
 
 pub(super) fn pem(label: &str, der: &[u8]) -> String {
@@ -274,7 +274,7 @@ fn sequence(parts: &[&[u8]]) -> Vec<u8> {
 }
 
 /// 2.23.140.1.2.1, the policy of a CA that has checked only the domain.
-pub(super) const PUBLIC: &[u8] = &[0x67, 0x81, 0x0c, 1, 2, 1];
+pub(super) const PUBLIC_POLICY: &[u8] = &[0x67, 0x81, 0x0c, 1, 2, 1];
 /// 2.5.29.32.0, which stands for any policy.
 pub(super) const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
 pub(super) const ECDSA_SHA256: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];

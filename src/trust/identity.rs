@@ -17,14 +17,14 @@ use std::fmt;
 use regex_lite::{Regex, RegexBuilder};
 use thiserror::Error;
 
-use super::names::{Names, server_name};
+use super::names::{CertNames, server_name};
 use super::verify_error::VerifyError;
 
-/// The identity rules, in the form of the settings. See [`RuleKind::check`].
+/// The identity rules, in the form of the settings. See [`IdentityRuleKind::check`].
 ///
-/// Build it with `..IdentityOptions::default()`, because later versions add fields.
+/// Build it with `..PeerIdentityConfig::default()`, because later versions add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IdentityOptions {
+pub struct PeerIdentityConfig {
     /// Regular expressions. One must match the whole common name of the subject, and there must be
     /// exactly one common name.
     pub common_name: Vec<String>,
@@ -40,7 +40,7 @@ pub struct IdentityOptions {
     pub hostname_verification: HostnameVerification,
 }
 
-impl IdentityOptions {
+impl PeerIdentityConfig {
     /// Returns whether a rule binds certificates to member ids.
     #[must_use]
     pub fn binds_ids(&self) -> bool {
@@ -64,7 +64,7 @@ pub enum HostnameVerification {
 
 /// The part of a certificate that a rule checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum RuleKind {
+pub enum IdentityRuleKind {
     /// The subject's common name.
     CommonName,
     /// A DNS name of the subjectAltName.
@@ -78,7 +78,7 @@ pub enum RuleKind {
 /// The mistake in a rule.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum RuleError {
+pub enum IdentityRuleError {
     /// The rule is not a DNS name.
     #[error("it is not a DNS name")]
     Dns,
@@ -93,11 +93,11 @@ pub enum RuleError {
     Uri,
 }
 
-phalanx_time::debug_as_text! { RuleError; }
+phalanx_time::debug_as_text! { IdentityRuleError; }
 
 /// The statements of a peer about itself, as far as they are known.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Claim<'a> {
+pub struct PeerClaims<'a> {
     /// Its member id, or `None` before its introduction.
     pub member_id: Option<&'a str>,
     /// The hosts at which it is reached. If host names are verified, its certificate must have one
@@ -108,19 +108,19 @@ pub struct Claim<'a> {
 /// The rules, compiled.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdentityRules {
-    rules: Vec<Rule>,
+    rules: Vec<IdentityRule>,
     hostname_verification: HostnameVerification,
 }
 
 #[derive(Clone, Debug)]
-struct Rule {
-    kind: RuleKind,
+struct IdentityRule {
+    kind: IdentityRuleKind,
     text: String,
     /// The compiled pattern, if the rule is one without `{memberId}`.
     pattern: Option<Regex>,
 }
 
-impl RuleKind {
+impl IdentityRuleKind {
     /// Returns the key of its list in the `security` section.
     #[must_use]
     pub const fn setting(self) -> &'static str {
@@ -136,13 +136,13 @@ impl RuleKind {
     ///
     /// # Errors
     ///
-    /// [`RuleError`] if it could never match.
-    pub fn check(self, rule: &str) -> Result<(), RuleError> {
-        Rule::new(self, rule).map(|_| ())
+    /// [`IdentityRuleError`] if it could never match.
+    pub fn check(self, rule: &str) -> Result<(), IdentityRuleError> {
+        IdentityRule::new(self, rule).map(|_| ())
     }
 }
 
-impl fmt::Display for RuleKind {
+impl fmt::Display for IdentityRuleKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::CommonName => "common name",
@@ -159,18 +159,21 @@ impl IdentityRules {
     /// # Errors
     ///
     /// The wrong rule, and its mistake.
-    pub(super) fn new(options: &IdentityOptions) -> Result<Self, (RuleKind, String, RuleError)> {
+    pub(super) fn new(
+        options: &PeerIdentityConfig,
+    ) -> Result<Self, (IdentityRuleKind, String, IdentityRuleError)> {
         let lists = [
-            (RuleKind::CommonName, &options.common_name),
-            (RuleKind::Dns, &options.dns),
-            (RuleKind::Ip, &options.ip),
-            (RuleKind::Uri, &options.uri),
+            (IdentityRuleKind::CommonName, &options.common_name),
+            (IdentityRuleKind::Dns, &options.dns),
+            (IdentityRuleKind::Ip, &options.ip),
+            (IdentityRuleKind::Uri, &options.uri),
         ];
         let texts = lists
             .into_iter()
             .flat_map(|(kind, texts)| texts.iter().map(move |text| (kind, text)));
-        let rules = texts
-            .map(|(kind, text)| Rule::new(kind, text).map_err(|error| (kind, text.clone(), error)));
+        let rules = texts.map(|(kind, text)| {
+            IdentityRule::new(kind, text).map_err(|error| (kind, text.clone(), error))
+        });
         Ok(Self {
             rules: rules.collect::<Result<_, _>>()?,
             hostname_verification: options.hostname_verification,
@@ -183,33 +186,34 @@ impl IdentityRules {
 
     /// Returns whether only some rules bind certificates to member ids. In that case, the other
     /// rules weaken them.
-    pub(super) fn bind_ids_in_part(&self) -> bool {
+    pub(super) fn binds_ids_partially(&self) -> bool {
         let binding = self.rules.iter().filter(|rule| rule.has_member_id());
         (1..self.rules.len()).contains(&binding.count())
     }
 
     /// Returns the patterns with a dot that matches any character. The author probably meant a
     /// literal dot.
-    pub(super) fn loose_patterns(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn unescaped_dot_patterns(&self) -> impl Iterator<Item = &str> {
         let patterns = self
             .rules
             .iter()
-            .filter(|rule| rule.kind == RuleKind::CommonName);
+            .filter(|rule| rule.kind == IdentityRuleKind::CommonName);
         patterns
             .map(|rule| rule.text.as_str())
-            .filter(|text| has_loose_dot(text))
+            .filter(|text| has_unescaped_dot(text))
     }
 
     /// Checks whether the certificate of `subject` may be used by this member.
-    pub(super) fn judge(
+    pub(super) fn authorize(
         &self,
         subject: &str,
-        names: &Names,
-        claim: &Claim<'_>,
+        names: &CertNames,
+        claims: &PeerClaims<'_>,
     ) -> Result<(), VerifyError> {
-        let is_known = claim.member_id.is_some();
-        let may_match =
-            |rule: &Rule| rule.matches(names, claim.member_id) || !is_known && rule.has_member_id();
+        let is_known = claims.member_id.is_some();
+        let may_match = |rule: &IdentityRule| {
+            rule.matches(names, claims.member_id) || !is_known && rule.has_member_id()
+        };
         if !self.rules.is_empty() && !self.rules.iter().any(may_match) {
             return Err(VerifyError::IdentityMismatch {
                 subject: subject.to_owned(),
@@ -217,22 +221,22 @@ impl IdentityRules {
                 rules: self.to_string(),
             });
         }
-        self.judge_host(subject, names, claim.hosts)
+        self.verify_hostname(subject, names, claims.hosts)
     }
 
-    fn judge_host(
+    fn verify_hostname(
         &self,
         subject: &str,
-        names: &Names,
+        names: &CertNames,
         hosts: &[String],
     ) -> Result<(), VerifyError> {
-        let is_asked = match self.hostname_verification {
+        let is_required = match self.hostname_verification {
             HostnameVerification::Off => false,
             HostnameVerification::IfPresent => names.has_hosts(),
             HostnameVerification::Require => true,
         };
         let is_named = |host: &String| server_name(host).is_some_and(|host| names.has_host(&host));
-        if !is_asked || hosts.is_empty() || hosts.iter().any(is_named) {
+        if !is_required || hosts.is_empty() || hosts.iter().any(is_named) {
             return Ok(());
         }
         Err(VerifyError::HostMismatch {
@@ -243,7 +247,7 @@ impl IdentityRules {
     }
 
     /// Returns the rules that allow these names for this member, as in the settings.
-    pub(super) fn matching(&self, names: &Names, member_id: &str) -> Vec<String> {
+    pub(super) fn matching(&self, names: &CertNames, member_id: &str) -> Vec<String> {
         let matching = self
             .rules
             .iter()
@@ -254,7 +258,7 @@ impl IdentityRules {
     }
 
     /// Returns whether a rule with `{memberId}` allows these names for this id.
-    pub(super) fn bind(&self, names: &Names, member_id: &str) -> bool {
+    pub(super) fn binds_id(&self, names: &CertNames, member_id: &str) -> bool {
         let mut binding = self.rules.iter().filter(|rule| rule.has_member_id());
         binding.any(|rule| rule.matches(names, Some(member_id)))
     }
@@ -270,23 +274,25 @@ impl fmt::Display for IdentityRules {
     }
 }
 
-impl Rule {
-    fn new(kind: RuleKind, text: &str) -> Result<Self, RuleError> {
+impl IdentityRule {
+    fn new(kind: IdentityRuleKind, text: &str) -> Result<Self, IdentityRuleError> {
         let mut rule = Self {
             kind,
             text: text.to_owned(),
             pattern: None,
         };
-        let sample = rule.inserted("x").expect("a label of one letter is sound");
+        let sample = rule.expand("x").expect("a label of one letter is sound");
         match kind {
-            RuleKind::CommonName => {
-                let pattern = whole(&sample)?;
+            IdentityRuleKind::CommonName => {
+                let pattern = compile_anchored(&sample)?;
                 rule.pattern = (!rule.has_member_id()).then_some(pattern);
             }
-            RuleKind::Dns if !is_dns(&sample) => return Err(RuleError::Dns),
-            RuleKind::Ip if text.parse::<std::net::IpAddr>().is_err() => return Err(RuleError::Ip),
-            RuleKind::Uri if !is_uri(&sample) => return Err(RuleError::Uri),
-            RuleKind::Dns | RuleKind::Ip | RuleKind::Uri => {}
+            IdentityRuleKind::Dns if !is_dns(&sample) => return Err(IdentityRuleError::Dns),
+            IdentityRuleKind::Ip if text.parse::<std::net::IpAddr>().is_err() => {
+                return Err(IdentityRuleError::Ip);
+            }
+            IdentityRuleKind::Uri if !is_uri(&sample) => return Err(IdentityRuleError::Uri),
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip | IdentityRuleKind::Uri => {}
         }
         Ok(rule)
     }
@@ -295,49 +301,51 @@ impl Rule {
         self.text.contains(MEMBER_ID)
     }
 
-    fn matches(&self, names: &Names, member_id: Option<&str>) -> bool {
+    fn matches(&self, names: &CertNames, member_id: Option<&str>) -> bool {
         let rule = match (self.has_member_id(), member_id) {
             (false, _) => self.text.clone(),
-            (true, Some(id)) => match self.inserted(id) {
+            (true, Some(id)) => match self.expand(id) {
                 Some(rule) => rule,
                 None => return false,
             },
             (true, None) => return false,
         };
         match self.kind {
-            RuleKind::CommonName => names.common_name().is_some_and(|name| match &self.pattern {
-                Some(pattern) => pattern.is_match(name),
-                // If a pattern ignored the case, one name would match many ids.
-                None => {
-                    member_id.is_some_and(|id| name.contains(id))
-                        && whole(&rule).is_ok_and(|pattern| pattern.is_match(name))
-                }
-            }),
+            IdentityRuleKind::CommonName => {
+                names.common_name().is_some_and(|name| match &self.pattern {
+                    Some(pattern) => pattern.is_match(name),
+                    // If a pattern ignored the case, one name would match many ids.
+                    None => {
+                        member_id.is_some_and(|id| name.contains(id))
+                            && compile_anchored(&rule).is_ok_and(|pattern| pattern.is_match(name))
+                    }
+                })
+            }
             // A wildcard would match all ids.
-            RuleKind::Dns if self.has_member_id() => names.lists_host(&rule),
-            RuleKind::Dns | RuleKind::Ip => {
+            IdentityRuleKind::Dns if self.has_member_id() => names.lists_host(&rule),
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip => {
                 server_name(&rule).is_some_and(|host| names.has_host(&host))
             }
-            RuleKind::Uri => names.uri() == Some(&rule),
+            IdentityRuleKind::Uri => names.uri() == Some(&rule),
         }
     }
 
     /// Returns the rule with the escaped id, or `None` if the id is not possible at this place.
-    fn inserted(&self, id: &str) -> Option<String> {
+    fn expand(&self, id: &str) -> Option<String> {
         let escaped = match self.kind {
-            RuleKind::CommonName => regex_lite::escape(id),
+            IdentityRuleKind::CommonName => regex_lite::escape(id),
             // A dot would add another label, and an asterisk would match several names. DNS ignores
             // case, but ids do not. Therefore, with capitals, one certificate would match many ids.
-            RuleKind::Dns if !id.bytes().all(|byte| LABEL.contains(&byte)) => return None,
-            RuleKind::Dns | RuleKind::Ip => id.to_owned(),
-            RuleKind::Uri => percent_encoded(id),
+            IdentityRuleKind::Dns if !id.bytes().all(|byte| LABEL.contains(&byte)) => return None,
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip => id.to_owned(),
+            IdentityRuleKind::Uri => percent_encoded(id),
         };
         Some(self.text.replace(MEMBER_ID, &escaped))
     }
 }
 
 /// Compiles a pattern that must match the whole value, even if it has alternatives.
-fn whole(pattern: &str) -> Result<Regex, RuleError> {
+fn compile_anchored(pattern: &str) -> Result<Regex, IdentityRuleError> {
     // The pattern is first compiled alone. Otherwise, an unpaired bracket in it could match a
     // bracket that is added here.
     let compile = |pattern: &str| {
@@ -347,7 +355,7 @@ fn whole(pattern: &str) -> Result<Regex, RuleError> {
     };
     compile(pattern)
         .and_then(|_| compile(&format!(r"\A(?:{pattern})\z")))
-        .map_err(|error| RuleError::Pattern(error.to_string()))
+        .map_err(|error| IdentityRuleError::Pattern(error.to_string()))
 }
 
 fn is_dns(text: &str) -> bool {
@@ -356,9 +364,9 @@ fn is_dns(text: &str) -> bool {
 }
 
 fn is_uri(text: &str) -> bool {
-    let is_sound = text.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_valid = text.bytes().all(|byte| byte.is_ascii_graphic());
     let scheme = text.split_once(':').map(|(scheme, _)| scheme);
-    is_sound && scheme.is_some_and(|scheme| scheme.starts_with(|c: char| c.is_ascii_alphabetic()))
+    is_valid && scheme.is_some_and(|scheme| scheme.starts_with(|c: char| c.is_ascii_alphabetic()))
 }
 
 fn percent_encoded(id: &str) -> String {
@@ -372,7 +380,7 @@ fn percent_encoded(id: &str) -> String {
 }
 
 /// Returns whether a pattern has a dot outside brackets that is neither escaped nor repeated.
-fn has_loose_dot(pattern: &str) -> bool {
+fn has_unescaped_dot(pattern: &str) -> bool {
     let bytes = pattern.as_bytes();
     let (mut index, mut depth) = (0, 0_usize);
     while index < bytes.len() {
@@ -405,55 +413,55 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_checked_before_they_are_used() {
-        for (kind, rule, is_sound) in [
-            (RuleKind::CommonName, r"node-\d+\.worker", true),
-            (RuleKind::CommonName, "node-{memberId}", true),
-            (RuleKind::CommonName, "a)(b", false),
-            (RuleKind::CommonName, "a{9999}{9999}", false),
-            (RuleKind::CommonName, "(?:){4294967295}", false),
-            (RuleKind::Dns, "{memberId}.cluster.local", true),
-            (RuleKind::Dns, "127.0.0.1", false),
-            (RuleKind::Dns, "a b", false),
-            (RuleKind::Ip, "::1", true),
-            (RuleKind::Ip, "{memberId}", false),
-            (RuleKind::Uri, "spiffe://a/{memberId}", true),
-            (RuleKind::Uri, "a/b", false),
-            (RuleKind::Uri, "spiffe://a/b c", false),
+    fn malformed_identity_rules_are_rejected() {
+        for (kind, rule, is_valid) in [
+            (IdentityRuleKind::CommonName, r"node-\d+\.worker", true),
+            (IdentityRuleKind::CommonName, "node-{memberId}", true),
+            (IdentityRuleKind::CommonName, "a)(b", false),
+            (IdentityRuleKind::CommonName, "a{9999}{9999}", false),
+            (IdentityRuleKind::CommonName, "(?:){4294967295}", false),
+            (IdentityRuleKind::Dns, "{memberId}.cluster.local", true),
+            (IdentityRuleKind::Dns, "127.0.0.1", false),
+            (IdentityRuleKind::Dns, "a b", false),
+            (IdentityRuleKind::Ip, "::1", true),
+            (IdentityRuleKind::Ip, "{memberId}", false),
+            (IdentityRuleKind::Uri, "spiffe://a/{memberId}", true),
+            (IdentityRuleKind::Uri, "a/b", false),
+            (IdentityRuleKind::Uri, "spiffe://a/b c", false),
         ] {
-            assert_eq!(kind.check(rule).is_ok(), is_sound, "{kind} {rule}");
+            assert_eq!(kind.check(rule).is_ok(), is_valid, "{kind} {rule}");
         }
     }
 
     /// An id is escaped in a rule, whatever characters it has.
     #[test]
-    fn an_id_is_inserted_escaped() {
-        let inserted = |kind, rule: &str, id| Rule::new(kind, rule).unwrap().inserted(id);
+    fn member_id_is_escaped_in_rules() {
+        let expand = |kind, rule: &str, id| IdentityRule::new(kind, rule).unwrap().expand(id);
         for (kind, rule, id, expected) in [
             (
-                RuleKind::CommonName,
+                IdentityRuleKind::CommonName,
                 "n-{memberId}",
                 ".*|x",
                 Some(r"n-\.\*\|x"),
             ),
-            (RuleKind::Dns, "{memberId}.a", "b", Some("b.a")),
-            (RuleKind::Dns, "{memberId}.a", "b.c", None),
-            (RuleKind::Dns, "{memberId}.a", "*", None),
-            (RuleKind::Dns, "{memberId}.a", "B", None),
+            (IdentityRuleKind::Dns, "{memberId}.a", "b", Some("b.a")),
+            (IdentityRuleKind::Dns, "{memberId}.a", "b.c", None),
+            (IdentityRuleKind::Dns, "{memberId}.a", "*", None),
+            (IdentityRuleKind::Dns, "{memberId}.a", "B", None),
             (
-                RuleKind::Uri,
+                IdentityRuleKind::Uri,
                 "s://a/{memberId}",
                 "../b?c",
                 Some("s://a/..%2Fb%3Fc"),
             ),
         ] {
-            assert_eq!(inserted(kind, rule, id).as_deref(), expected, "{rule} {id}");
+            assert_eq!(expand(kind, rule, id).as_deref(), expected, "{rule} {id}");
         }
     }
 
     #[test]
-    fn a_dot_that_was_likely_meant_literally_is_seen() {
-        for (pattern, is_loose) in [
+    fn unescaped_dot_in_pattern_is_detected() {
+        for (pattern, is_unescaped) in [
             ("node-1.worker", true),
             (r"node-1\.worker", false),
             ("node-.*", false),
@@ -461,7 +469,7 @@ mod tests {
             ("[.]x", false),
             (r"\\.x", true),
         ] {
-            assert_eq!(has_loose_dot(pattern), is_loose, "{pattern}");
+            assert_eq!(has_unescaped_dot(pattern), is_unescaped, "{pattern}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Input`]: the text of a file or variable with certificates and keys.
+//! [`CertInput`]: the text of a file or variable with certificates and keys.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::contents;
 use super::decrypt;
-use super::load::{LoadError, LoadProblem, Material};
-use super::pem::{self, Block};
+use super::load::{CertLoadError, CertLoadErrorKind, CertSource};
+use super::pem::{self, PemBlock};
 
 /// One input with its purpose, its source and its text.
 #[derive(Clone)]
-pub(super) struct Input {
-    pub(super) material: Material,
+pub(super) struct CertInput {
+    pub(super) cert_source: CertSource,
     file: Option<PathBuf>,
     /// The permissions of the file, if the system has such permissions.
     mode: Option<u32>,
@@ -23,11 +23,11 @@ pub(super) struct Input {
     bytes: Zeroizing<Vec<u8>>,
 }
 
-impl Input {
+impl CertInput {
     /// Creates an input from bytes that are not from a file.
-    pub(super) fn from_bytes(material: Material, bytes: &[u8]) -> Self {
+    pub(super) fn from_bytes(cert_source: CertSource, bytes: &[u8]) -> Self {
         Self {
-            material,
+            cert_source,
             file: None,
             mode: None,
             bytes: Zeroizing::new(bytes.to_vec()),
@@ -36,60 +36,63 @@ impl Input {
 
     /// Reads PEM from the text of a variable. It may be encoded in base64 once or twice, or have
     /// line ends written as `\n`.
-    pub(super) fn from_text(material: Material, text: &str) -> Result<Self, LoadError> {
+    pub(super) fn from_text(cert_source: CertSource, text: &str) -> Result<Self, CertLoadError> {
         let mut bytes = Zeroizing::new(text.as_bytes().to_vec());
         for _ in 0..=ENCODED_TIMES_MAX {
             if str::from_utf8(&bytes).is_ok_and(|text| text.contains("-----BEGIN")) {
-                return Ok(Self::from_bytes(material, &with_line_ends(bytes)));
+                return Ok(Self::from_bytes(cert_source, &unescape_newlines(bytes)));
             }
             match pem::decode_base64(&bytes) {
                 Some(decoded) => bytes = decoded,
                 None => break,
             }
         }
-        Err(LoadError::new(material, LoadProblem::BadText))
+        Err(CertLoadError::new(cert_source, CertLoadErrorKind::BadText))
     }
 
     /// Reads a file, following links.
-    pub(super) fn read(material: Material, file: &Path) -> Result<Self, LoadError> {
+    pub(super) fn read(cert_source: CertSource, file: &Path) -> Result<Self, CertLoadError> {
         if file.as_os_str().is_empty() {
-            return Err(LoadError::new(material, LoadProblem::MissingSetting));
+            return Err(CertLoadError::new(
+                cert_source,
+                CertLoadErrorKind::MissingSetting,
+            ));
         }
         // If somebody sets the text of a key where its path belongs, the error must not have that
         // text.
-        let is_shown = !contents::is_material(&file.to_string_lossy());
+        let is_shown = !contents::is_inline_pem_or_der(&file.to_string_lossy());
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         match read_bounded(&file) {
             Ok((bytes, mode)) => Ok(Self {
-                material,
+                cert_source,
                 file: Some(file),
                 mode,
-                bytes: with_line_ends(bytes),
+                bytes: unescape_newlines(bytes),
             }),
             Err(error) => {
-                let problem = match error.kind() {
-                    io::ErrorKind::IsADirectory => LoadProblem::IsDirectory,
-                    io::ErrorKind::NotFound => LoadProblem::MissingFile,
-                    _ => LoadProblem::UnreadableFile(error),
+                let kind = match error.kind() {
+                    io::ErrorKind::IsADirectory => CertLoadErrorKind::IsDirectory,
+                    io::ErrorKind::NotFound => CertLoadErrorKind::MissingFile,
+                    _ => CertLoadErrorKind::UnreadableFile(error),
                 };
-                Err(LoadError {
-                    material,
+                Err(CertLoadError {
+                    cert_source,
                     file: Some(file).filter(|_| is_shown),
-                    problem,
+                    kind,
                 })
             }
         }
     }
 
     /// Opens a key store. The result has its certificates and its key in PEM.
-    pub(super) fn open_store(self, passphrase: &str) -> Result<Self, LoadError> {
+    pub(super) fn open_store(self, passphrase: &str) -> Result<Self, CertLoadError> {
         if !contents::is_pkcs12(&self.bytes) {
-            let found = contents::format_of(&self.bytes);
-            return Err(self.error(LoadProblem::BadKeyStore { found }));
+            let found = contents::describe_format(&self.bytes);
+            return Err(self.error(CertLoadErrorKind::BadKeyStore { found }));
         }
         match decrypt::pkcs12(&self.bytes, passphrase) {
             Ok(bytes) => Ok(Self { bytes, ..self }),
-            Err(problem) => Err(self.error(problem)),
+            Err(kind) => Err(self.error(kind)),
         }
     }
 
@@ -109,35 +112,35 @@ impl Input {
     /// Returns the file's path, or a description if there is no file.
     pub(super) fn name(&self) -> String {
         self.file.as_ref().map_or_else(
-            || format!("the {}", self.material),
+            || format!("the {}", self.cert_source),
             |file| file.display().to_string(),
         )
     }
 
     /// Creates an error of this input.
-    pub(super) fn error(&self, problem: impl Into<LoadProblem>) -> LoadError {
-        LoadError {
-            material: self.material,
+    pub(super) fn error(&self, kind: impl Into<CertLoadErrorKind>) -> CertLoadError {
+        CertLoadError {
+            cert_source: self.cert_source,
             file: self.file.clone(),
-            problem: problem.into(),
+            kind: kind.into(),
         }
     }
 
     /// Returns the blocks of the file, with any label.
-    pub(super) fn blocks(&self) -> Result<Vec<Block<'_>>, LoadError> {
+    pub(super) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
         pem::blocks(self.bytes()).map_err(|problem| self.error(problem))
     }
 
     /// Returns the certificates of the file, at least one.
-    pub(super) fn certificates(&self) -> Result<Vec<Certificate>, LoadError> {
+    pub(super) fn certificates(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         let blocks = self.blocks()?;
         let mut certificates = Vec::new();
         for block in blocks.iter().filter(|block| block.is_certificate()) {
             certificates.push(self.certificate(block, certificates.len() + 1)?);
         }
         if certificates.is_empty() {
-            let found = contents::format_of(self.bytes());
-            return Err(self.error(LoadProblem::NoCertificate { found }));
+            let found = contents::describe_format(self.bytes());
+            return Err(self.error(CertLoadErrorKind::NoCertificate { found }));
         }
         Ok(certificates)
     }
@@ -145,16 +148,16 @@ impl Input {
     /// Returns the certificate in a block. `position` is its number in the file, from 1.
     pub(super) fn certificate(
         &self,
-        block: &Block<'_>,
+        block: &PemBlock<'_>,
         position: usize,
-    ) -> Result<Certificate, LoadError> {
+    ) -> Result<ParsedCertificate, CertLoadError> {
         let der = block.decode().map_err(|problem| self.error(problem))?;
         let read = match block.may_have_trailer() {
-            true => Certificate::from_der_with_trailer(&der),
-            false => Certificate::from_der(&der),
+            true => ParsedCertificate::from_der_with_trailer(&der),
+            false => ParsedCertificate::from_der(&der),
         };
         read.map_err(|problem| {
-            self.error(LoadProblem::BadCertificate {
+            self.error(CertLoadErrorKind::BadCertificate {
                 position,
                 line: block.line(),
                 problem,
@@ -164,7 +167,7 @@ impl Input {
 }
 
 /// Returns PEM with real line ends, if they are written as `\n`, as in JSON.
-fn with_line_ends(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
+fn unescape_newlines(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     if !bytes.windows(6).any(|window| window == br"-----\") {
         return bytes;
     }

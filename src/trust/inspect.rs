@@ -1,4 +1,4 @@
-//! [`Inspected`]: the contents of a certificate file for people, and whether nodes accept it.
+//! [`CertFileInspection`]: the contents of a certificate file for people, and whether nodes accept it.
 
 use std::path::Path;
 
@@ -6,14 +6,14 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::contents::is_pkcs12;
-use super::credentials::{presented, read_pair};
+use super::credentials::{presented_chain, read_pair};
 use super::fingerprint::Fingerprint;
 use super::identity::IdentityRules;
-use super::load::{Input, LoadError, Material};
-use super::names::Names;
-use super::truststore::{AnchorOrigin, Truststore, anchor_authority, is_self_signed};
+use super::load::{CertInput, CertLoadError, CertSource};
+use super::names::CertNames;
+use super::truststore::{AnchorOrigin, Truststore, check_anchor_ca, is_self_signed};
 use super::verify::{check_end_entity, check_issuer};
 use super::verify_error::{PeerRole, VerifyError};
 use super::{Passphrase, signature};
@@ -21,13 +21,13 @@ use phalanx_time::Timestamp;
 
 /// The contents of a certificate.
 #[derive(Clone, Debug)]
-pub struct CertificateFacts {
+pub struct CertificateInfo {
     /// Its subject, escaped and shortened.
     pub subject: String,
     /// Its issuer.
     pub issuer: String,
     /// True if it may sign others.
-    pub is_authority: bool,
+    pub is_ca: bool,
     /// The serial number, in hexadecimal.
     pub serial: String,
     /// The common name of its subject, if there is exactly one.
@@ -54,58 +54,58 @@ pub struct CertificateFacts {
 
 /// The contents of a certificate file.
 #[derive(Clone, Debug)]
-pub struct Inspected {
+pub struct CertFileInspection {
     /// Its certificates, in the order of the file. In a PKCS#12 file, the certificate of the key is
     /// first.
     pub certificates: Vec<CertificateDer<'static>>,
     /// Their contents.
-    pub facts: Vec<CertificateFacts>,
+    pub infos: Vec<CertificateInfo>,
     /// The certificates that a node with this file sends.
     pub presented: Vec<CertificateDer<'static>>,
     /// The reason why other nodes with this file refuse the first certificate. `None` if they
     /// accept it, or if it is the certificate of a CA.
-    pub fault: Option<VerifyError>,
+    pub error: Option<VerifyError>,
 }
 
-impl Inspected {
+impl CertFileInspection {
     /// Reads a file in PEM or PKCS#12. `password` opens an encrypted file. If there is a `key`, it
     /// must belong to the first certificate.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] if a file cannot be read, or if the key belongs to another certificate.
+    /// [`CertLoadError`] if a file cannot be read, or if the key belongs to another certificate.
     pub fn read(
         file: &Path,
         key: Option<&Path>,
         password: Option<&Passphrase>,
         now: Timestamp,
-    ) -> Result<Self, LoadError> {
+    ) -> Result<Self, CertLoadError> {
         let secret = password.map(Passphrase::secret).transpose()?;
-        let mut input = Input::read(Material::Certificates, file)?;
+        let mut input = CertInput::read(CertSource::Certificates, file)?;
         if is_pkcs12(input.bytes()) {
             let password = secret.as_ref().map_or("", |text| text.expose());
-            input = Input::read(Material::KeyStore, file)?.open_store(password)?;
+            input = CertInput::read(CertSource::KeyStore, file)?.open_store(password)?;
         }
         let certificates = match key {
             Some(key) => {
-                let key = Input::read(Material::PrivateKey, key)?;
+                let key = CertInput::read(CertSource::PrivateKey, key)?;
                 read_pair(&input, &key, secret.as_ref())?.0
             }
             None => input.certificates()?,
         };
         Ok(Self {
-            facts: certificates.iter().map(CertificateFacts::new).collect(),
-            presented: presented(&certificates),
-            fault: judge(&certificates, now).err(),
+            infos: certificates.iter().map(CertificateInfo::new).collect(),
+            presented: presented_chain(&certificates),
+            error: verify_leaf(&certificates, now).err(),
             certificates: certificates.iter().map(|one| one.der().clone()).collect(),
         })
     }
 }
 
 /// Verifies the first certificate like a node that trusts the others.
-fn judge(certificates: &[Certificate], now: Timestamp) -> Result<(), VerifyError> {
+fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(), VerifyError> {
     let own = &certificates[0];
-    if anchor_authority(own).is_ok() {
+    if check_anchor_ca(own).is_ok() {
         return Ok(());
     }
     check_end_entity(own, PeerRole::Server, now)?;
@@ -118,16 +118,16 @@ fn judge(certificates: &[Certificate], now: Timestamp) -> Result<(), VerifyError
     check_issuer(&truststore, own, now)
 }
 
-impl CertificateFacts {
+impl CertificateInfo {
     /// Returns the facts of a certificate from a member, or `None` if it cannot be read.
     #[must_use]
     pub fn of(der: &[u8]) -> Option<Self> {
-        let certificate = Certificate::from_der(der).ok()?;
+        let certificate = ParsedCertificate::from_der(der).ok()?;
         Some(Self::new(&certificate))
     }
 
-    fn new(certificate: &Certificate) -> Self {
-        let names = Names::of(certificate.der());
+    fn new(certificate: &ParsedCertificate) -> Self {
+        let names = CertNames::of(certificate.der());
         let parsed = X509CertificateParser::new().parse(certificate.der());
         let parsed = parsed.ok().map(|(_, parsed)| parsed);
         let serial = parsed.as_ref().map(|parsed| parsed.raw_serial_as_string());
@@ -139,7 +139,7 @@ impl CertificateFacts {
         Self {
             subject: certificate.subject().to_string(),
             issuer: certificate.issuer().to_string(),
-            is_authority: anchor_authority(certificate).is_ok(),
+            is_ca: check_anchor_ca(certificate).is_ok(),
             serial: serial.unwrap_or_default(),
             common_name: names.common_name().map(str::to_owned),
             hosts: names.hosts().to_vec(),

@@ -18,18 +18,18 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
 use super::certificate::sha256;
-use super::credentials::Credentials;
-use super::identity::Claim;
-use super::signature::{STATEMENT_SCHEMES, verify_statement};
+use super::credentials::NodeCredentials;
+use super::identity::PeerClaims;
+use super::signature::{TLS13_SCHEMES, verify_message};
 use super::truststore::Truststore;
 use super::verified_peer::VerifiedPeer;
-use super::verify::{Verified, verify};
+use super::verify::{VerifiedLeaf, verify};
 use super::verify_error::{PeerRole, VerifyError};
 use phalanx_time::Timestamp;
 
 /// A signature by the key of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Signature {
+pub struct IdentitySignature {
     /// The SignatureScheme of TLS (RFC 8446 §4.2.3). TLS 1.3 must allow it for handshakes.
     pub scheme: u16,
     /// The signature, encoded as in TLS.
@@ -44,13 +44,13 @@ pub struct SignError(#[source] Option<rustls::Error>);
 
 /// The proof that an introduction was verified. This includes its certificates and its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VerifiedIntroduction {
+pub struct VerifiedIdentitySignature {
     fields_sha256: [u8; 32],
     peer: VerifiedPeer,
     is_id_bound: bool,
 }
 
-impl VerifiedIntroduction {
+impl VerifiedIdentitySignature {
     /// Returns the SHA-256 of the verified fields. A reader of the fields must check it.
     #[must_use]
     pub const fn fields_sha256(&self) -> &[u8; 32] {
@@ -77,15 +77,18 @@ impl VerifiedIntroduction {
     }
 }
 
-pub(super) fn sign(credentials: &Credentials, fields: &[u8]) -> Result<Signature, SignError> {
+pub(super) fn sign(
+    credentials: &NodeCredentials,
+    fields: &[u8],
+) -> Result<IdentitySignature, SignError> {
     let signer = credentials
         .key()
-        .choose_scheme(&STATEMENT_SCHEMES)
+        .choose_scheme(&TLS13_SCHEMES)
         .ok_or(SignError(None))?;
     let bytes = signer
-        .sign(&statement(fields))
+        .sign(&signed_message(fields))
         .map_err(|error| SignError(Some(error)))?;
-    Ok(Signature {
+    Ok(IdentitySignature {
         scheme: signer.scheme().into(),
         bytes,
     })
@@ -95,14 +98,14 @@ pub(super) fn sign(credentials: &Credentials, fields: &[u8]) -> Result<Signature
 /// one.
 pub(super) fn verify_signed(
     truststore: &Truststore,
-    (fields, signature): (&[u8], &Signature),
+    (fields, signature): (&[u8], &IdentitySignature),
     chain: &[CertificateDer<'_>],
-    claim: &Claim<'_>,
+    claims: &PeerClaims<'_>,
     now: Timestamp,
-) -> Result<VerifiedIntroduction, VerifyError> {
-    let Verified { leaf, peer } = verify(truststore, chain, PeerRole::Server, claim, now)?;
+) -> Result<VerifiedIdentitySignature, VerifyError> {
+    let VerifiedLeaf { leaf, peer } = verify(truststore, chain, PeerRole::Server, claims, now)?;
     let scheme = SignatureScheme::from(signature.scheme);
-    let message = statement(fields);
+    let message = signed_message(fields);
     let parts: [&[u8]; 4] = [
         leaf.spki(),
         &message,
@@ -110,24 +113,24 @@ pub(super) fn verify_signed(
         &signature.scheme.to_be_bytes(),
     ];
     truststore.verify_once(&parts, || {
-        let is_good = verify_statement(leaf.spki(), scheme, &message, &signature.bytes);
-        is_good
+        let is_valid = verify_message(leaf.spki(), scheme, &message, &signature.bytes);
+        is_valid
             .then_some(())
-            .ok_or_else(|| VerifyError::BadStatement {
+            .ok_or_else(|| VerifyError::BadIdentitySignature {
                 subject: leaf.subject().to_string(),
             })
     })?;
     let rules = truststore.identity();
-    let is_bound = |id| rules.bind(peer.names(), id);
-    Ok(VerifiedIntroduction {
+    let is_bound = |id| rules.binds_id(peer.names(), id);
+    Ok(VerifiedIdentitySignature {
         fields_sha256: sha256(fields),
-        is_id_bound: claim.member_id.is_some_and(is_bound),
+        is_id_bound: claims.member_id.is_some_and(is_bound),
         peer,
     })
 }
 
 /// Returns the bytes that are signed.
-fn statement(fields: &[u8]) -> Vec<u8> {
+fn signed_message(fields: &[u8]) -> Vec<u8> {
     [&[0x20; 64][..], CONTEXT, &[0], &sha256(fields)].concat()
 }
 

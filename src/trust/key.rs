@@ -14,25 +14,25 @@ use zeroize::Zeroizing;
 
 use super::contents;
 use super::decrypt;
-use super::der::Fields;
-use super::load::{Input, LoadError, LoadProblem};
-use super::pem::Block;
+use super::der::DerFields;
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind};
+use super::pem::PemBlock;
 use super::secret::Secret;
 use super::signature;
 
 /// A decrypted private key, in the format of its file.
-type Key = Zeroizing<PrivateKeyDer<'static>>;
+type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
 
 /// Loads the private key of a file.
 ///
 /// # Errors
 ///
-/// [`LoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key cannot
+/// [`CertLoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key cannot
 /// sign a TLS 1.3 handshake.
 pub(super) fn load(
-    input: &Input,
+    input: &CertInput,
     passphrase: Option<&Secret>,
-) -> Result<Arc<dyn SigningKey>, LoadError> {
+) -> Result<Arc<dyn SigningKey>, CertLoadError> {
     let key = read(input, passphrase)?;
     parse(input, &key)
 }
@@ -41,27 +41,30 @@ pub(super) fn load(
 ///
 /// # Errors
 ///
-/// [`LoadError`] if there is not exactly one key, or if the passphrase is wrong.
-pub(super) fn read(input: &Input, passphrase: Option<&Secret>) -> Result<Key, LoadError> {
+/// [`CertLoadError`] if there is not exactly one key, or if the passphrase is wrong.
+pub(super) fn read(
+    input: &CertInput,
+    passphrase: Option<&Secret>,
+) -> Result<DecryptedKey, CertLoadError> {
     let blocks = input.blocks()?;
-    let keys: Vec<&Block<'_>> = blocks
+    let keys: Vec<&PemBlock<'_>> = blocks
         .iter()
         .filter(|block| block.label.ends_with("PRIVATE KEY"))
         .collect();
     let block = match keys[..] {
         [] => {
-            let found = contents::format_of(input.bytes());
-            return Err(input.error(LoadProblem::NoKey { found }));
+            let found = contents::describe_format(input.bytes());
+            return Err(input.error(CertLoadErrorKind::NoKey { found }));
         }
         [block] => block,
-        _ => return Err(input.error(LoadProblem::AmbiguousKey { count: keys.len() })),
+        _ => return Err(input.error(CertLoadErrorKind::AmbiguousKey { count: keys.len() })),
     };
     if block.is_legacy_encrypted() {
         return Err(input.error(match passphrase {
-            Some(_) => LoadProblem::UnsupportedEncryption {
+            Some(_) => CertLoadErrorKind::UnsupportedEncryption {
                 form: "Proc-Type: 4,ENCRYPTED".to_owned(),
             },
-            None => LoadProblem::EncryptedKey,
+            None => CertLoadErrorKind::EncryptedKey,
         }));
     }
     let mut der = block.decode().map_err(|problem| input.error(problem))?;
@@ -70,7 +73,8 @@ pub(super) fn read(input: &Input, passphrase: Option<&Secret>) -> Result<Key, Lo
         "RSA PRIVATE KEY" => Zeroizing::new(PrivatePkcs1KeyDer::from(take(&mut *der)).into()),
         "EC PRIVATE KEY" => Zeroizing::new(PrivateSec1KeyDer::from(take(&mut *der)).into()),
         "ENCRYPTED PRIVATE KEY" => {
-            let passphrase = passphrase.ok_or_else(|| input.error(LoadProblem::EncryptedKey))?;
+            let passphrase =
+                passphrase.ok_or_else(|| input.error(CertLoadErrorKind::EncryptedKey))?;
             let decrypted = decrypt::pkcs8(&der, passphrase.expose());
             pkcs8(decrypted.map_err(|problem| input.error(problem))?)
         }
@@ -80,19 +84,19 @@ pub(super) fn read(input: &Input, passphrase: Option<&Secret>) -> Result<Key, Lo
 
 /// Returns the key in a form that can sign handshakes.
 pub(super) fn parse(
-    input: &Input,
+    input: &CertInput,
     key: &PrivateKeyDer<'_>,
-) -> Result<Arc<dyn SigningKey>, LoadError> {
+) -> Result<Arc<dyn SigningKey>, CertLoadError> {
     any_supported_type(key).map_err(|_| unsupported(input, kind_of(key)))
 }
 
 /// Returns the error for a key that no node can use.
-pub(super) fn unsupported(input: &Input, kind: String) -> LoadError {
-    input.error(LoadProblem::UnsupportedKey { kind })
+pub(super) fn unsupported(input: &CertInput, kind: String) -> CertLoadError {
+    input.error(CertLoadErrorKind::UnsupportedKey { kind })
 }
 
 /// Converts a key. The bytes are moved, because a copy would stay in memory.
-fn pkcs8(mut der: Zeroizing<Vec<u8>>) -> Key {
+fn pkcs8(mut der: Zeroizing<Vec<u8>>) -> DecryptedKey {
     Zeroizing::new(PrivatePkcs8KeyDer::from(take(&mut *der)).into())
 }
 
@@ -100,7 +104,7 @@ fn pkcs8(mut der: Zeroizing<Vec<u8>>) -> Key {
 fn kind_of(key: &PrivateKeyDer<'_>) -> String {
     let algorithm = match key {
         PrivateKeyDer::Pkcs8(key) => {
-            Fields::of(key.secret_pkcs8_der()).and_then(|mut key| key.nth(1))
+            DerFields::of(key.secret_pkcs8_der()).and_then(|mut key| key.nth(1))
         }
         PrivateKeyDer::Pkcs1(_) => return "an RSA key".to_owned(),
         _ => return "an EC key".to_owned(),

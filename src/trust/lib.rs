@@ -1,7 +1,7 @@
 //! The certificates that a node trusts, and those with which it proves who it is.
 //!
-//! [`Trust`] has a node's certificates, private key and trusted certificates. They are loaded and
-//! checked together, and never change after that. `Trust` creates the configurations of rustls,
+//! [`TlsContext`] has a node's certificates, private key and trusted certificates. They are loaded and
+//! checked together, and never change after that. `TlsContext` creates the configurations of rustls,
 //! with the verifiers of this package. It also verifies the certificates of other nodes, and signs
 //! and verifies introductions.
 //!
@@ -37,7 +37,7 @@
 //!
 //! # Invariants
 //!
-//! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIntroduction`]. Code that skips
+//! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`]. Code that skips
 //!   the check does not compile.
 //! * There is only TLS 1.3, without resumption and without early data.
 //! * For each decision, a peer can cause at most 64 checks of signatures.
@@ -105,24 +105,28 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::{ClientConfig, ServerConfig};
 
-pub use candidate::Candidate;
-pub use certificate::{CertificateError, DEVELOPMENT};
+pub use candidate::CandidateChain;
+pub use certificate::{CertificateError, DEV_ORGANIZATION};
 #[cfg(feature = "issue")]
-pub use clients::{ClientFault, client_verifier};
-pub use contents::is_material;
+pub use clients::{ClientHandshakeFailure, client_verifier};
+pub use contents::is_inline_pem_or_der;
 #[cfg(feature = "issue")]
-pub use dev::{DevCertificates, DevNode, write_shared};
+pub use dev::{DevCertificates, DevNodeFiles, write_shared};
 #[cfg(feature = "issue")]
-pub use exposure::{AuthorityKey, authority_keys_beside};
+pub use exposure::{ExposedCaKey, find_exposed_ca_keys};
 pub use fingerprint::Fingerprint;
-pub use former::FormerAnchor;
-pub use good_signatures::GoodSignatures;
-pub use identity::{Claim, HostnameVerification, IdentityOptions, RuleError, RuleKind};
+pub use former::PreviousAnchor;
+pub use good_signatures::SignatureCache;
+pub use identity::{
+    HostnameVerification, IdentityRuleError, IdentityRuleKind, PeerClaims, PeerIdentityConfig,
+};
 #[cfg(feature = "issue")]
-pub use inspect::{CertificateFacts, Inspected};
-pub use introduction::{SignError, Signature, VerifiedIntroduction};
-pub use load::{LoadError, LoadProblem, Material};
-pub use options::{ClientAuth, ExposedKey, Inline, KeyStore, Passphrase, TrustOptions, TrustPem};
+pub use inspect::{CertFileInspection, CertificateInfo};
+pub use introduction::{IdentitySignature, SignError, VerifiedIdentitySignature};
+pub use load::{CertLoadError, CertLoadErrorKind, CertSource};
+pub use options::{
+    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,
+};
 pub use pem::PemError;
 #[cfg(any(test, feature = "issue"))]
 pub use pem::certificates_to_pem;
@@ -132,17 +136,17 @@ pub use system_roots::SystemRoots;
 pub use tls::{ALPN, ALPN_QUIC};
 pub use truststore::AnchorOrigin;
 pub use verified_peer::{MatchedAnchor, PeerVerdict, VerifiedPeer};
-pub use verify_error::{NotACa, PeerRole, VerifyError};
-pub use warning::TrustWarning;
+pub use verify_error::{NotCaReason, PeerRole, VerifyError};
+pub use warning::TlsWarning;
 
-use certificate::Certificate;
-use credentials::Credentials;
+use certificate::ParsedCertificate;
+use credentials::NodeCredentials;
 use identity::IdentityRules;
-use load::Input;
-use names::{Names, server_name};
-use revocation::Revocations;
-use system_roots::Decision;
-use tls::{Over, PeerVerifier};
+use load::CertInput;
+use names::{CertNames, server_name};
+use revocation::RevokedKeys;
+use system_roots::SystemRootsSelector;
+use tls::{PeerVerifier, TlsTransport};
 use truststore::Truststore;
 
 use phalanx_time::Timestamp;
@@ -150,16 +154,16 @@ use phalanx_time::Timestamp;
 /// A node's credentials and truststore, which were checked together. Clones are cheap, and a value
 /// never changes.
 ///
-/// If the trust changes, there is a new `Trust` with new configurations. Existing connections keep
+/// If the trust changes, there is a new `TlsContext` with new configurations. Existing connections keep
 /// the old one.
 #[derive(Clone)]
-pub struct Trust {
-    shared: Arc<Shared>,
+pub struct TlsContext {
+    inner: Arc<TlsContextInner>,
 }
 
 #[derive(Clone)]
-struct Shared {
-    credentials: Credentials,
+struct TlsContextInner {
+    credentials: NodeCredentials,
     truststore: Arc<Truststore>,
     client_auth: ClientAuth,
     requires_post_quantum: bool,
@@ -170,100 +174,101 @@ struct Shared {
     random: Option<&'static dyn SecureRandom>,
 }
 
-impl Trust {
+impl TlsContext {
     /// Reads the files. Checks that key and certificate belong together, and that other nodes would
     /// accept the certificate `now`. Also returns warnings for the operator.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] for the first input that is missing, cannot be read, has wrong contents, has
+    /// [`CertLoadError`] for the first input that is missing, cannot be read, has wrong contents, has
     /// expired, or contradicts another one.
     pub fn load(
-        options: &TrustOptions,
+        options: &TlsConfig,
         now: Timestamp,
-    ) -> Result<(Self, Vec<TrustWarning>), LoadError> {
+    ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let trusted = options.trusted_certificates.as_ref();
-        let trusted = trusted.map(|file| Input::read(Material::TrustedCertificates, file));
+        let trusted = trusted.map(|file| CertInput::read(CertSource::TrustedCertificates, file));
         let (chain, key) = options.credentials()?;
         let revoked = options.revoked_certificates.as_ref();
-        let revoked = revoked.map(|file| Input::read(Material::RevokedCertificates, file));
-        let inputs = Inputs {
+        let revoked = revoked.map(|file| CertInput::read(CertSource::RevokedCertificates, file));
+        let inputs = CertInputs {
             chain,
             key,
             trusted: trusted.transpose()?,
             revoked: revoked.transpose()?,
         };
-        let (trust, mut warnings) = Self::new(&inputs, options, now)?;
-        let strangers = options
+        let (context, mut warnings) = Self::new(&inputs, options, now)?;
+        let public_cas = options
             .system_roots
-            .warn_of_strangers(&trust.shared.truststore);
-        warnings.extend(strangers);
-        Ok((trust, warnings))
+            .public_ca_warning(&context.inner.truststore);
+        warnings.extend(public_cas);
+        Ok((context, warnings))
     }
 
-    /// Like [`Trust::load`], but from bytes. System roots are not used.
+    /// Like [`TlsContext::load`], but from bytes. System roots are not used.
     ///
     /// # Errors
     ///
-    /// Like [`Trust::load`], but without a file name.
+    /// Like [`TlsContext::load`], but without a file name.
     pub fn from_pem(
-        pem: &TrustPem<'_>,
+        pem: &TlsPem<'_>,
         now: Timestamp,
-    ) -> Result<(Self, Vec<TrustWarning>), LoadError> {
+    ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let trusted = pem.trusted_certificates;
-        let inputs = Inputs {
-            chain: Input::from_bytes(Material::CertificateChain, pem.certificate_chain),
-            key: Input::from_bytes(Material::PrivateKey, pem.private_key),
-            trusted: trusted.map(|bytes| Input::from_bytes(Material::TrustedCertificates, bytes)),
+        let inputs = CertInputs {
+            chain: CertInput::from_bytes(CertSource::CertificateChain, pem.certificate_chain),
+            key: CertInput::from_bytes(CertSource::PrivateKey, pem.private_key),
+            trusted: trusted
+                .map(|bytes| CertInput::from_bytes(CertSource::TrustedCertificates, bytes)),
             revoked: None,
         };
-        let options = TrustOptions {
+        let options = TlsConfig {
             system_roots: SystemRoots::Off,
             identity: pem.identity.clone(),
             client_auth: pem.client_auth,
             require_post_quantum: pem.require_post_quantum,
-            passphrase: pem.passphrase.map(|text| Passphrase::Given(text.into())),
-            ..TrustOptions::default()
+            passphrase: pem.passphrase.map(|text| Passphrase::Literal(text.into())),
+            ..TlsConfig::default()
         };
         Self::new(&inputs, &options, now)
     }
 
     fn new(
-        inputs: &Inputs,
-        options: &TrustOptions,
+        inputs: &CertInputs,
+        options: &TlsConfig,
         now: Timestamp,
-    ) -> Result<(Self, Vec<TrustWarning>), LoadError> {
+    ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let identity = IdentityRules::new(&options.identity).map_err(|(kind, rule, cause)| {
-            let problem = LoadProblem::BadRule { rule, cause };
-            LoadError::new(Material::PeerIdentity(kind), problem)
+            let problem = CertLoadErrorKind::BadRule { rule, cause };
+            CertLoadError::new(CertSource::PeerIdentity(kind), problem)
         })?;
         let passphrase = options.passphrase()?;
-        let read = Credentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
+        let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
         let (credentials, chain) = read;
         if options.client_auth != ClientAuth::None {
             let cause = verify::check_end_entity(credentials.leaf(), PeerRole::Client, now);
-            cause.map_err(|cause| inputs.chain.error(LoadProblem::Unusable(cause)))?;
+            cause.map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         }
         let trusted = inputs
             .trusted
             .as_ref()
-            .map(Input::certificates)
+            .map(CertInput::certificates)
             .transpose()?;
         let mut warnings = Vec::new();
-        warnings.extend(options.judge_exposure(&inputs.key)?);
+        warnings.extend(options.check_key_permissions(&inputs.key)?);
         let contact_hosts: Vec<_> = options
             .contact_hosts
             .iter()
             .filter_map(|host| server_name(host))
             .collect();
         let listed: Vec<_> = chain.iter().chain(trusted.iter().flatten()).collect();
-        let roots = Decision {
+        let roots = SystemRootsSelector {
             option: &options.system_roots,
             listed: &listed,
-            is_narrowed: !contact_hosts.is_empty() || !identity.is_empty(),
+            is_restricted: !contact_hosts.is_empty() || !identity.is_empty(),
         }
         .load(&mut warnings)?;
-        warnings.extend(warning::of_rules(&identity));
+        warnings.extend(warning::rule_warnings(&identity));
         let mut truststore = Truststore::new(identity, contact_hosts);
         truststore.add(chain, AnchorOrigin::ChainFile);
         truststore.add(
@@ -272,14 +277,14 @@ impl Trust {
         );
         truststore.add(roots, AnchorOrigin::SystemRoots);
         if let Some(input) = &inputs.revoked {
-            let (revocations, notes) = Revocations::read(input)?;
-            truststore.revoke(revocations);
-            warnings.extend(notes);
+            let (revocations, revocation_warnings) = RevokedKeys::read(input)?;
+            truststore.set_revocations(revocations);
+            warnings.extend(revocation_warnings);
         }
-        warnings.extend(warning::of_own_issuer(&credentials, &truststore, now));
-        warnings.extend(warning::of_development(&truststore));
-        warnings.extend(warning::of_dates(&credentials, &truststore, now));
-        let shared = Arc::new(Shared {
+        warnings.extend(warning::own_issuer_warnings(&credentials, &truststore, now));
+        warnings.extend(warning::development_warning(&truststore));
+        warnings.extend(warning::expiry_warnings(&credentials, &truststore, now));
+        let inner = Arc::new(TlsContextInner {
             credentials,
             truststore: Arc::new(truststore),
             client_auth: options.client_auth,
@@ -287,25 +292,25 @@ impl Trust {
             clock: Arc::new(DefaultTimeProvider),
             random: None,
         });
-        let trust = Self { shared };
-        let own = trust.check_own().err();
-        warnings.extend(own.map(TrustWarning::Revoked));
-        Ok((trust, warnings))
+        let context = Self { inner };
+        let own = context.check_not_revoked().err();
+        warnings.extend(own.map(TlsWarning::Revoked));
+        Ok((context, warnings))
     }
 
     /// Returns the same trust, but with this clock for the dates of certificates in handshakes. If
     /// `random` is given, handshakes take their random bytes from it.
     #[must_use]
-    pub fn within(
+    pub fn with_runtime(
         &self,
         clock: Arc<dyn TimeProvider>,
         random: Option<&'static dyn SecureRandom>,
     ) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            inner: Arc::new(TlsContextInner {
                 clock,
                 random,
-                ..Shared::clone(&self.shared)
+                ..TlsContextInner::clone(&self.inner)
             }),
         }
     }
@@ -313,7 +318,7 @@ impl Trust {
     /// Returns the time with which handshakes check the dates of certificates.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        let now = self.shared.clock.current_time();
+        let now = self.inner.clock.current_time();
         Timestamp::from_secs(now.map_or(0, |now| now.as_secs()))
     }
 
@@ -323,120 +328,124 @@ impl Trust {
     ///
     /// [`VerifyError::Revoked`] if one is revoked. Every node with the same revocation file refuses
     /// this node.
-    pub fn check_own(&self) -> Result<(), VerifyError> {
-        self.shared.truststore.check_revocation(self.chain())
+    pub fn check_not_revoked(&self) -> Result<(), VerifyError> {
+        self.inner.truststore.check_revocation(self.chain())
     }
 
     /// Returns whether these files revoke the certificates that `other` presents.
     #[must_use]
     pub fn revokes(&self, other: &Self) -> bool {
-        let truststore = &self.shared.truststore;
+        let truststore = &self.inner.truststore;
         truststore.check_revocation(other.chain()).is_err()
     }
 
     /// Shares the memory of valid signatures with other nodes of this process. Only the first call
     /// has an effect.
-    pub fn share_signatures(&self, signatures: GoodSignatures) {
-        self.shared.truststore.share_signatures(signatures);
+    pub fn set_signature_cache(&self, cache: SignatureCache) {
+        self.inner.truststore.set_signature_cache(cache);
     }
 
     /// Returns the SHA-256 of the node's own certificate.
     #[must_use]
     pub fn leaf_sha256(&self) -> Fingerprint {
-        Fingerprint::of(self.shared.credentials.leaf().der())
+        Fingerprint::of(self.inner.credentials.leaf().der())
     }
 
     /// Returns the SHA-256 of the node's public key.
     #[must_use]
     pub fn key_sha256(&self) -> Fingerprint {
-        Fingerprint::of(self.shared.credentials.leaf().spki())
+        Fingerprint::of(self.inner.credentials.leaf().spki())
     }
 
     /// Returns the subject of the node's own certificate, for people.
     #[must_use]
     pub fn subject(&self) -> String {
-        self.shared.credentials.leaf().subject().to_string()
+        self.inner.credentials.leaf().subject().to_string()
     }
 
     /// Returns the name of the CA that peers need to trust this node. It has signed the last
     /// certificate that the node sends.
     #[must_use]
-    pub fn authority(&self) -> String {
+    pub fn required_ca(&self) -> String {
         let presented = self.chain().iter();
         let presented: Vec<_> = presented
-            .flat_map(|der| Certificate::from_der(der))
+            .flat_map(|der| ParsedCertificate::from_der(der))
             .collect();
         let above = presented.iter().find(|certificate| {
             let mut others = presented[1..].iter();
             !others.any(|other| other.subject() == certificate.issuer())
         });
-        let top = above.unwrap_or_else(|| self.shared.credentials.leaf());
+        let top = above.unwrap_or_else(|| self.inner.credentials.leaf());
         top.issuer().to_string()
     }
 
     /// Returns the first second at which the node's own certificate is valid.
     #[must_use]
     pub fn not_before(&self) -> Timestamp {
-        self.shared.credentials.leaf().validity().not_before
+        self.inner.credentials.leaf().validity().not_before
     }
 
     /// Returns the last second at which the node's own certificate is valid.
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
-        self.shared.credentials.leaf().validity().not_after
+        self.inner.credentials.leaf().validity().not_after
     }
 
     /// Returns the certificates that the node presents. Its own is the first. The others are the
     /// CAs above it in the chain file, except self-signed ones.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
-        self.shared.credentials.chain()
+        self.inner.credentials.chain()
     }
 
     /// Returns whether this node, as a listener, asks clients for a certificate.
     #[must_use]
     pub fn client_auth(&self) -> ClientAuth {
-        self.shared.client_auth
+        self.inner.client_auth
     }
 
     /// Returns whether connections need a post-quantum key exchange.
     #[must_use]
     pub fn requires_post_quantum(&self) -> bool {
-        self.shared.requires_post_quantum
+        self.inner.requires_post_quantum
     }
 
     /// Returns the number of trusted certificates from all sources.
     #[must_use]
     pub fn anchor_count(&self) -> usize {
-        self.shared.truststore.anchors().len()
+        self.inner.truststore.anchors().len()
     }
 
-    /// Returns the TLS 1.3 configuration for one accepted connection. It presents [`Trust::chain`],
-    /// and asks for a client certificate according to [`TrustOptions::client_auth`]. Check the
+    /// Returns the TLS 1.3 configuration for one accepted connection. It presents [`TlsContext::chain`],
+    /// and asks for a client certificate according to [`TlsConfig::client_auth`]. Check the
     /// verdict as soon as the handshake is complete, because a refused certificate does not stop
     /// the handshake.
     #[must_use]
-    pub fn accepting(&self) -> (Arc<ServerConfig>, PeerVerdict) {
-        self.listener(Over::Tcp)
+    pub fn server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
+        self.server_config_for(TlsTransport::Tcp)
     }
 
-    /// Like [`Trust::accepting`], but for a QUIC connection. It uses [`ALPN_QUIC`], one key
+    /// Like [`TlsContext::server_config`], but for a QUIC connection. It uses [`ALPN_QUIC`], one key
     /// exchange and one cipher suite.
     #[must_use]
-    pub fn accepting_quic(&self) -> (Arc<ServerConfig>, PeerVerdict) {
-        self.listener(Over::Quic)
+    pub fn quic_server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
+        self.server_config_for(TlsTransport::Quic)
     }
 
-    fn listener(&self, over: Over) -> (Arc<ServerConfig>, PeerVerdict) {
+    fn server_config_for(&self, transport: TlsTransport) -> (Arc<ServerConfig>, PeerVerdict) {
         let (verifier, verdict) = self.verifier(&[]);
-        let client_verifier: Option<Arc<dyn ClientCertVerifier>> = match self.shared.client_auth {
+        let client_verifier: Option<Arc<dyn ClientCertVerifier>> = match self.inner.client_auth {
             ClientAuth::None => None,
             _ => Some(Arc::new(verifier)),
         };
-        let provider = over.provider(self.shared.random);
-        let mut config =
-            tls::server_config(&self.shared.credentials, client_verifier, over, provider);
-        config.time_provider = Arc::clone(&self.shared.clock);
+        let provider = transport.provider(self.inner.random);
+        let mut config = tls::server_config(
+            &self.inner.credentials,
+            client_verifier,
+            transport,
+            provider,
+        );
+        config.time_provider = Arc::clone(&self.inner.clock);
         (Arc::new(config), verdict)
     }
 
@@ -444,46 +453,47 @@ impl Trust {
     /// setting. The list is empty if the certificate cannot be read.
     #[must_use]
     pub fn matching_rules(&self, certificate: &[u8], member_id: &str) -> Vec<String> {
-        let names = Names::of(&CertificateDer::from(certificate.to_vec()));
-        self.shared
-            .truststore
-            .identity()
-            .matching(&names, member_id)
+        let names = CertNames::of(&CertificateDer::from(certificate.to_vec()));
+        self.inner.truststore.identity().matching(&names, member_id)
     }
 
     /// Returns the TLS 1.3 configuration for one dialled connection. It verifies the server, and
-    /// presents [`Trust::chain`] if the server asks for it. You can pass any server name to rustls,
+    /// presents [`TlsContext::chain`] if the server asks for it. You can pass any server name to rustls,
     /// because it is neither sent nor checked. `hosts` are the names that resolve to the address.
     /// If host names are verified, the certificate must have one of them. If the list is empty, the
     /// server's introduction has its host. Check the verdict as soon as the handshake is complete,
     /// because a refused certificate does not stop the handshake.
     #[must_use]
-    pub fn dialling(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
-        self.dialer(hosts, Over::Tcp)
+    pub fn client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
+        self.client_config_for(hosts, TlsTransport::Tcp)
     }
 
-    /// Like [`Trust::dialling`], but for a QUIC connection. It uses [`ALPN_QUIC`], one key exchange
+    /// Like [`TlsContext::client_config`], but for a QUIC connection. It uses [`ALPN_QUIC`], one key exchange
     /// and one cipher suite.
     #[must_use]
-    pub fn dialling_quic(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
-        self.dialer(hosts, Over::Quic)
+    pub fn quic_client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
+        self.client_config_for(hosts, TlsTransport::Quic)
     }
 
-    fn dialer(&self, hosts: &[String], over: Over) -> (Arc<ClientConfig>, PeerVerdict) {
+    fn client_config_for(
+        &self,
+        hosts: &[String],
+        transport: TlsTransport,
+    ) -> (Arc<ClientConfig>, PeerVerdict) {
         let (verifier, verdict) = self.verifier(hosts);
-        let provider = over.provider(self.shared.random);
-        let mut config = tls::client_config(&self.shared.credentials, verifier, over, provider);
-        config.time_provider = Arc::clone(&self.shared.clock);
+        let provider = transport.provider(self.inner.random);
+        let mut config = tls::client_config(&self.inner.credentials, verifier, transport, provider);
+        config.time_provider = Arc::clone(&self.inner.clock);
         (Arc::new(config), verdict)
     }
 
     fn verifier(&self, hosts: &[String]) -> (PeerVerifier, PeerVerdict) {
         let verdict = PeerVerdict::default();
         let verifier = PeerVerifier {
-            truststore: Arc::clone(&self.shared.truststore),
+            truststore: Arc::clone(&self.inner.truststore),
             hosts: hosts.to_owned(),
             verdict: verdict.clone(),
-            is_required: self.shared.client_auth == ClientAuth::Required,
+            is_required: self.inner.client_auth == ClientAuth::Required,
         };
         (verifier, verdict)
     }
@@ -500,23 +510,23 @@ impl Trust {
         role: PeerRole,
         now: Timestamp,
     ) -> Result<VerifiedPeer, VerifyError> {
-        self.verify_claim(chain, role, &Claim::default(), now)
+        self.verify_claims(chain, role, &PeerClaims::default(), now)
     }
 
-    /// Like [`Trust::verify_peer`], but also checks the peer's statements about itself, which are
+    /// Like [`TlsContext::verify_peer`], but also checks the peer's statements about itself, which are
     /// known after its introduction.
     ///
     /// # Errors
     ///
-    /// As [`Trust::verify_peer`].
-    pub fn verify_claim(
+    /// As [`TlsContext::verify_peer`].
+    pub fn verify_claims(
         &self,
         chain: &[CertificateDer<'_>],
         role: PeerRole,
-        claim: &Claim<'_>,
+        claims: &PeerClaims<'_>,
         now: Timestamp,
     ) -> Result<VerifiedPeer, VerifyError> {
-        let verified = verify::verify(&self.shared.truststore, chain, role, claim, now);
+        let verified = verify::verify(&self.inner.truststore, chain, role, claims, now);
         verified.map(|verified| verified.peer)
     }
 
@@ -526,21 +536,21 @@ impl Trust {
     /// # Errors
     ///
     /// [`VerifyError`] if such a node would refuse it.
-    pub fn judge_own(&self, claim: &Claim<'_>) -> Result<(), VerifyError> {
-        let leaf = self.shared.credentials.leaf();
-        let (subject, names) = (leaf.subject().to_string(), Names::of(leaf.der()));
-        let rules = self.shared.truststore.identity();
-        rules.judge(&subject, &names, claim)
+    pub fn authorize_self(&self, claims: &PeerClaims<'_>) -> Result<(), VerifyError> {
+        let leaf = self.inner.credentials.leaf();
+        let (subject, names) = (leaf.subject().to_string(), CertNames::of(leaf.der()));
+        let rules = self.inner.truststore.identity();
+        rules.authorize(&subject, &names, claims)
     }
 
     /// Reads a chain file that might replace the present one. Its private key is not needed.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] if it is not a chain file, or if every peer would refuse its first certificate
+    /// [`CertLoadError`] if it is not a chain file, or if every peer would refuse its first certificate
     /// `now`.
-    pub fn candidate(&self, pem: &[u8], now: Timestamp) -> Result<Candidate, LoadError> {
-        Candidate::new(&self.shared.truststore, pem, now)
+    pub fn candidate(&self, pem: &[u8], now: Timestamp) -> Result<CandidateChain, CertLoadError> {
+        CandidateChain::new(&self.inner.truststore, pem, now)
     }
 
     /// Signs the encoded fields of an introduction with the certificate's key.
@@ -548,8 +558,8 @@ impl Trust {
     /// # Errors
     ///
     /// [`SignError`] if the key cannot sign.
-    pub fn sign_introduction(&self, fields: &[u8]) -> Result<Signature, SignError> {
-        introduction::sign(&self.shared.credentials, fields)
+    pub fn sign_identity(&self, fields: &[u8]) -> Result<IdentitySignature, SignError> {
+        introduction::sign(&self.inner.credentials, fields)
     }
 
     /// Verifies an introduction. First its certificates are verified as those of a server that may
@@ -558,44 +568,44 @@ impl Trust {
     /// # Errors
     ///
     /// [`VerifyError`]. The introduction must be refused.
-    pub fn verify_introduction(
+    pub fn verify_identity(
         &self,
         fields: &[u8],
         chain: &[CertificateDer<'_>],
-        signature: &Signature,
-        claim: &Claim<'_>,
+        signature: &IdentitySignature,
+        claims: &PeerClaims<'_>,
         now: Timestamp,
-    ) -> Result<VerifiedIntroduction, VerifyError> {
+    ) -> Result<VerifiedIdentitySignature, VerifyError> {
         let statement = (fields, signature);
-        introduction::verify_signed(&self.shared.truststore, statement, chain, claim, now)
+        introduction::verify_signed(&self.inner.truststore, statement, chain, claims, now)
     }
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TlsContext {
     /// Prints the subject, but nothing of the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Trust")
-            .field("leaf", self.shared.credentials.leaf())
+            .field("leaf", self.inner.credentials.leaf())
             .field("anchors", &self.anchor_count())
             .finish_non_exhaustive()
     }
 }
 
 /// The inputs that are loaded together.
-struct Inputs {
-    chain: Input,
-    key: Input,
-    trusted: Option<Input>,
-    revoked: Option<Input>,
+struct CertInputs {
+    chain: CertInput,
+    key: CertInput,
+    trusted: Option<CertInput>,
+    revoked: Option<CertInput>,
 }
 
 /// Reads the certificates of a file in their order. There must be at least one.
 ///
 /// # Errors
 ///
-/// [`LoadError`] with the name of the file.
-pub fn certificates_of(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-    let input = Input::read(Material::Certificates, file)?;
+/// [`CertLoadError`] with the name of the file.
+pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    let input = CertInput::read(CertSource::Certificates, file)?;
     ders_of(&input)
 }
 
@@ -603,12 +613,12 @@ pub fn certificates_of(file: &Path) -> Result<Vec<CertificateDer<'static>>, Load
 ///
 /// # Errors
 ///
-/// [`LoadError`] if there is no certificate, or if one cannot be read.
-pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-    ders_of(&Input::from_bytes(Material::Certificates, pem))
+/// [`CertLoadError`] if there is no certificate, or if one cannot be read.
+pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    ders_of(&CertInput::from_bytes(CertSource::Certificates, pem))
 }
 
-fn ders_of(input: &Input) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+fn ders_of(input: &CertInput) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
     let certificates = input.certificates()?;
     Ok(certificates.iter().map(|one| one.der().clone()).collect())
 }

@@ -1,4 +1,4 @@
-//! [`LoadError`]: the reason why certificates or keys could not be loaded, with the file, the
+//! [`CertLoadError`]: the reason why certificates or keys could not be loaded, with the file, the
 //! setting and the remedy.
 
 use std::error::Error as StdError;
@@ -9,27 +9,27 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::certificate::CertificateError;
-use super::identity::{RuleError, RuleKind};
-pub(super) use super::input::Input;
+use super::identity::{IdentityRuleError, IdentityRuleKind};
+pub(super) use super::input::CertInput;
 use super::pem::PemError;
 use super::verify_error::VerifyError;
 
 /// The reason why certificates or keys could not be loaded. Nothing has changed, and a node that is
 /// starting ends.
 #[non_exhaustive]
-pub struct LoadError {
+pub struct CertLoadError {
     /// The input with the problem.
-    pub material: Material,
+    pub cert_source: CertSource,
     /// Its file as an absolute path, or `None` for bytes in memory.
     pub file: Option<PathBuf>,
     /// The problem.
-    pub problem: LoadProblem,
+    pub kind: CertLoadErrorKind,
 }
 
 /// The inputs from which trust is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Material {
+pub enum CertSource {
     /// The node's certificate, followed by its chain.
     CertificateChain,
     /// Certificates that a command reads.
@@ -39,7 +39,7 @@ pub enum Material {
     /// The passphrase of the private key.
     Passphrase,
     /// An identity rule.
-    PeerIdentity(RuleKind),
+    PeerIdentity(IdentityRuleKind),
     /// The key that belongs to that certificate.
     PrivateKey,
     /// Certificates that are refused.
@@ -55,7 +55,7 @@ pub enum Material {
 /// The problem with a file of certificates or keys.
 #[derive(Error)]
 #[non_exhaustive]
-pub enum LoadProblem {
+pub enum CertLoadErrorKind {
     /// The key file has more than one private key.
     #[error("it has {count} private keys. Keep only the one that belongs to the certificate")]
     AmbiguousKey {
@@ -100,7 +100,7 @@ pub enum LoadProblem {
         /// The rule.
         rule: String,
         /// The problem.
-        cause: RuleError,
+        cause: IdentityRuleError,
     },
     /// The private key is encrypted, and there is no passphrase.
     #[error(
@@ -108,7 +108,7 @@ pub enum LoadProblem {
     )]
     EncryptedKey,
     /// Others may read the file of a private key, and the settings do not permit that.
-    #[error("others can read or change it (mode {mode:o}). {}", PROTECTION)]
+    #[error("others can read or change it (mode {mode:o}). {}", PERMISSIONS_HINT)]
     ExposedKey {
         /// The permissions.
         mode: u32,
@@ -144,13 +144,13 @@ pub enum LoadProblem {
     #[error("no file is set. Set the path of a PEM file")]
     MissingSetting,
     /// The file has no certificate.
-    #[error("it has no certificate in PEM: {found}; {}", RIGHT_FILE)]
+    #[error("it has no certificate in PEM: {found}; {}", WRONG_FILE_HINT)]
     NoCertificate {
         /// The format that was found.
         found: String,
     },
     /// The file has no private key.
-    #[error("it has no private key in PEM: {found}; {}", RIGHT_FILE)]
+    #[error("it has no private key in PEM: {found}; {}", WRONG_FILE_HINT)]
     NoKey {
         /// The format that was found.
         found: String,
@@ -196,57 +196,60 @@ pub enum LoadProblem {
     WrongPassphrase,
 }
 
-phalanx_time::debug_as_text! { LoadError; LoadProblem; }
+phalanx_time::debug_as_text! { CertLoadError; CertLoadErrorKind; }
 
-impl LoadError {
+impl CertLoadError {
     /// Creates an error for bytes that are not from a file.
-    pub(super) const fn new(material: Material, problem: LoadProblem) -> Self {
+    pub(super) const fn new(cert_source: CertSource, kind: CertLoadErrorKind) -> Self {
         Self {
-            material,
+            cert_source,
             file: None,
-            problem,
+            kind,
         }
     }
 
     /// Creates the error of a node whose own certificate every other node would refuse.
     #[must_use]
     pub const fn unusable(cause: VerifyError) -> Self {
-        Self::new(Material::CertificateChain, LoadProblem::Unusable(cause))
+        Self::new(
+            CertSource::CertificateChain,
+            CertLoadErrorKind::Unusable(cause),
+        )
     }
 
     /// Returns the fixed name of this cause, for logs, metrics and tests.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
-        self.problem.reason()
+        self.kind.reason()
     }
 
     /// Returns whether the files could be read, but nodes do not start with their contents.
     #[must_use]
     pub const fn is_unusable(&self) -> bool {
         matches!(
-            self.problem,
-            LoadProblem::KeyMismatch { .. }
-                | LoadProblem::SystemRootsWithoutContactPoints
-                | LoadProblem::Unusable(_)
-                | LoadProblem::UnsupportedKey { .. }
+            self.kind,
+            CertLoadErrorKind::KeyMismatch { .. }
+                | CertLoadErrorKind::SystemRootsWithoutContactPoints
+                | CertLoadErrorKind::Unusable(_)
+                | CertLoadErrorKind::UnsupportedKey { .. }
         )
     }
 }
 
-impl fmt::Display for LoadError {
+impl fmt::Display for CertLoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(file) = &self.file else {
-            return write!(f, "{}: {}", self.material, self.problem);
+            return write!(f, "{}: {}", self.cert_source, self.kind);
         };
         let file = file.display();
-        write!(f, "{} {file}: {}", self.material, self.problem)?;
-        match (&self.problem, self.material) {
-            (LoadProblem::UnsupportedEncryption { .. }, Material::KeyStore) => write!(
+        write!(f, "{} {file}: {}", self.cert_source, self.kind)?;
+        match (&self.kind, self.cert_source) {
+            (CertLoadErrorKind::UnsupportedEncryption { .. }, CertSource::KeyStore) => write!(
                 f,
                 "; convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
                  openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`"
             ),
-            (LoadProblem::UnsupportedEncryption { .. }, _) => write!(
+            (CertLoadErrorKind::UnsupportedEncryption { .. }, _) => write!(
                 f,
                 "; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in '{file}' -out new.key`"
             ),
@@ -255,14 +258,14 @@ impl fmt::Display for LoadError {
     }
 }
 
-impl StdError for LoadError {
+impl StdError for CertLoadError {
     /// Returns the cause of the problem. The text already has the problem itself.
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.problem.source()
+        self.kind.source()
     }
 }
 
-impl Material {
+impl CertSource {
     /// Returns the key of the setting in the `security` section.
     #[must_use]
     pub const fn setting(self) -> &'static str {
@@ -280,7 +283,7 @@ impl Material {
     }
 }
 
-impl fmt::Display for Material {
+impl fmt::Display for CertSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::CertificateChain => "certificate chain",
@@ -297,7 +300,7 @@ impl fmt::Display for Material {
     }
 }
 
-impl LoadProblem {
+impl CertLoadErrorKind {
     /// Returns the fixed name of this cause.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
@@ -344,6 +347,6 @@ impl fmt::Display for KeyOwner<'_> {
 }
 
 /// The remedy for a file of another kind.
-const RIGHT_FILE: &str = "set the path of the right file, or convert this one to PEM";
+const WRONG_FILE_HINT: &str = "set the path of the right file, or convert this one to PEM";
 /// The remedy for a private key that others can read.
-pub(super) const PROTECTION: &str = "Allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";
+pub(super) const PERMISSIONS_HINT: &str = "Allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";

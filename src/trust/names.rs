@@ -1,4 +1,4 @@
-//! [`Names`]: the names in a certificate.
+//! [`CertNames`]: the names in a certificate.
 
 use std::net::IpAddr;
 
@@ -12,12 +12,12 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::nom::Parser;
 use x509_parser::x509::X509Name;
 
-use super::distinguished_name::Name;
+use super::distinguished_name::DistinguishedName;
 
 /// The names in a verified certificate, which are the common names of its subject, and its
 /// subjectAltName.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Names {
+pub(super) struct CertNames {
     /// The common names, in their order. A name that is not a text is empty here.
     common_names: Vec<String>,
     /// The URIs of the subjectAltName.
@@ -27,10 +27,10 @@ pub(super) struct Names {
     /// The addresses of the subjectAltName.
     addresses: Vec<IpAddr>,
     /// The directory names of the subjectAltName.
-    directories: Vec<Name>,
+    directories: Vec<DistinguishedName>,
 }
 
-impl Names {
+impl CertNames {
     pub(super) fn of(der: &CertificateDer<'static>) -> Self {
         let Ok((_, parsed)) = X509CertificateParser::new().parse(der) else {
             return Self::default();
@@ -71,7 +71,9 @@ impl Names {
                 self.hosts.push(shown);
                 self.addresses.extend(address);
             }
-            GeneralName::DirectoryName(name) => self.directories.push(Name::from(name)),
+            GeneralName::DirectoryName(name) => {
+                self.directories.push(DistinguishedName::from(name))
+            }
             GeneralName::URI(uri) => self.uris.push((*uri).to_owned()),
             _ => {}
         }
@@ -107,7 +109,7 @@ impl Names {
     }
 
     /// Returns the directory names of the subjectAltName.
-    pub(super) fn directories(&self) -> &[Name] {
+    pub(super) fn directories(&self) -> &[DistinguishedName] {
         &self.directories
     }
 
@@ -131,7 +133,7 @@ impl Names {
     pub(super) fn lists_host(&self, host: &str) -> bool {
         self.hosts
             .iter()
-            .any(|held| held.eq_ignore_ascii_case(host))
+            .any(|pattern| pattern.eq_ignore_ascii_case(host))
     }
 
     /// Returns whether the subjectAltName has this host. A wildcard stands for one label (RFC 6125
@@ -142,7 +144,9 @@ impl Names {
             ServerName::DnsName(name) => {
                 let name = name.as_ref();
                 let name = name.strip_suffix('.').unwrap_or(name);
-                self.hosts.iter().any(|held| is_name_of(held, name))
+                self.hosts
+                    .iter()
+                    .any(|pattern| matches_dns_name(pattern, name))
             }
             _ => false,
         }
@@ -150,8 +154,8 @@ impl Names {
 
     /// Returns a host as text for people. It marks an address among the DNS names, because this
     /// common mistake is hard to see.
-    fn show_host(&self, host: &str) -> String {
-        let shown = show(host);
+    fn display_host(&self, host: &str) -> String {
+        let shown = sanitize(host);
         match host.parse::<IpAddr>() {
             Ok(address) if !self.addresses.contains(&address) => {
                 format!("{shown} as a DNS name (an address needs IP:{shown})")
@@ -161,19 +165,19 @@ impl Names {
     }
 }
 
-impl std::fmt::Display for Names {
+impl std::fmt::Display for CertNames {
     /// Prints the names for the log. They are escaped and shortened, because another node has
     /// chosen them.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let common_names = self.common_names.iter();
         let all = common_names
-            .map(|name| format!("CN {}", show(name)))
+            .map(|name| format!("CN {}", sanitize(name)))
             .chain(
                 self.hosts
                     .iter()
-                    .map(|host| format!("host {}", self.show_host(host))),
+                    .map(|host| format!("host {}", self.display_host(host))),
             )
-            .chain(self.uris.iter().map(|uri| format!("URI {}", show(uri))));
+            .chain(self.uris.iter().map(|uri| format!("URI {}", sanitize(uri))));
         let shown: Vec<String> = all.take(NAMES_SHOWN_MAX).collect();
         match shown.is_empty() {
             true => f.write_str("no name"),
@@ -190,18 +194,20 @@ fn common_names(subject: &X509Name<'_>) -> Vec<String> {
 }
 
 /// Returns a name that another node has chosen. It is escaped and shortened.
-fn show(name: &str) -> String {
+fn sanitize(name: &str) -> String {
     let name: String = name.chars().take(NAME_LEN_SHOWN_MAX).collect();
     name.escape_debug().to_string()
 }
 
 /// Returns whether a DNS name of a certificate matches this host. A wildcard needs two labels after
 /// it, because no CA may sign all names of a top-level domain.
-fn is_name_of(held: &str, host: &str) -> bool {
-    match (held.strip_prefix("*."), host.split_once('.')) {
-        (Some(held), Some((_, parent))) => held.contains('.') && held.eq_ignore_ascii_case(parent),
+fn matches_dns_name(pattern: &str, host: &str) -> bool {
+    match (pattern.strip_prefix("*."), host.split_once('.')) {
+        (Some(pattern), Some((_, parent))) => {
+            pattern.contains('.') && pattern.eq_ignore_ascii_case(parent)
+        }
         (Some(_), None) => false,
-        (None, _) => held.eq_ignore_ascii_case(host),
+        (None, _) => pattern.eq_ignore_ascii_case(host),
     }
 }
 

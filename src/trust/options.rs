@@ -1,32 +1,32 @@
-//! [`TrustOptions`]: the paths of a node's certificates and key, and rules for other certificates.
+//! [`TlsConfig`]: the paths of a node's certificates and key, and rules for other certificates.
 
 use std::path::{Path, PathBuf};
 
 use super::certificate;
-use super::identity::IdentityOptions;
-use super::load::{Input, LoadError, LoadProblem, Material};
+use super::identity::PeerIdentityConfig;
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
 use super::secret::Secret;
 use super::system_roots::SystemRoots;
-use super::warning::TrustWarning;
+use super::warning::TlsWarning;
 
 /// The paths of a node's certificates and key, and rules for other certificates.
 ///
-/// Build it with `..TrustOptions::default()`, because later versions add fields.
+/// Build it with `..TlsConfig::default()`, because later versions add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TrustOptions {
+pub struct TlsConfig {
     /// A PEM file with the node's own certificate, followed by its chain. All of them are trusted
     /// certificates. Relative paths begin at the working directory.
     pub certificate_chain: PathBuf,
     /// A PEM file with the private key of that certificate. It may be the same file.
     pub private_key: PathBuf,
     /// Certificate chain and private key as texts, instead of the two files.
-    pub inline: Inline,
+    pub inline: InlinePem,
     /// Certificate chain and private key in one PKCS#12 file, instead of the two files.
     pub key_store: Option<KeyStore>,
     /// The password of the private key, if it is encrypted.
     pub passphrase: Option<Passphrase>,
     /// The reaction if others can read the file of the private key.
-    pub exposed_key: ExposedKey,
+    pub key_permissions: KeyPermissionPolicy,
     /// A PEM file with further trusted certificates, or `None`.
     pub trusted_certificates: Option<PathBuf>,
     /// A file with certificates that are refused, or `None`. All certificates that they have issued
@@ -39,7 +39,7 @@ pub struct TrustOptions {
     /// node accepts certificates of system roots only for these names.
     pub contact_hosts: Vec<String>,
     /// The identity rules.
-    pub identity: IdentityOptions,
+    pub identity: PeerIdentityConfig,
     /// The setting for client certificates in the TLS handshake.
     pub client_auth: ClientAuth,
     /// True if connections need a hybrid key exchange with ML-KEM.
@@ -48,12 +48,12 @@ pub struct TrustOptions {
 
 /// Certificate chain and private key as texts for variables. Each is PEM, or PEM in base64.
 ///
-/// Build it with `..Inline::default()`, because later versions add fields.
+/// Build it with `..InlinePem::default()`, because later versions add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inline {
-    /// See [`TrustOptions::certificate_chain`].
+pub struct InlinePem {
+    /// See [`TlsConfig::certificate_chain`].
     pub certificate_chain: Option<String>,
-    /// See [`TrustOptions::private_key`].
+    /// See [`TlsConfig::private_key`].
     pub private_key: Option<Secret>,
 }
 
@@ -75,14 +75,14 @@ pub enum Passphrase {
     /// The password is the first line of this file.
     File(PathBuf),
     /// The password itself.
-    Given(Secret),
+    Literal(Secret),
 }
 
 /// The reaction if others than the owner can change the file of a private key, or others than the
 /// owner and group can read it. This has no effect on systems without such permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum ExposedKey {
+pub enum KeyPermissionPolicy {
     /// Ignore it.
     Ignore,
     /// Refuse to start.
@@ -107,23 +107,23 @@ pub enum ClientAuth {
     Required,
 }
 
-/// The same as [`TrustOptions`], but as bytes, for example from a secret manager.
+/// The same as [`TlsConfig`], but as bytes, for example from a secret manager.
 #[derive(Clone, Debug, Default)]
-pub struct TrustPem<'a> {
-    /// See [`TrustOptions::certificate_chain`].
+pub struct TlsPem<'a> {
+    /// See [`TlsConfig::certificate_chain`].
     pub certificate_chain: &'a [u8],
-    /// See [`TrustOptions::private_key`].
+    /// See [`TlsConfig::private_key`].
     pub private_key: &'a [u8],
-    /// See [`TrustOptions::trusted_certificates`].
+    /// See [`TlsConfig::trusted_certificates`].
     pub trusted_certificates: Option<&'a [u8]>,
     /// The password of the private key, if it is encrypted.
     pub passphrase: Option<&'a str>,
-    /// See [`TrustOptions::identity`]. Certificates of public CAs need a rule here, because there
+    /// See [`TlsConfig::identity`]. Certificates of public CAs need a rule here, because there
     /// are no contact points.
-    pub identity: IdentityOptions,
-    /// See [`TrustOptions::client_auth`].
+    pub identity: PeerIdentityConfig,
+    /// See [`TlsConfig::client_auth`].
     pub client_auth: ClientAuth,
-    /// See [`TrustOptions::require_post_quantum`].
+    /// See [`TlsConfig::require_post_quantum`].
     pub require_post_quantum: bool,
 }
 
@@ -132,13 +132,13 @@ impl Passphrase {
     ///
     /// # Errors
     ///
-    /// [`LoadError`] if the file cannot be read.
-    pub fn secret(&self) -> Result<Secret, LoadError> {
+    /// [`CertLoadError`] if the file cannot be read.
+    pub fn secret(&self) -> Result<Secret, CertLoadError> {
         let file = match self {
-            Self::Given(secret) => return Ok(secret.clone()),
+            Self::Literal(secret) => return Ok(secret.clone()),
             Self::File(file) => file,
         };
-        let input = Input::read(Material::Passphrase, file)?;
+        let input = CertInput::read(CertSource::Passphrase, file)?;
         let line = input.bytes().split(|byte| *byte == b'\n').next();
         let line = line.unwrap_or_default();
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -146,7 +146,7 @@ impl Passphrase {
     }
 }
 
-impl TrustOptions {
+impl TlsConfig {
     /// Returns the SHA-256 of the contents of all files, which changes if any of them changes. A
     /// file that cannot be read counts as empty.
     #[must_use]
@@ -160,7 +160,7 @@ impl TrustOptions {
         let files = files.into_iter().chain(store).chain(passphrase);
         let files = files.chain(&self.trusted_certificates);
         let digests = files.chain(&self.revoked_certificates).map(|file| {
-            let read = Input::read(Material::CertificateChain, file);
+            let read = CertInput::read(CertSource::CertificateChain, file);
             read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
         });
         certificate::sha256(&digests.collect::<Vec<_>>().concat())
@@ -168,42 +168,46 @@ impl TrustOptions {
 
     /// Returns the file in which an operator lists CAs.
     #[must_use]
-    pub fn authorities_file(&self) -> &Path {
+    pub fn ca_file(&self) -> &Path {
         let store = self.key_store.as_ref().map(|store| &store.file);
         let file = self.trusted_certificates.as_ref().or(store);
         file.unwrap_or(&self.certificate_chain)
     }
 
     /// Returns the certificate chain and the private key, from any source.
-    pub(super) fn credentials(&self) -> Result<(Input, Input), LoadError> {
+    pub(super) fn credentials(&self) -> Result<(CertInput, CertInput), CertLoadError> {
         if let Some(KeyStore { file, password }) = &self.key_store {
-            let store = Input::read(Material::KeyStore, file)?.open_store(password.expose())?;
+            let store =
+                CertInput::read(CertSource::KeyStore, file)?.open_store(password.expose())?;
             return Ok((store.clone(), store));
         }
         let chain = match &self.inline.certificate_chain {
-            Some(text) => Input::from_text(Material::CertificateChain, text)?,
-            None => Input::read(Material::CertificateChain, &self.certificate_chain)?,
+            Some(text) => CertInput::from_text(CertSource::CertificateChain, text)?,
+            None => CertInput::read(CertSource::CertificateChain, &self.certificate_chain)?,
         };
         let key = match &self.inline.private_key {
-            Some(text) => Input::from_text(Material::PrivateKey, text.expose())?,
-            None => Input::read(Material::PrivateKey, &self.private_key)?,
+            Some(text) => CertInput::from_text(CertSource::PrivateKey, text.expose())?,
+            None => CertInput::read(CertSource::PrivateKey, &self.private_key)?,
         };
         Ok((chain, key))
     }
 
-    pub(super) fn passphrase(&self) -> Result<Option<Secret>, LoadError> {
+    pub(super) fn passphrase(&self) -> Result<Option<Secret>, CertLoadError> {
         self.passphrase.as_ref().map(Passphrase::secret).transpose()
     }
 
-    pub(super) fn judge_exposure(&self, key: &Input) -> Result<Option<TrustWarning>, LoadError> {
+    pub(super) fn check_key_permissions(
+        &self,
+        key: &CertInput,
+    ) -> Result<Option<TlsWarning>, CertLoadError> {
         let Some(mode) = key.exposed_mode() else {
             return Ok(None);
         };
         let file = key.name();
-        match self.exposed_key {
-            ExposedKey::Ignore => Ok(None),
-            ExposedKey::Refuse => Err(key.error(LoadProblem::ExposedKey { mode })),
-            ExposedKey::Warn => Ok(Some(TrustWarning::ExposedKey { file, mode })),
+        match self.key_permissions {
+            KeyPermissionPolicy::Ignore => Ok(None),
+            KeyPermissionPolicy::Refuse => Err(key.error(CertLoadErrorKind::ExposedKey { mode })),
+            KeyPermissionPolicy::Warn => Ok(Some(TlsWarning::ExposedKey { file, mode })),
         }
     }
 }

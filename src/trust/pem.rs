@@ -44,7 +44,7 @@ static DAMAGED_MARKER: LazyLock<Regex> = LazyLock::new(|| {
 
 /// One block of a PEM file, before it is decoded.
 #[derive(Clone, Copy)]
-pub(super) struct Block<'a> {
+pub(super) struct PemBlock<'a> {
     /// The text after `BEGIN`.
     pub(super) label: &'a str,
     /// The file up to the `BEGIN` marker.
@@ -52,7 +52,7 @@ pub(super) struct Block<'a> {
     body: &'a [u8],
 }
 
-impl Block<'_> {
+impl PemBlock<'_> {
     /// Returns whether it has a certificate. OpenSSL also writes `TRUSTED CERTIFICATE`.
     pub(super) fn is_certificate(&self) -> bool {
         ["CERTIFICATE", "X509 CERTIFICATE", TRUSTED].contains(&self.label)
@@ -73,7 +73,7 @@ impl Block<'_> {
 
     /// Returns the line of its `BEGIN` marker, counted from 1.
     pub(super) fn line(&self) -> usize {
-        line_behind(self.before)
+        line_after(self.before)
     }
 
     /// Decodes the block.
@@ -99,7 +99,7 @@ pub struct PemError {
 
 impl PemError {
     fn new(before: &[u8], fault: &'static str) -> Self {
-        let line = line_behind(before);
+        let line = line_after(before);
         Self { line, fault }
     }
 }
@@ -109,17 +109,17 @@ impl PemError {
 /// # Errors
 ///
 /// [`PemError`] if a marker is damaged, or if a `BEGIN` has no `END`, or the reverse.
-pub(super) fn blocks(text: &[u8]) -> Result<Vec<Block<'_>>, PemError> {
+pub(super) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     let mut blocks = Vec::new();
     // The end of the last marker, and the block that it begins.
-    let (mut end, mut open) = (0, None::<Block<'_>>);
+    let (mut end, mut open) = (0, None::<PemBlock<'_>>);
     for (start, marker) in matches(&MARKER, text) {
         let (marker, [word, label]) = marker.extract();
         let (before, body) = (&text[..start], &text[end..start]);
         check_between(before, body)?;
         end = start + marker.len();
         open = match (open, word) {
-            (None, "BEGIN") => Some(Block {
+            (None, "BEGIN") => Some(PemBlock {
                 label,
                 before,
                 body: &[],
@@ -131,7 +131,7 @@ pub(super) fn blocks(text: &[u8]) -> Result<Vec<Block<'_>>, PemError> {
                 ));
             }
             (Some(block), "END") if block.label == label => {
-                blocks.push(Block { body, ..block });
+                blocks.push(PemBlock { body, ..block });
                 None
             }
             (Some(block), "END") => {
@@ -181,7 +181,7 @@ fn matches<'t>(
 
 /// Returns the number of the line that follows `text`, counted from 1. Line ends are LF, CRLF or
 /// CR.
-fn line_behind(text: &[u8]) -> usize {
+fn line_after(text: &[u8]) -> usize {
     let is_end = |(at, byte): &(usize, &u8)| match byte {
         b'\r' => true,
         b'\n' => *at == 0 || text[at - 1] != b'\r',
@@ -260,8 +260,8 @@ mod tests {
     }
 
     #[test]
-    fn blocks_survive_what_people_do_to_files() {
-        for (what, text) in [
+    fn pem_parser_tolerates_hand_edited_files() {
+        for (case, text) in [
             ("as written", format!("{ONE}\n{ONE}\n")),
             ("no last line end", format!("{ONE}\n{ONE}")),
             ("no line end at the seam", format!("{ONE}{ONE}\n")),
@@ -295,20 +295,20 @@ mod tests {
                 format!("{ONE}\n-----BEGIN X-----\n!!\n-----END X-----\n{ONE}\n"),
             ),
         ] {
-            let blocks = blocks(text.as_bytes()).unwrap_or_else(|error| panic!("{what}: {error}"));
+            let blocks = blocks(text.as_bytes()).unwrap_or_else(|error| panic!("{case}: {error}"));
             let certificates: Vec<_> = blocks
                 .iter()
                 .filter(|block| block.is_certificate())
                 .collect();
-            assert_eq!(certificates.len(), 2, "{what}");
+            assert_eq!(certificates.len(), 2, "{case}");
             for block in certificates {
-                assert_eq!(*block.decode().unwrap(), [0, 1, 2], "{what}");
+                assert_eq!(*block.decode().unwrap(), [0, 1, 2], "{case}");
             }
         }
     }
 
     #[test]
-    fn a_begin_without_a_certificate_is_an_error() {
+    fn damaged_pem_block_is_error() {
         for (text, expected) in [
             (ONE.replace("-----END CERTIFICATE-----", ""), "no END line"),
             (ONE.replace("-----END CERTIFICATE-----", ONE), "no END line"),
@@ -343,7 +343,7 @@ mod tests {
 
     /// If the reader searched the whole rest of the text for each word, this would take minutes.
     #[test]
-    fn the_time_is_linear_in_the_length() {
+    fn pem_parsing_takes_linear_time() {
         for word in [
             "END ",
             "BEGIN ",
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_line_whatever_the_line_ends() {
+    fn pem_errors_report_line_for_any_newline() {
         for end in ["\n", "\r\n", "\r"] {
             let text = format!("one\ntwo\n{}", ONE.replace("AAEC", "?")).replace('\n', end);
             let error = bodies(&text).unwrap_err();
@@ -371,14 +371,14 @@ mod tests {
     }
 
     #[test]
-    fn legacy_encryption_is_seen() {
+    fn legacy_pem_encryption_is_detected() {
         let text = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAEC\n-----END RSA PRIVATE KEY-----";
         assert!(blocks(text.as_bytes()).unwrap()[0].is_legacy_encrypted());
     }
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn pem_parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             if let Ok(blocks) = blocks(&bytes) {
                 blocks.iter().for_each(|block| drop(block.decode()));
             }
@@ -387,7 +387,7 @@ mod tests {
         /// Parts of PEM in any order and form give as many blocks as there are `BEGIN`s, or an
         /// error.
         #[test]
-        fn every_begin_is_a_block_or_an_error(pieces in proptest::collection::vec(0..PIECES.len(), 0..12)) {
+        fn every_pem_begin_yields_block_or_error(pieces in proptest::collection::vec(0..PIECES.len(), 0..12)) {
             let text: String = pieces.iter().map(|piece| PIECES[*piece]).collect();
             if let Ok(blocks) = blocks(text.as_bytes()) {
                 prop_assert_eq!(blocks.len(), text.matches("BEGIN").count(), "{}", text);
@@ -396,7 +396,7 @@ mod tests {
 
         /// Words of markers do no harm if there are no dashes around them.
         #[test]
-        fn words_before_a_block_change_nothing(words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..12)) {
+        fn text_around_pem_blocks_is_ignored(words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..12)) {
             let words: String = words.iter().flat_map(|(word, gap)| [WORDS[*word], GAPS[*gap]]).collect();
             for text in [format!("{words}\n{ONE}"), format!("{ONE}\n{words}\n{ONE}\n{words}")] {
                 let found = blocks(text.as_bytes()).map(|blocks| blocks.len());
@@ -406,7 +406,7 @@ mod tests {
 
         /// A block with damaged markers is read or refused, but never skipped.
         #[test]
-        fn damaged_markers_are_noticed(
+        fn damaged_pem_markers_are_never_skipped(
             words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..4),
             label in 0..7_usize,
             (begin, end) in ((0..DAMAGES.len(), 0..DAMAGES.len()), (0..DAMAGES.len(), 0..DAMAGES.len())),

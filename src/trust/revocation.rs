@@ -1,4 +1,4 @@
-//! [`Revocations`]: the public keys whose certificates this node refuses, whichever CA has issued
+//! [`RevokedKeys`]: the public keys whose certificates this node refuses, whichever CA has issued
 //! them.
 //!
 //! An entry is the hash of the key, because anybody can change the hash of an ECDSA certificate. If
@@ -17,26 +17,26 @@
 
 use std::collections::BTreeSet;
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::fingerprint::Fingerprint;
-use super::load::{Input, LoadError, LoadProblem};
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind};
 use super::signature;
 use super::verify_error::VerifyError;
-use super::warning::TrustWarning;
+use super::warning::TlsWarning;
 
 /// The revoked public keys. See the [module documentation](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Revocations {
+pub(super) struct RevokedKeys {
     keys: BTreeSet<Fingerprint>,
 }
 
-impl Revocations {
+impl RevokedKeys {
     /// Reads a revocation file. Also returns warnings for the operator.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] for the first entry that cannot be used.
-    pub(super) fn read(input: &Input) -> Result<(Self, Vec<TrustWarning>), LoadError> {
+    /// [`CertLoadError`] for the first entry that cannot be used.
+    pub(super) fn read(input: &CertInput) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let mut certificates = Vec::new();
         let mut keys = BTreeSet::new();
         let blocks = input.blocks()?;
@@ -48,16 +48,16 @@ impl Revocations {
                 keys.insert(Fingerprint::of(&key));
             } else {
                 let line = block.line();
-                return Err(input.error(LoadProblem::BadRevocation { line }));
+                return Err(input.error(CertLoadErrorKind::BadRevocation { line }));
             }
         }
         for (line, text) in lines_between_blocks(input.bytes()) {
-            match key_of(&text) {
+            match parse_entry(&text) {
                 Some(key) => {
                     keys.insert(key);
                 }
                 None if blocks.is_empty() || is_like_hash(&text) => {
-                    return Err(input.error(LoadProblem::BadRevocation { line }));
+                    return Err(input.error(CertLoadErrorKind::BadRevocation { line }));
                 }
                 None => {}
             }
@@ -67,20 +67,20 @@ impl Revocations {
             let key = Fingerprint::of(certificate.spki());
             if has_issued_another(certificate, &certificates) && !keys.contains(&key) {
                 let subject = certificate.subject().to_string();
-                warnings.push(TrustWarning::AuthorityNotRevoked { subject, key });
+                warnings.push(TlsWarning::CaNotRevoked { subject, key });
             } else {
                 keys.insert(key);
             }
         }
         if keys.is_empty() {
             let file = input.name();
-            warnings.push(TrustWarning::NothingRevoked { file });
+            warnings.push(TlsWarning::NothingRevoked { file });
         }
         Ok((Self { keys }, warnings))
     }
 
     /// Returns an error if the public key of a certificate is revoked.
-    pub(super) fn check(&self, certificate: &Certificate) -> Result<(), VerifyError> {
+    pub(super) fn check(&self, certificate: &ParsedCertificate) -> Result<(), VerifyError> {
         // Somebody may have listed the hash of the certificate by mistake. This does not stop an
         // attacker, but it is what the operator wanted.
         let hashes = [&**certificate.spki(), &**certificate.der()].map(Fingerprint::of);
@@ -118,14 +118,14 @@ fn lines_between_blocks(bytes: &[u8]) -> Vec<(usize, String)> {
 }
 
 /// Returns the hash at the beginning of a line, or at its end. `openssl dgst` writes it at the end.
-fn key_of(line: &str) -> Option<Fingerprint> {
+fn parse_entry(line: &str) -> Option<Fingerprint> {
     let mut words = line.split_whitespace();
-    let first = words.next().and_then(hash);
-    first.or_else(|| words.next_back().and_then(hash))
+    let first = words.next().and_then(parse_hash);
+    first.or_else(|| words.next_back().and_then(parse_hash))
 }
 
 /// Reads a hash. It may have colons between the bytes, because some tools write it in this way.
-fn hash(word: &str) -> Option<Fingerprint> {
+fn parse_hash(word: &str) -> Option<Fingerprint> {
     let word = match word.as_bytes().get(2) {
         Some(b':') => &word.replace(':', ""),
         _ => word,
@@ -149,11 +149,11 @@ fn is_like_hash(line: &str) -> bool {
 
 /// Returns whether a CA is probably in the file only because it was copied with the rest of a chain
 /// file.
-fn has_issued_another(authority: &Certificate, all: &[Certificate]) -> bool {
+fn has_issued_another(ca: &ParsedCertificate, all: &[ParsedCertificate]) -> bool {
     all.iter().any(|other| {
-        other.issuer() == authority.subject()
-            && other.spki() != authority.spki()
-            && signature::verify_issued(other, authority).is_ok()
+        other.issuer() == ca.subject()
+            && other.spki() != ca.spki()
+            && signature::verify_issued(other, ca).is_ok()
     })
 }
 

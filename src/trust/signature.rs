@@ -17,11 +17,11 @@ use x509_parser::objects::oid_registry;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::certificate::{Certificate, Signed};
+use super::certificate::{ParsedCertificate, SignedData};
 
 /// The reason why the key of one certificate did not sign another.
 #[derive(Debug)]
-pub(super) enum SignatureFault {
+pub(super) enum SignatureError {
     /// The signature does not verify.
     Bad,
     /// The algorithm or the key is not accepted. The text describes it.
@@ -64,26 +64,26 @@ pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
 
 /// Checks the signature on `child` with the key of `issuer`.
 pub(super) fn verify_issued(
-    child: &Certificate,
-    issuer: &Certificate,
-) -> Result<(), SignatureFault> {
+    child: &ParsedCertificate,
+    issuer: &ParsedCertificate,
+) -> Result<(), SignatureError> {
     verify_signed(child.signed(), issuer.spki())
 }
 
 /// Checks a signature in a certificate or a signing request with the key `spki`.
 pub(super) fn verify_signed(
-    signed: &Signed,
+    signed: &SignedData,
     spki: &SubjectPublicKeyInfoDer<'_>,
-) -> Result<(), SignatureFault> {
+) -> Result<(), SignatureError> {
     let mut named = algorithms()
         .all
         .iter()
         .filter(|algorithm| algorithm.signature_alg_id().as_ref() == signed.algorithm)
         .peekable();
     if named.peek().is_none() {
-        return Err(SignatureFault::Weak(algorithm_name(&signed.algorithm)));
+        return Err(SignatureError::Weak(algorithm_name(&signed.algorithm)));
     }
-    let key = RawPublicKeyEntity::try_from(spki).map_err(|_| SignatureFault::Bad)?;
+    let key = RawPublicKeyEntity::try_from(spki).map_err(|_| SignatureError::Bad)?;
     if named.any(|algorithm| {
         key.verify_signature(*algorithm, &signed.message, &signed.signature)
             .is_ok()
@@ -91,19 +91,19 @@ pub(super) fn verify_signed(
         return Ok(());
     }
     if has_explicit_curve(spki) {
-        return Err(SignatureFault::Weak(EXPLICIT_CURVE.to_owned()));
+        return Err(SignatureError::Weak(EXPLICIT_CURVE.to_owned()));
     }
     Err(match rsa_bits(spki) {
         Some(bits) if bits < *RSA_BITS.start() => {
-            SignatureFault::Weak(format!("RSA key of {bits} bits"))
+            SignatureError::Weak(format!("RSA key of {bits} bits"))
         }
-        _ => SignatureFault::Bad,
+        _ => SignatureError::Bad,
     })
 }
 
 /// Checks that `signature` was made for `message` with the key `spki`, in a scheme that TLS 1.3
 /// allows for handshakes.
-pub(super) fn verify_statement(
+pub(super) fn verify_message(
     spki: &SubjectPublicKeyInfoDer<'_>,
     scheme: SignatureScheme,
     message: &[u8],
@@ -117,7 +117,7 @@ pub(super) fn verify_statement(
     let Some(algorithm) = mapped.and_then(|(_, algorithms)| algorithms.first()) else {
         return false;
     };
-    STATEMENT_SCHEMES.contains(&scheme)
+    TLS13_SCHEMES.contains(&scheme)
         && RawPublicKeyEntity::try_from(spki)
             .is_ok_and(|key| key.verify_signature(*algorithm, message, signature).is_ok())
 }
@@ -197,7 +197,7 @@ fn name_of(oid: &Oid<'_>) -> String {
 }
 
 /// The schemes for signatures, one for each kind of key. The first possible one is used.
-pub(super) const STATEMENT_SCHEMES: [SignatureScheme; 5] = [
+pub(super) const TLS13_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::ED25519,
     SignatureScheme::ECDSA_NISTP256_SHA256,
     SignatureScheme::ECDSA_NISTP384_SHA384,

@@ -6,10 +6,10 @@
 
 use std::path::PathBuf;
 
-use super::certificate::Certificate;
-use super::load::{Input, LoadError, LoadProblem, Material};
-use super::truststore::{Anchor, AnchorOrigin, Truststore, is_self_signed};
-use super::{TrustWarning, signature};
+use super::certificate::ParsedCertificate;
+use super::load::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use super::truststore::{AnchorOrigin, TrustedCertificate, Truststore, is_self_signed};
+use super::{TlsWarning, signature};
 
 /// The setting for the CAs of the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,26 +31,26 @@ pub enum SystemRoots {
 }
 
 /// The inputs for the decision whether to trust the CAs of the system.
-pub(super) struct Decision<'a> {
+pub(super) struct SystemRootsSelector<'a> {
     pub(super) option: &'a SystemRoots,
     /// The certificates of the chain file and the trusted ones.
-    pub(super) listed: &'a [&'a Certificate],
+    pub(super) listed: &'a [&'a ParsedCertificate],
     /// True if there are identity rules, or contact points with host names.
-    pub(super) is_narrowed: bool,
+    pub(super) is_restricted: bool,
 }
 
-impl Decision<'_> {
+impl SystemRootsSelector<'_> {
     /// Loads the system roots if they are used. Adds a warning if they are used, or if they should
     /// be but cannot.
     ///
     /// # Errors
     ///
-    /// [`LoadError`] if they are switched on and there are none, or if there is neither an identity
+    /// [`CertLoadError`] if they are switched on and there are none, or if there is neither an identity
     /// rule nor a contact point.
     pub(super) fn load(
         &self,
-        warnings: &mut Vec<TrustWarning>,
-    ) -> Result<Vec<Certificate>, LoadError> {
+        warnings: &mut Vec<TlsWarning>,
+    ) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         match self.option {
             SystemRoots::Off => Ok(Vec::new()),
             SystemRoots::Auto if self.listed.iter().any(|listed| is_self_signed(listed)) => {
@@ -61,14 +61,14 @@ impl Decision<'_> {
                 warnings.extend(warning);
                 Ok(roots)
             }
-            SystemRoots::Bundle(_) | SystemRoots::On if !self.is_narrowed => {
-                let problem = LoadProblem::SystemRootsWithoutContactPoints;
-                Err(LoadError::new(Material::SystemRoots, problem))
+            SystemRoots::Bundle(_) | SystemRoots::On if !self.is_restricted => {
+                let kind = CertLoadErrorKind::SystemRootsWithoutContactPoints;
+                Err(CertLoadError::new(CertSource::SystemRoots, kind))
             }
             SystemRoots::Bundle(_) | SystemRoots::On => {
                 let roots = self.option.read()?;
                 let count = roots.len();
-                warnings.push(TrustWarning::SystemRootsTakePart { count });
+                warnings.push(TlsWarning::SystemRootsUsed { count });
                 Ok(roots)
             }
         }
@@ -77,29 +77,29 @@ impl Decision<'_> {
     /// Makes the decision of [`SystemRoots::Auto`] about the machine's roots.
     pub(super) fn choose(
         &self,
-        read: Result<Vec<Certificate>, LoadError>,
-    ) -> (Vec<Certificate>, Option<TrustWarning>) {
-        let is_lone = self.listed.len() == 1;
-        let left_out = |problem: &LoadProblem| TrustWarning::SystemRootsLeftOut {
-            cause: problem.to_string(),
+        read: Result<Vec<ParsedCertificate>, CertLoadError>,
+    ) -> (Vec<ParsedCertificate>, Option<TlsWarning>) {
+        let is_single = self.listed.len() == 1;
+        let skipped = |kind: &CertLoadErrorKind| TlsWarning::SystemRootsSkipped {
+            cause: kind.to_string(),
         };
         let roots = match read {
             Ok(roots) => roots,
-            Err(error) => return (Vec::new(), is_lone.then(|| left_out(&error.problem))),
+            Err(error) => return (Vec::new(), is_single.then(|| skipped(&error.kind))),
         };
-        let vouch = self.listed.iter().any(|listed| has_signer(listed, &roots));
-        match (vouch, self.is_narrowed) {
+        let has_root_signer = self.listed.iter().any(|listed| has_signer(listed, &roots));
+        match (has_root_signer, self.is_restricted) {
             (true, true) => {
                 let count = roots.len();
-                (roots, Some(TrustWarning::SystemRootsTakePart { count }))
+                (roots, Some(TlsWarning::SystemRootsUsed { count }))
             }
             (true, false) => {
-                let problem = LoadProblem::SystemRootsWithoutContactPoints;
-                (Vec::new(), Some(left_out(&problem)))
+                let kind = CertLoadErrorKind::SystemRootsWithoutContactPoints;
+                (Vec::new(), Some(skipped(&kind)))
             }
             // There is another warning that the CA of the node's own certificate is missing. It is
             // more helpful.
-            (false, true) if is_lone => (roots, None),
+            (false, true) if is_single => (roots, None),
             (false, _) => (Vec::new(), None),
         }
     }
@@ -107,27 +107,26 @@ impl Decision<'_> {
 
 impl SystemRoots {
     /// Reads the roots, even if they are not used.
-    fn read(&self) -> Result<Vec<Certificate>, LoadError> {
+    fn read(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         match self {
-            Self::Bundle(file) => Input::read(Material::SystemRoots, file)?.certificates(),
-            _ => {
-                of_this_machine().map_err(|problem| LoadError::new(Material::SystemRoots, problem))
-            }
+            Self::Bundle(file) => CertInput::read(CertSource::SystemRoots, file)?.certificates(),
+            _ => load_native_roots()
+                .map_err(|kind| CertLoadError::new(CertSource::SystemRoots, kind)),
         }
     }
 
     /// Returns a warning about trusted CAs that were signed by CAs of the system, unless there are
     /// identity rules. The CA of a company may be among those of the system. In that case, many
     /// people in the company have such certificates.
-    pub(super) fn warn_of_strangers(&self, truststore: &Truststore) -> Option<TrustWarning> {
+    pub(super) fn public_ca_warning(&self, truststore: &Truststore) -> Option<TlsWarning> {
         if !truststore.identity().is_empty() {
             return None;
         }
         let anchors = truststore.anchors().iter();
         let (roots, listed): (Vec<_>, Vec<_>) = anchors
-            .filter(|anchor| anchor.authority().is_ok())
+            .filter(|anchor| anchor.ca_status().is_ok())
             .partition(|anchor| anchor.origin() == AnchorOrigin::SystemRoots);
-        let roots: Vec<Certificate> = match (listed.is_empty(), roots.is_empty()) {
+        let roots: Vec<ParsedCertificate> = match (listed.is_empty(), roots.is_empty()) {
             (true, _) => return None,
             (false, true) => self.read().ok()?,
             (false, false) => {
@@ -135,66 +134,64 @@ impl SystemRoots {
                 roots.map(|root| root.certificate().clone()).collect()
             }
         };
-        let vouched: Vec<_> = listed
+        let publicly_signed: Vec<_> = listed
             .iter()
             .filter(|anchor| leads_to_root(anchor.certificate(), &listed, &roots, DEPTH_MAX))
             .collect();
-        let names = vouched.iter().take(SHOWN_MAX);
+        let names = publicly_signed.iter().take(SHOWN_MAX);
         let names: Vec<String> = names
             .map(|anchor| format!("{} ({})", anchor.certificate().subject(), anchor.origin()))
             .collect();
-        (!names.is_empty()).then(|| TrustWarning::StrangersVouchedFor {
-            more: vouched.len() - names.len(),
+        (!names.is_empty()).then(|| TlsWarning::PubliclySignedAnchors {
+            more: publicly_signed.len() - names.len(),
             authorities: names,
         })
     }
 }
 
 /// Returns whether one of these CAs has signed the certificate.
-fn has_signer(certificate: &Certificate, authorities: &[Certificate]) -> bool {
-    authorities.iter().any(|authority| {
-        authority.subject() == certificate.issuer()
-            && signature::verify_issued(certificate, authority).is_ok()
+fn has_signer(certificate: &ParsedCertificate, authorities: &[ParsedCertificate]) -> bool {
+    authorities.iter().any(|ca| {
+        ca.subject() == certificate.issuer() && signature::verify_issued(certificate, ca).is_ok()
     })
 }
 
 /// Returns whether a CA is a system root, or was signed by one, directly or through other listed
 /// CAs.
 fn leads_to_root(
-    authority: &Certificate,
-    listed: &[&Anchor],
-    roots: &[Certificate],
+    ca: &ParsedCertificate,
+    listed: &[&TrustedCertificate],
+    roots: &[ParsedCertificate],
     depth: usize,
 ) -> bool {
-    let is_root = |root: &Certificate| {
-        root.spki() == authority.spki() && root.subject() == authority.subject()
-    };
+    let is_root =
+        |root: &ParsedCertificate| root.spki() == ca.spki() && root.subject() == ca.subject();
     roots.iter().any(is_root)
-        || has_signer(authority, roots)
+        || has_signer(ca, roots)
         || depth > 0
             && listed.iter().any(|above| {
                 let above = above.certificate();
-                above.subject() == authority.issuer()
-                    && above.der() != authority.der()
-                    && signature::verify_issued(authority, above).is_ok()
+                above.subject() == ca.issuer()
+                    && above.der() != ca.der()
+                    && signature::verify_issued(ca, above).is_ok()
                     && leads_to_root(above, listed, roots, depth - 1)
             })
 }
 
 #[cfg(not(feature = "system-roots"))]
-fn of_this_machine() -> Result<Vec<Certificate>, LoadProblem> {
+fn load_native_roots() -> Result<Vec<Certificate>, CertLoadErrorKind> {
     let detail = "this build of phalanx lacks the feature `system-roots`".to_owned();
-    Err(LoadProblem::NoSystemRoots { detail })
+    Err(CertLoadErrorKind::NoSystemRoots { detail })
 }
 
 /// Returns the CAs of this machine, except those that cannot be read.
 #[cfg(feature = "system-roots")]
-fn of_this_machine() -> Result<Vec<Certificate>, LoadProblem> {
+fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     let found = rustls_native_certs::load_native_certs();
     let certificates: Vec<_> = found
         .certs
         .iter()
-        .filter_map(|der| Certificate::from_der(der).ok())
+        .filter_map(|der| ParsedCertificate::from_der(der).ok())
         .collect();
     if certificates.is_empty() {
         let errors: Vec<String> = found.errors.iter().map(ToString::to_string).collect();
@@ -203,7 +200,7 @@ fn of_this_machine() -> Result<Vec<Certificate>, LoadProblem> {
         } else {
             errors.join("; ")
         };
-        return Err(LoadProblem::NoSystemRoots { detail });
+        return Err(CertLoadErrorKind::NoSystemRoots { detail });
     }
     Ok(certificates)
 }

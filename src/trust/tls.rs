@@ -21,9 +21,9 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use super::certificate::Certificate;
-use super::credentials::Credentials;
-use super::identity::Claim;
+use super::certificate::ParsedCertificate;
+use super::credentials::NodeCredentials;
+use super::identity::PeerClaims;
 use super::signature::{algorithms, post_quantum_provider, provider};
 use super::truststore::Truststore;
 use super::verified_peer::PeerVerdict;
@@ -39,12 +39,12 @@ pub const ALPN_QUIC: &[u8] = b"phalanx-quic/1";
 
 /// The transport below TLS.
 #[derive(Clone, Copy)]
-pub(super) enum Over {
+pub(super) enum TlsTransport {
     Quic,
     Tcp,
 }
 
-impl Over {
+impl TlsTransport {
     fn alpn(self) -> Vec<Vec<u8>> {
         match self {
             Self::Quic => vec![ALPN_QUIC.to_vec()],
@@ -86,7 +86,7 @@ pub(super) struct PeerVerifier {
 impl PeerVerifier {
     /// Verifies the certificates and stores the verdict. The handshake goes on with any verdict.
     /// See [`PeerVerdict`].
-    fn judge(
+    fn record_verdict(
         &self,
         end_entity: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
@@ -96,11 +96,11 @@ impl PeerVerifier {
         let chain: Vec<CertificateDer<'_>> =
             [end_entity].into_iter().chain(others).cloned().collect();
         let now = Timestamp::from_secs(now.as_secs());
-        let claim = Claim {
+        let claims = PeerClaims {
             member_id: None,
             hosts: &self.hosts,
         };
-        let verified = verify(&self.truststore, &chain, role, &claim, now);
+        let verified = verify(&self.truststore, &chain, role, &claims, now);
         self.verdict.set(verified.map(|verified| verified.peer));
     }
 }
@@ -114,7 +114,7 @@ fn verify_handshake(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
     let certificate =
-        Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+        ParsedCertificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     verify_tls13_signature_with_raw_key(message, certificate.spki(), signed, &algorithms())
         .map_err(|_| CertificateError::BadSignature.into())
 }
@@ -130,7 +130,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.judge(end_entity, intermediates, PeerRole::Server, now);
+        self.record_verdict(end_entity, intermediates, PeerRole::Server, now);
         Ok(ServerCertVerified::assertion())
     }
 
@@ -175,7 +175,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.judge(end_entity, intermediates, PeerRole::Client, now);
+        self.record_verdict(end_entity, intermediates, PeerRole::Client, now);
         Ok(ClientCertVerified::assertion())
     }
 
@@ -205,9 +205,9 @@ impl ClientCertVerifier for PeerVerifier {
 /// Returns a server's configuration. It asks for client certificates if there is a
 /// `client_verifier`.
 pub(super) fn server_config(
-    credentials: &Credentials,
+    credentials: &NodeCredentials,
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
-    over: Over,
+    transport: TlsTransport,
     provider: Arc<CryptoProvider>,
 ) -> ServerConfig {
     let builder = ServerConfig::builder_with_provider(provider)
@@ -219,7 +219,7 @@ pub(super) fn server_config(
     };
     let mut config =
         builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(credentials.certified())));
-    config.alpn_protocols = over.alpn();
+    config.alpn_protocols = transport.alpn();
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.max_early_data_size = 0;
@@ -228,9 +228,9 @@ pub(super) fn server_config(
 
 /// Returns a client's configuration. It presents the node's certificate if the server asks for it.
 pub(super) fn client_config(
-    credentials: &Credentials,
+    credentials: &NodeCredentials,
     verifier: PeerVerifier,
-    over: Over,
+    transport: TlsTransport,
     provider: Arc<CryptoProvider>,
 ) -> ClientConfig {
     let mut config = ClientConfig::builder_with_provider(provider)
@@ -239,7 +239,7 @@ pub(super) fn client_config(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(credentials.certified())));
-    config.alpn_protocols = over.alpn();
+    config.alpn_protocols = transport.alpn();
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     // Each peer has only one certificate. A name would only show observers which peer this node is

@@ -9,38 +9,38 @@ use std::sync::OnceLock;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use super::certificate::{Certificate, Version};
-use super::distinguished_name::Name;
-use super::good_signatures::GoodSignatures;
+use super::certificate::{CertVersion, ParsedCertificate};
+use super::distinguished_name::DistinguishedName;
+use super::good_signatures::SignatureCache;
 use super::identity::IdentityRules;
-use super::names::Names;
-use super::revocation::Revocations;
+use super::names::CertNames;
+use super::revocation::RevokedKeys;
 use super::signature;
-use super::verify_error::{NotACa, VerifyError};
+use super::verify_error::{NotCaReason, VerifyError};
 
 /// The trusted certificates, in the order in which they are tried.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Truststore {
-    anchors: Vec<Anchor>,
+    anchors: Vec<TrustedCertificate>,
     /// The identity rules.
     identity: IdentityRules,
     /// The hosts of the contact points. Without an identity rule, a certificate that anybody can
     /// get must have one of them.
     contact_hosts: Vec<ServerName<'static>>,
-    revocations: Revocations,
+    revocations: RevokedKeys,
     /// The memory of valid signatures, if the nodes of this process share one.
-    signatures: OnceLock<GoodSignatures>,
+    signature_cache: OnceLock<SignatureCache>,
 }
 
 /// One trusted certificate.
 #[derive(Clone, Debug)]
-pub(super) struct Anchor {
-    certificate: Certificate,
+pub(super) struct TrustedCertificate {
+    certificate: ParsedCertificate,
     origin: AnchorOrigin,
     /// True if it is no longer in the files.
-    is_former: bool,
+    is_previous: bool,
     /// The reason why it may not sign others, or `Ok` if it may.
-    authority: Result<(), NotACa>,
+    ca_status: Result<(), NotCaReason>,
 }
 
 /// The source of a trusted certificate, in the order in which they are tried.
@@ -72,23 +72,23 @@ impl Truststore {
             anchors: Vec::new(),
             identity,
             contact_hosts,
-            revocations: Revocations::default(),
-            signatures: OnceLock::new(),
+            revocations: RevokedKeys::default(),
+            signature_cache: OnceLock::new(),
         }
     }
 
     /// Sets the revoked keys.
-    pub(super) fn revoke(&mut self, revocations: Revocations) {
+    pub(super) fn set_revocations(&mut self, revocations: RevokedKeys) {
         self.revocations = revocations;
     }
 
-    pub(super) const fn revocations(&self) -> &Revocations {
+    pub(super) const fn revocations(&self) -> &RevokedKeys {
         &self.revocations
     }
 
     /// Sets the shared memory of valid signatures, unless one is already set.
-    pub(super) fn share_signatures(&self, signatures: GoodSignatures) {
-        let _already = self.signatures.set(signatures);
+    pub(super) fn set_signature_cache(&self, cache: SignatureCache) {
+        let _already = self.signature_cache.set(cache);
     }
 
     /// Calls `verify`, unless the same signature was valid before.
@@ -97,8 +97,8 @@ impl Truststore {
         parts: &[&[u8]],
         verify: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        match self.signatures.get() {
-            Some(signatures) => signatures.verify_once(parts, verify),
+        match self.signature_cache.get() {
+            Some(cache) => cache.verify_once(parts, verify),
             None => verify(),
         }
     }
@@ -107,13 +107,16 @@ impl Truststore {
     /// them.
     pub(super) fn check_revocation(&self, path: &[CertificateDer<'_>]) -> Result<(), VerifyError> {
         for der in path {
-            let Ok(certificate) = Certificate::from_der(der) else {
+            let Ok(certificate) = ParsedCertificate::from_der(der) else {
                 continue;
             };
             self.revocations.check(&certificate)?;
-            let anchors = self.named(certificate.issuer()).map(Anchor::certificate);
-            let issued =
-                |anchor: &&Certificate| signature::verify_issued(&certificate, anchor).is_ok();
+            let anchors = self
+                .find_by_subject(certificate.issuer())
+                .map(TrustedCertificate::certificate);
+            let issued = |anchor: &&ParsedCertificate| {
+                signature::verify_issued(&certificate, anchor).is_ok()
+            };
             for anchor in anchors.filter(issued) {
                 self.revocations.check(anchor)?;
             }
@@ -124,19 +127,19 @@ impl Truststore {
     /// Adds certificates after the existing ones.
     pub(super) fn add(
         &mut self,
-        certificates: impl IntoIterator<Item = Certificate>,
+        certificates: impl IntoIterator<Item = ParsedCertificate>,
         origin: AnchorOrigin,
     ) {
         let anchors = certificates
             .into_iter()
-            .map(|certificate| Anchor::new(certificate, origin));
+            .map(|certificate| TrustedCertificate::new(certificate, origin));
         self.anchors.extend(anchors);
     }
 
     /// Returns the same truststore with other certificates from the chain file.
-    pub(super) fn with_chain_file(&self, chain: Vec<Certificate>) -> Self {
+    pub(super) fn with_chain_file(&self, chain: Vec<ParsedCertificate>) -> Self {
         let mut other = Self::new(self.identity.clone(), self.contact_hosts.clone());
-        other.revoke(self.revocations.clone());
+        other.set_revocations(self.revocations.clone());
         other.add(chain, AnchorOrigin::ChainFile);
         let kept = self
             .anchors
@@ -147,12 +150,12 @@ impl Truststore {
     }
 
     /// Returns the same truststore, and adds the missing certificates of another one.
-    pub(super) fn beside(&self, former: &Self) -> Self {
+    pub(super) fn with_previous(&self, previous: &Self) -> Self {
         let mut both = self.clone();
-        for anchor in &former.anchors {
-            if both.same(anchor.certificate.der()).next().is_none() {
-                both.anchors.push(Anchor {
-                    is_former: true,
+        for anchor in &previous.anchors {
+            if both.find_by_der(anchor.certificate.der()).next().is_none() {
+                both.anchors.push(TrustedCertificate {
+                    is_previous: true,
                     ..anchor.clone()
                 });
             }
@@ -164,12 +167,15 @@ impl Truststore {
         &self.identity
     }
 
-    pub(super) fn anchors(&self) -> &[Anchor] {
+    pub(super) fn anchors(&self) -> &[TrustedCertificate] {
         &self.anchors
     }
 
     /// Returns all trusted certificates with this name.
-    pub(super) fn named<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Anchor> {
+    pub(super) fn find_by_subject<'a>(
+        &'a self,
+        name: &'a DistinguishedName,
+    ) -> impl Iterator<Item = &'a TrustedCertificate> {
         self.anchors
             .iter()
             .filter(move |anchor| anchor.certificate.subject() == name)
@@ -177,34 +183,34 @@ impl Truststore {
 
     /// Returns the trusted certificates that equal this one, byte for byte. There are several if
     /// two files list it.
-    pub(super) fn same<'a>(
+    pub(super) fn find_by_der<'a>(
         &'a self,
         der: &'a CertificateDer<'_>,
-    ) -> impl Iterator<Item = &'a Anchor> {
+    ) -> impl Iterator<Item = &'a TrustedCertificate> {
         self.anchors
             .iter()
             .filter(move |anchor| anchor.certificate.der() == der)
     }
 
     /// Returns whether the subjectAltName of a certificate has the host of a contact point.
-    pub(super) fn names_contact_point(&self, der: &CertificateDer<'static>) -> bool {
-        let names = Names::of(der);
+    pub(super) fn has_contact_point_host(&self, der: &CertificateDer<'static>) -> bool {
+        let names = CertNames::of(der);
         self.contact_hosts.iter().any(|host| names.has_host(host))
     }
 }
 
-impl Anchor {
-    fn new(certificate: Certificate, origin: AnchorOrigin) -> Self {
-        let authority = anchor_authority(&certificate);
+impl TrustedCertificate {
+    fn new(certificate: ParsedCertificate, origin: AnchorOrigin) -> Self {
+        let ca_status = check_anchor_ca(&certificate);
         Self {
             certificate,
             origin,
-            is_former: false,
-            authority,
+            is_previous: false,
+            ca_status,
         }
     }
 
-    pub(super) const fn certificate(&self) -> &Certificate {
+    pub(super) const fn certificate(&self) -> &ParsedCertificate {
         &self.certificate
     }
 
@@ -212,31 +218,31 @@ impl Anchor {
         self.origin
     }
 
-    pub(super) const fn is_former(&self) -> bool {
-        self.is_former
+    pub(super) const fn is_previous(&self) -> bool {
+        self.is_previous
     }
 
     /// Returns whether it may sign others.
-    pub(super) const fn authority(&self) -> Result<(), NotACa> {
-        self.authority
+    pub(super) const fn ca_status(&self) -> Result<(), NotCaReason> {
+        self.ca_status
     }
 }
 
 /// Returns whether a version 3 certificate may sign others. It needs `CA:TRUE`, and `keyCertSign`
 /// if there is a key usage.
-pub(super) fn v3_authority(certificate: &Certificate) -> Result<(), NotACa> {
+pub(super) fn check_v3_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     let extensions = certificate.extensions();
     if !extensions
         .basic_constraints
         .is_some_and(|constraints| constraints.is_ca)
     {
-        return Err(NotACa::NoBasicConstraints);
+        return Err(NotCaReason::NoBasicConstraints);
     }
     if extensions
         .key_usage
         .is_some_and(|usage| !usage.key_cert_sign)
     {
-        return Err(NotACa::NoKeyCertSign);
+        return Err(NotCaReason::NoKeyCertSign);
     }
     Ok(())
 }
@@ -246,15 +252,15 @@ pub(super) fn v3_authority(certificate: &Certificate) -> Result<(), NotACa> {
 /// Version 1 has no field for that. Therefore such a certificate must be self-signed, and its
 /// signature must prove that. If all names in a cluster are the same, each node's certificate seems
 /// to be self-signed. Only the signature distinguishes the CA from its nodes.
-pub(super) fn anchor_authority(certificate: &Certificate) -> Result<(), NotACa> {
+pub(super) fn check_anchor_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     match certificate.version() {
-        Version::V3 => v3_authority(certificate),
-        Version::V1 if is_self_signed(certificate) => Ok(()),
-        Version::V1 => Err(NotACa::NotSelfSigned),
+        CertVersion::V3 => check_v3_ca(certificate),
+        CertVersion::V1 if is_self_signed(certificate) => Ok(()),
+        CertVersion::V1 => Err(NotCaReason::NotSelfSigned),
     }
 }
 
 /// Returns whether a certificate is signed by its own key and has its own name as the issuer.
-pub(super) fn is_self_signed(certificate: &Certificate) -> bool {
+pub(super) fn is_self_signed(certificate: &ParsedCertificate) -> bool {
     certificate.is_self_issued() && signature::verify_issued(certificate, certificate).is_ok()
 }

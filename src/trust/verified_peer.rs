@@ -3,24 +3,24 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::fingerprint::Fingerprint;
-use super::names::Names;
-use super::truststore::{Anchor, AnchorOrigin};
+use super::names::CertNames;
+use super::truststore::{AnchorOrigin, TrustedCertificate};
 use super::verify_error::VerifyError;
 use phalanx_time::Timestamp;
 
 /// The proof that a peer's certificates were verified, at a certain time and in a certain role.
 /// Clones are cheap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VerifiedPeer(Arc<Facts>);
+pub struct VerifiedPeer(Arc<VerifiedPeerInner>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct Facts {
+struct VerifiedPeerInner {
     leaf: Fingerprint,
     key: Fingerprint,
     subject: String,
-    names: Names,
+    names: CertNames,
     not_after: Timestamp,
     path_not_after: Timestamp,
     anchor: MatchedAnchor,
@@ -36,22 +36,22 @@ pub struct MatchedAnchor {
     /// Its fingerprint.
     pub fingerprint: Fingerprint,
     /// True if it is the peer's own certificate, byte for byte.
-    pub is_peer_itself: bool,
+    pub is_pinned: bool,
 }
 
 impl VerifiedPeer {
     /// Creates the proof. Only [`super::verify`] calls this, after a path has passed all rules.
     /// `names` are the verified names.
     pub(super) fn new(
-        (leaf, names): (&Certificate, Names),
-        intermediates: &[&Certificate],
-        anchor: &Anchor,
+        (leaf, names): (&ParsedCertificate, CertNames),
+        intermediates: &[&ParsedCertificate],
+        anchor: &TrustedCertificate,
     ) -> Self {
         let path = intermediates
             .iter()
             .copied()
             .chain([leaf, anchor.certificate()]);
-        Self(Arc::new(Facts {
+        Self(Arc::new(VerifiedPeerInner {
             leaf: Fingerprint::of(leaf.der()),
             key: Fingerprint::of(leaf.spki()),
             subject: leaf.subject().to_string(),
@@ -65,7 +65,7 @@ impl VerifiedPeer {
                 origin: anchor.origin(),
                 subject: anchor.certificate().subject().to_string(),
                 fingerprint: Fingerprint::of(anchor.certificate().der()),
-                is_peer_itself: anchor.certificate().der() == leaf.der(),
+                is_pinned: anchor.certificate().der() == leaf.der(),
             },
         }))
     }
@@ -90,7 +90,7 @@ impl VerifiedPeer {
         &self.0.subject
     }
 
-    pub(super) fn names(&self) -> &Names {
+    pub(super) fn names(&self) -> &CertNames {
         &self.0.names
     }
 

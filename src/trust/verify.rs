@@ -13,19 +13,19 @@ use std::time::Duration;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use super::certificate::{Certificate, Version};
-use super::constraints::Constraints;
-use super::identity::Claim;
-use super::names::Names;
-use super::signature::{self, SignatureFault};
-use super::truststore::{Anchor, AnchorOrigin, Truststore, v3_authority};
+use super::certificate::{CertVersion, ParsedCertificate};
+use super::constraints::NameConstraints;
+use super::identity::PeerClaims;
+use super::names::CertNames;
+use super::signature::{self, SignatureError};
+use super::truststore::{AnchorOrigin, TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
-use super::verify_error::{NotACa, PeerRole, VerifyError};
+use super::verify_error::{NotCaReason, PeerRole, VerifyError};
 use phalanx_time::Timestamp;
 
 /// A peer's own certificate, and the proof that it was verified.
-pub(super) struct Verified {
-    pub(super) leaf: Certificate,
+pub(super) struct VerifiedLeaf {
+    pub(super) leaf: ParsedCertificate,
     pub(super) peer: VerifiedPeer,
 }
 
@@ -36,9 +36,9 @@ pub(super) fn verify(
     truststore: &Truststore,
     chain: &[CertificateDer<'_>],
     role: PeerRole,
-    claim: &Claim<'_>,
+    claims: &PeerClaims<'_>,
     now: Timestamp,
-) -> Result<Verified, VerifyError> {
+) -> Result<VerifiedLeaf, VerifyError> {
     let (first, others) = chain.split_first().ok_or(VerifyError::NoCertificate)?;
     if chain.len() > SENT_MAX {
         return Err(VerifyError::TooManyCertificates {
@@ -46,14 +46,15 @@ pub(super) fn verify(
             count_max: SENT_MAX,
         });
     }
-    let leaf = Certificate::from_der(first).map_err(|problem| VerifyError::BadCertificate {
-        position: 1,
-        problem,
-    })?;
+    let leaf =
+        ParsedCertificate::from_der(first).map_err(|problem| VerifyError::BadCertificate {
+            position: 1,
+            problem,
+        })?;
     truststore.revocations().check(&leaf)?;
     check_end_entity(&leaf, role, now)?;
     let (sent, unreadable) = read_others(&leaf, others);
-    let mut search = Search {
+    let mut builder = PathBuilder {
         truststore,
         sent: &sent,
         leaf: &leaf,
@@ -63,23 +64,23 @@ pub(super) fn verify(
         checks: 0,
         failure: unreadable,
     };
-    match search.run() {
+    match builder.run() {
         Some(anchor) => {
             let (rules, subject) = (truststore.identity(), leaf.subject().to_string());
-            let mut names = Names::of(leaf.der());
-            rules.judge(&subject, &names, claim)?;
-            if let Some(authority) = search.denier_of_common_names(anchor, &names) {
+            let mut names = CertNames::of(leaf.der());
+            rules.authorize(&subject, &names, claims)?;
+            if let Some(ca) = builder.find_ca_excluding_common_names(anchor, &names) {
                 names = names.without_common_names();
-                let verdict = rules.judge(&subject, &names, claim);
+                let verdict = rules.authorize(&subject, &names, claims);
                 verdict.map_err(|_| VerifyError::NameConstraint {
                     subject,
-                    issuer: authority.subject().to_string(),
+                    issuer: ca.subject().to_string(),
                 })?;
             }
-            let peer = VerifiedPeer::new((&leaf, names), &search.path, anchor);
-            Ok(Verified { peer, leaf })
+            let peer = VerifiedPeer::new((&leaf, names), &builder.path, anchor);
+            Ok(VerifiedLeaf { peer, leaf })
         }
-        None => Err(search.into_failure()),
+        None => Err(builder.into_failure()),
     }
 }
 
@@ -90,10 +91,10 @@ pub(super) fn verify(
 /// [`VerifyError`] if there is no such CA.
 pub(super) fn check_issuer(
     truststore: &Truststore,
-    leaf: &Certificate,
+    leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    let mut search = Search {
+    let mut builder = PathBuilder {
         truststore,
         sent: &[],
         leaf,
@@ -103,19 +104,19 @@ pub(super) fn check_issuer(
         checks: 0,
         failure: None,
     };
-    match search.issuer_of(leaf) {
+    match builder.find_anchor(leaf) {
         Some(_) => Ok(()),
-        None => Err(search.into_failure()),
+        None => Err(builder.into_failure()),
     }
 }
 
 /// Checks the rules for a peer's own certificate. They also apply if it is a trusted certificate.
 pub(super) fn check_end_entity(
-    leaf: &Certificate,
+    leaf: &ParsedCertificate,
     role: PeerRole,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    check_any(leaf, role, now)?;
+    check_common(leaf, role, now)?;
     let subject = || leaf.subject().to_string();
     if leaf
         .extensions()
@@ -134,7 +135,11 @@ pub(super) fn check_end_entity(
 }
 
 /// Checks the rules for every certificate on a path, including the trusted one.
-fn check_any(certificate: &Certificate, role: PeerRole, now: Timestamp) -> Result<(), VerifyError> {
+fn check_common(
+    certificate: &ParsedCertificate,
+    role: PeerRole,
+    now: Timestamp,
+) -> Result<(), VerifyError> {
     let subject = || certificate.subject().to_string();
     let validity = certificate.validity();
     if now < validity.not_before {
@@ -170,16 +175,16 @@ fn check_any(certificate: &Certificate, role: PeerRole, now: Timestamp) -> Resul
 
 /// Reads the other certificates of the peer, each only once. Also returns the first error.
 fn read_others(
-    leaf: &Certificate,
+    leaf: &ParsedCertificate,
     others: &[CertificateDer<'_>],
-) -> (Vec<Certificate>, Option<VerifyError>) {
-    let mut read: Vec<Certificate> = Vec::new();
+) -> (Vec<ParsedCertificate>, Option<VerifyError>) {
+    let mut read: Vec<ParsedCertificate> = Vec::new();
     let mut unreadable = None;
     for (index, der) in others.iter().enumerate() {
-        if leaf.der() == der || read.iter().any(|held| held.der() == der) {
+        if leaf.der() == der || read.iter().any(|existing| existing.der() == der) {
             continue;
         }
-        match Certificate::from_der(der) {
+        match ParsedCertificate::from_der(der) {
             Ok(certificate) => read.push(certificate),
             Err(problem) => {
                 let position = index + 2;
@@ -191,63 +196,67 @@ fn read_others(
 }
 
 /// A depth-first search from the peer's certificate to a trusted certificate.
-struct Search<'a> {
+struct PathBuilder<'a> {
     truststore: &'a Truststore,
-    sent: &'a [Certificate],
-    leaf: &'a Certificate,
+    sent: &'a [ParsedCertificate],
+    leaf: &'a ParsedCertificate,
     role: PeerRole,
     now: Timestamp,
     /// The intermediates of the present path, the issuer of the peer's certificate first.
-    path: Vec<&'a Certificate>,
+    path: Vec<&'a ParsedCertificate>,
     /// The number of signature checks so far.
     checks: usize,
     /// The most helpful failure so far.
     failure: Option<VerifyError>,
 }
 
-impl<'a> Search<'a> {
-    fn run(&mut self) -> Option<&'a Anchor> {
-        let listed = self.truststore.same(self.leaf.der()).find(|anchor| {
-            anchor.origin() != AnchorOrigin::SystemRoots || self.check_stranger(anchor).is_ok()
+impl<'a> PathBuilder<'a> {
+    fn run(&mut self) -> Option<&'a TrustedCertificate> {
+        let listed = self.truststore.find_by_der(self.leaf.der()).find(|anchor| {
+            anchor.origin() != AnchorOrigin::SystemRoots || self.check_public_ca(anchor).is_ok()
         });
-        listed.or_else(|| self.issuer_of(self.leaf))
+        listed.or_else(|| self.find_anchor(self.leaf))
     }
 
     /// Finds a trusted certificate above `child`, the last certificate of the present path. `path`
     /// then has the intermediates.
-    fn issuer_of(&mut self, child: &'a Certificate) -> Option<&'a Anchor> {
+    fn find_anchor(&mut self, child: &'a ParsedCertificate) -> Option<&'a TrustedCertificate> {
         let mut known = false;
-        for anchor in self.truststore.named(child.issuer()) {
+        for anchor in self.truststore.find_by_subject(child.issuer()) {
             let verdict = self
-                .check_issued(child, anchor.certificate(), anchor.authority())
+                .check_issued(child, anchor.certificate(), anchor.ca_status())
                 .and_then(|()| self.check_whole_path(anchor));
             match verdict {
                 Ok(()) => return Some(anchor),
-                Err(failure) => known |= self.note_candidate(failure, anchor.authority()),
+                Err(failure) => known |= self.record_candidate_failure(failure, anchor.ca_status()),
             }
         }
         let sent = self.sent;
         for candidate in sent.iter().filter(|sent| sent.subject() == child.issuer()) {
-            if self.path.iter().any(|held| std::ptr::eq(*held, candidate)) {
+            if self
+                .path
+                .iter()
+                .any(|existing| std::ptr::eq(*existing, candidate))
+            {
                 continue;
             }
-            let authority = intermediate_authority(candidate);
+            let ca_status = check_intermediate_ca(candidate);
             let verdict = self
                 .check_depth()
-                .and_then(|()| self.check_issued(child, candidate, authority));
+                .and_then(|()| self.check_issued(child, candidate, ca_status));
             if let Err(failure) = verdict {
-                known |= self.note_candidate(failure, authority);
+                known |= self.record_candidate_failure(failure, ca_status);
                 continue;
             }
             known = true;
             self.path.push(candidate);
-            if let Some(anchor) = self.issuer_of(candidate) {
+            if let Some(anchor) = self.find_anchor(candidate) {
                 return Some(anchor);
             }
             self.path.pop();
         }
         if !known {
-            self.note(self.unknown_issuer());
+            self.record_failure(self.unknown_issuer());
         }
         None
     }
@@ -255,21 +264,26 @@ impl<'a> Search<'a> {
     /// Records why a certificate with the issuer's name did not sign another one. Returns whether
     /// it was a candidate. If it is not a CA and has signed nothing, it may have the same name by
     /// accident.
-    fn note_candidate(&mut self, failure: VerifyError, authority: Result<(), NotACa>) -> bool {
-        let is_namesake = authority.is_err() && matches!(failure, VerifyError::BadSignature { .. });
-        if !is_namesake {
-            self.note(failure);
+    fn record_candidate_failure(
+        &mut self,
+        failure: VerifyError,
+        ca_status: Result<(), NotCaReason>,
+    ) -> bool {
+        let is_name_collision =
+            ca_status.is_err() && matches!(failure, VerifyError::BadSignature { .. });
+        if !is_name_collision {
+            self.record_failure(failure);
         }
-        !is_namesake
+        !is_name_collision
     }
 
     /// Checks that `issuer` has signed `child`, and may do so at this place. The signature is
     /// checked first, so that another certificate with the same name causes no misleading error.
     fn check_issued(
         &mut self,
-        child: &Certificate,
-        issuer: &Certificate,
-        authority: Result<(), NotACa>,
+        child: &ParsedCertificate,
+        issuer: &ParsedCertificate,
+        ca_status: Result<(), NotCaReason>,
     ) -> Result<(), VerifyError> {
         if self.checks == SIGNATURE_CHECKS_MAX {
             let subject = self.leaf.subject().to_string();
@@ -292,22 +306,22 @@ impl<'a> Search<'a> {
             .truststore
             .verify_once(&parts, || signature::verify_issued(child, issuer));
         verified.map_err(|fault| match fault {
-            SignatureFault::Bad => VerifyError::BadSignature {
+            SignatureError::Bad => VerifyError::BadSignature {
                 subject: subject(),
                 issuer: named(),
             },
-            SignatureFault::Weak(algorithm) => VerifyError::WeakSignature {
+            SignatureError::Weak(algorithm) => VerifyError::WeakSignature {
                 subject: subject(),
                 algorithm,
             },
         })?;
         self.truststore.revocations().check(issuer)?;
-        authority.map_err(|cause| VerifyError::NotACa {
+        ca_status.map_err(|cause| VerifyError::NotCa {
             subject: subject(),
             issuer: named(),
             cause,
         })?;
-        check_any(issuer, self.role, self.now)?;
+        check_common(issuer, self.role, self.now)?;
         let allowed = issuer
             .extensions()
             .basic_constraints
@@ -333,57 +347,60 @@ impl<'a> Search<'a> {
         })
     }
 
-    fn check_whole_path(&self, anchor: &Anchor) -> Result<(), VerifyError> {
+    fn check_whole_path(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
         self.check_name_constraints(anchor)?;
-        self.check_stranger(anchor)
+        self.check_public_ca(anchor)
     }
 
     /// Checks the names of the peer's certificate against the name constraints of each CA on the
     /// path.
-    fn check_name_constraints(&self, anchor: &Anchor) -> Result<(), VerifyError> {
+    fn check_name_constraints(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
         let signer = self.path.first().copied();
         let signer = signer.unwrap_or_else(|| anchor.certificate());
         match self
             .constrained(anchor)
-            .find(|authority| !self.is_within(authority, signer))
+            .find(|ca| !self.satisfies_constraints(ca, signer))
         {
             None => Ok(()),
-            Some(authority) => Err(VerifyError::NameConstraint {
+            Some(ca) => Err(VerifyError::NameConstraint {
                 subject: self.leaf.subject().to_string(),
-                issuer: authority.subject().to_string(),
+                issuer: ca.subject().to_string(),
             }),
         }
     }
 
     /// Returns the CAs of the path with name constraints.
-    fn constrained<'b>(&'b self, anchor: &'b Anchor) -> impl Iterator<Item = &'b Certificate> {
-        let authorities = self.path.iter().copied().chain([anchor.certificate()]);
-        authorities.filter(|authority| authority.extensions().has_name_constraints)
+    fn constrained<'b>(
+        &'b self,
+        anchor: &'b TrustedCertificate,
+    ) -> impl Iterator<Item = &'b ParsedCertificate> {
+        let cas = self.path.iter().copied().chain([anchor.certificate()]);
+        cas.filter(|ca| ca.extensions().has_name_constraints)
     }
 
     /// Returns a CA that may not sign the common names of the peer, if there is one. This matters
     /// only if an identity rule needs the common name.
-    fn denier_of_common_names<'b>(
+    fn find_ca_excluding_common_names<'b>(
         &'b self,
-        anchor: &'b Anchor,
-        names: &Names,
-    ) -> Option<&'b Certificate> {
-        let permits = |authority: &&Certificate| {
-            constraints_of(authority).is_some_and(|held| held.permit_common_names(names))
+        anchor: &'b TrustedCertificate,
+        names: &CertNames,
+    ) -> Option<&'b ParsedCertificate> {
+        let permits = |ca: &&ParsedCertificate| {
+            constraints_of(ca).is_some_and(|constraints| constraints.permits_common_names(names))
         };
         let is_listed = anchor.certificate().der() == self.leaf.der();
         let mut constrained = self.constrained(anchor).filter(|_| !is_listed);
-        constrained.find(|authority| !permits(authority))
+        constrained.find(|ca| !permits(ca))
     }
 
     /// Calls webpki with only the peer's certificate and `signer`, which has signed it, as if
-    /// `signer` had the constraints of `authority`. Therefore webpki checks nothing else of the
+    /// `signer` had the constraints of `ca`. Therefore webpki checks nothing else of the
     /// path, which has already passed our own rules.
-    fn is_within(&self, authority: &Certificate, signer: &Certificate) -> bool {
+    fn satisfies_constraints(&self, ca: &ParsedCertificate, signer: &ParsedCertificate) -> bool {
         let (Ok(leaf), Ok(signer), Some(constraints)) = (
             EndEntityCert::try_from(self.leaf.der()),
             anchor_from_trusted_cert(signer.der()),
-            constraints_of(authority),
+            constraints_of(ca),
         ) else {
             return false;
         };
@@ -398,7 +415,7 @@ impl<'a> Search<'a> {
         };
         let now = UnixTime::since_unix_epoch(Duration::from_secs(self.now.as_secs()));
         let algorithms = signature::algorithms().all;
-        constraints.permit(self.leaf.subject(), &Names::of(self.leaf.der()))
+        constraints.permits(self.leaf.subject(), &CertNames::of(self.leaf.der()))
             && leaf
                 .verify_for_usage(algorithms, &[anchor], &[], now, usage, None, None)
                 .is_ok()
@@ -407,12 +424,12 @@ impl<'a> Search<'a> {
     /// Refuses certificates that anybody can get from a public CA, unless an identity rule matches,
     /// or they have the host of a contact point. Rules are checked after the path was found. The
     /// certificate itself shows that its CA is public, so all nodes make the same decision.
-    fn check_stranger(&self, anchor: &Anchor) -> Result<(), VerifyError> {
-        let may_be_stranger =
-            anchor.origin() == AnchorOrigin::SystemRoots || self.leaf.extensions().is_public;
-        if !may_be_stranger
+    fn check_public_ca(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
+        let is_publicly_trusted = anchor.origin() == AnchorOrigin::SystemRoots
+            || self.leaf.extensions().is_publicly_trusted;
+        if !is_publicly_trusted
             || !self.truststore.identity().is_empty()
-            || self.truststore.names_contact_point(self.leaf.der())
+            || self.truststore.has_contact_point_host(self.leaf.der())
         {
             return Ok(());
         }
@@ -427,22 +444,22 @@ impl<'a> Search<'a> {
     fn unknown_issuer(&self) -> VerifyError {
         let leaf = self.leaf;
         let mut above = self.path.iter().rev();
-        let above = above.find(|authority| !authority.is_self_issued());
+        let above = above.find(|ca| !ca.is_self_issued());
         VerifyError::UnknownIssuer {
             subject: match above {
                 None => leaf.subject().to_string(),
-                Some(authority) => format!("{} (above {})", authority.subject(), leaf.subject()),
+                Some(ca) => format!("{} (above {})", ca.subject(), leaf.subject()),
             },
             issuer: above.map_or(leaf, |above| *above).issuer().to_string(),
             anchors: self.truststore.anchors().len(),
         }
     }
 
-    fn note(&mut self, failure: VerifyError) {
+    fn record_failure(&mut self, failure: VerifyError) {
         if self
             .failure
             .as_ref()
-            .is_none_or(|held| telling(&failure) > telling(held))
+            .is_none_or(|current| error_rank(&failure) > error_rank(current))
         {
             self.failure = Some(failure);
         }
@@ -455,28 +472,28 @@ impl<'a> Search<'a> {
 }
 
 /// Returns the name constraints of a CA, or `None` if they cannot be read.
-fn constraints_of(authority: &Certificate) -> Option<Constraints> {
-    let anchor = anchor_from_trusted_cert(authority.der()).ok()?;
-    Constraints::read(anchor.name_constraints.as_deref().unwrap_or_default())
+fn constraints_of(ca: &ParsedCertificate) -> Option<NameConstraints> {
+    let anchor = anchor_from_trusted_cert(ca.der()).ok()?;
+    NameConstraints::read(anchor.name_constraints.as_deref().unwrap_or_default())
 }
 
 /// Checks that a certificate from the peer may sign others. A certificate of version 1 may not,
 /// because it has no field for that and is not trusted itself.
-fn intermediate_authority(certificate: &Certificate) -> Result<(), NotACa> {
+fn check_intermediate_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     match certificate.version() {
-        Version::V1 => Err(NotACa::Version1Intermediate),
-        Version::V3 => v3_authority(certificate),
+        CertVersion::V1 => Err(NotCaReason::Version1Intermediate),
+        CertVersion::V3 => check_v3_ca(certificate),
     }
 }
 
 /// Returns how helpful a failure is. A failure after a valid signature concerns the right path.
-const fn telling(failure: &VerifyError) -> u8 {
+const fn error_rank(failure: &VerifyError) -> u8 {
     match failure {
         VerifyError::Revoked { .. } => 8,
         VerifyError::Expired { .. }
         | VerifyError::NotYetValid { .. }
         | VerifyError::NameMismatch { .. } => 7,
-        VerifyError::NotACa { .. } => 6,
+        VerifyError::NotCa { .. } => 6,
         VerifyError::NameConstraint { .. }
         | VerifyError::PathLength { .. }
         | VerifyError::UnknownCriticalExtension { .. } => 5,

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::certificate::CertificateError;
 use super::fingerprint::Fingerprint;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The end of the TLS connection that sent the certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -65,12 +65,12 @@ pub enum VerifyError {
     },
     /// The peer does not have the private key of its certificate.
     #[error("the peer's signature was not made with the key of its certificate {subject}")]
-    BadStatement {
+    BadIdentitySignature {
         /// The subject of the certificate.
         subject: String,
     },
     /// A certificate on the path, or the trusted certificate, has expired.
-    #[error("the certificate of {subject} expired at {}", Utc(*.not_after))]
+    #[error("the certificate of {subject} expired at {}", UtcDateTime(*.not_after))]
     Expired {
         /// The subject of the certificate.
         subject: String,
@@ -121,13 +121,13 @@ pub enum VerifyError {
     NoCertificate,
     /// A certificate has signed another one, although it is not the certificate of a CA.
     #[error("{issuer} signed {subject}, but is not a CA: {cause}")]
-    NotACa {
+    NotCa {
         /// The subject of the certificate.
         subject: String,
         /// The issuer.
         issuer: String,
         /// The reason.
-        cause: NotACa,
+        cause: NotCaReason,
     },
     /// The key usage does not have `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
     #[error("the key usage of {subject} lacks digitalSignature, which a handshake needs")]
@@ -136,7 +136,7 @@ pub enum VerifyError {
         subject: String,
     },
     /// A certificate on the path, or the trusted certificate, is not valid yet.
-    #[error("the certificate of {subject} is not valid before {}. The clock of this machine is probably behind", Utc(*.not_before))]
+    #[error("the certificate of {subject} is not valid before {}. The clock of this machine is probably behind", UtcDateTime(*.not_before))]
     NotYetValid {
         /// The subject of the certificate.
         subject: String,
@@ -183,7 +183,7 @@ pub enum VerifyError {
         count_max: usize,
     },
     /// A certificate has an unknown critical extension.
-    #[error("{subject} has the critical extension {}", Extension(.oid))]
+    #[error("{subject} has the critical extension {}", ExtensionHelp(.oid))]
     UnknownCriticalExtension {
         /// The subject of the certificate.
         subject: String,
@@ -242,13 +242,13 @@ impl VerifyError {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::BadCertificate { .. } => "bad-certificate",
-            Self::BadSignature { .. } | Self::BadStatement { .. } => "bad-signature",
+            Self::BadSignature { .. } | Self::BadIdentitySignature { .. } => "bad-signature",
             Self::Expired { .. } => "expired",
             Self::HostMismatch { .. } | Self::NameMismatch { .. } => "name-mismatch",
             Self::IdentityMismatch { .. } => "identity",
             Self::NameConstraint { .. } => "name-constraint",
             Self::NoCertificate => "no-certificate",
-            Self::NotACa { .. } => "not-a-ca",
+            Self::NotCa { .. } => "not-a-ca",
             Self::NotForHandshake { .. } => "not-for-handshake",
             Self::NotYetValid { .. } => "not-yet-valid",
             Self::PathLength { .. } => "path-length",
@@ -265,9 +265,9 @@ impl VerifyError {
 }
 
 /// A critical extension with its remedy.
-struct Extension<'a>(&'a str);
+struct ExtensionHelp<'a>(&'a str);
 
-impl fmt::Display for Extension<'_> {
+impl fmt::Display for ExtensionHelp<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, remedy) = match self.0 {
             "2.5.29.36" => (
@@ -296,7 +296,7 @@ impl fmt::Display for Extension<'_> {
 /// The reason why a certificate may not sign others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum NotACa {
+pub enum NotCaReason {
     /// The certificate has no basicConstraints, or they have `CA:FALSE`.
     #[error("its basicConstraints do not say CA:TRUE")]
     NoBasicConstraints,

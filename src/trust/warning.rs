@@ -1,26 +1,26 @@
-//! [`TrustWarning`]: a problem with certificates that does not stop a node.
+//! [`TlsWarning`]: a problem with certificates that does not stop a node.
 
 use std::fmt;
 use std::time::Duration;
 
 use thiserror::Error;
 
-use super::certificate::Certificate;
-use super::credentials::Credentials;
+use super::certificate::ParsedCertificate;
+use super::credentials::NodeCredentials;
 use super::fingerprint::Fingerprint;
 use super::identity::IdentityRules;
-use super::load::PROTECTION;
+use super::load::PERMISSIONS_HINT;
 use super::truststore::{AnchorOrigin, Truststore, is_self_signed};
 use super::verify::check_issuer;
 use super::verify_error::VerifyError;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// A problem with loaded certificates that an operator should know.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum TrustWarning {
+pub enum TlsWarning {
     /// A trusted certificate has expired or is not valid yet.
-    #[error("the certificate of {subject} in the {origin} is not valid now (until {}), so it is not trusted", Utc(*.not_after))]
+    #[error("the certificate of {subject} in the {origin} is not valid now (until {}), so it is not trusted", UtcDateTime(*.not_after))]
     AnchorNotValid {
         /// The subject of the certificate.
         subject: String,
@@ -34,7 +34,7 @@ pub enum TrustWarning {
         "the revocation file has {subject} together with a certificate that it has signed, as in a chain file, so {subject} \
          stays trusted. To refuse it and all its certificates, add the line {key}"
     )]
-    AuthorityNotRevoked {
+    CaNotRevoked {
         /// The CA.
         subject: String,
         /// The SHA-256 of its public key.
@@ -43,7 +43,7 @@ pub enum TrustWarning {
     /// Others can read or change the file of a private key.
     #[error(
         "others can read or change {file} (mode {mode:o}), which has the private key. {}",
-        PROTECTION
+        PERMISSIONS_HINT
     )]
     ExposedKey {
         /// The file.
@@ -52,7 +52,7 @@ pub enum TrustWarning {
         mode: u32,
     },
     /// The node's own certificate, or another one on its path, expires soon.
-    #[error("the certificate of {subject} expires at {}. Renew it", Utc(*.not_after))]
+    #[error("the certificate of {subject} expires at {}. Renew it", UtcDateTime(*.not_after))]
     ExpiresSoon {
         /// The subject of the certificate.
         subject: String,
@@ -76,12 +76,12 @@ pub enum TrustWarning {
         "some rules of peerIdentity do not have {{memberId}}, so a certificate that matches them can take any free \
          member id. Add {{memberId}} to all of them"
     )]
-    IdsBoundInPart,
+    IdsPartiallyBound,
     /// A pattern with a dot that matches any character.
     #[error(
         "the pattern `{pattern}` in peerIdentity.commonName has a dot that matches any character. Write \\. for a dot"
     )]
-    LoosePattern {
+    UnescapedDot {
         /// The pattern.
         pattern: String,
     },
@@ -104,7 +104,7 @@ pub enum TrustWarning {
         "the node's own certificate ({subject}) comes from a public CA and has the host of no contact point, so nodes \
          with the same settings refuse it. List the names of all nodes in peerIdentity.dns"
     )]
-    OwnCertificateIsStranger {
+    OwnCertificatePubliclyTrusted {
         /// The subject of the certificate.
         subject: String,
     },
@@ -121,10 +121,10 @@ pub enum TrustWarning {
     #[error(
         "public CAs of this system have signed {}{}, so others than your nodes may have certificates of {}. List the names of your nodes in peerIdentity",
         authorities.join(" and "),
-        More(*.more),
+        AndMoreSuffix(*.more),
         if authorities.len() + *.more > 1 { "them" } else { "it" }
     )]
-    StrangersVouchedFor {
+    PubliclySignedAnchors {
         /// Their subjects, each with the file that lists it.
         authorities: Vec<String>,
         /// The number of others.
@@ -132,7 +132,7 @@ pub enum TrustWarning {
     },
     /// The node should trust the system's roots, but cannot.
     #[error("the node does not trust the system's CAs: {cause}")]
-    SystemRootsLeftOut {
+    SystemRootsSkipped {
         /// The reason.
         cause: String,
     },
@@ -141,32 +141,32 @@ pub enum TrustWarning {
         "the node trusts {count} CAs of the system, but only for peers that match an identity rule or, without rules, for those \
          whose subjectAltName is the host of a contact point"
     )]
-    SystemRootsTakePart {
+    SystemRootsUsed {
         /// The number of CAs.
         count: usize,
     },
 }
 
-impl TrustWarning {
+impl TlsWarning {
     /// Returns whether the warning concerns the certificates of other nodes. A program that only
     /// presents its own certificate can ignore such a warning.
     #[must_use]
     pub const fn is_about_peers(&self) -> bool {
         matches!(
             self,
-            Self::OwnCertificateIsStranger { .. }
+            Self::OwnCertificatePubliclyTrusted { .. }
                 | Self::OwnIssuerNotListed { .. }
-                | Self::StrangersVouchedFor { .. }
-                | Self::SystemRootsLeftOut { .. }
-                | Self::SystemRootsTakePart { .. }
+                | Self::PubliclySignedAnchors { .. }
+                | Self::SystemRootsSkipped { .. }
+                | Self::SystemRootsUsed { .. }
         )
     }
 }
 
 /// The end of a shortened list.
-struct More(usize);
+struct AndMoreSuffix(usize);
 
-impl fmt::Display for More {
+impl fmt::Display for AndMoreSuffix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
@@ -176,7 +176,11 @@ impl fmt::Display for More {
 }
 
 /// Returns whether the truststore has a CA for the node's own certificate, if it needs one.
-pub(super) fn lists_issuer(truststore: &Truststore, leaf: &Certificate, now: Timestamp) -> bool {
+pub(super) fn lists_issuer(
+    truststore: &Truststore,
+    leaf: &ParsedCertificate,
+    now: Timestamp,
+) -> bool {
     let is_unlisted = matches!(
         check_issuer(truststore, leaf, now),
         Err(VerifyError::UnknownIssuer { .. } | VerifyError::BadSignature { .. })
@@ -186,41 +190,41 @@ pub(super) fn lists_issuer(truststore: &Truststore, leaf: &Certificate, now: Tim
 
 /// Returns the warnings about the node's own certificate. Other nodes with the same files would
 /// have these problems with it.
-pub(super) fn of_own_issuer(
-    credentials: &Credentials,
+pub(super) fn own_issuer_warnings(
+    credentials: &NodeCredentials,
     truststore: &Truststore,
     now: Timestamp,
-) -> Vec<TrustWarning> {
+) -> Vec<TlsWarning> {
     let leaf = credentials.leaf();
     let is_unlisted = !lists_issuer(truststore, leaf, now);
-    let unlisted = is_unlisted.then(|| TrustWarning::OwnIssuerNotListed {
+    let unlisted = is_unlisted.then(|| TlsWarning::OwnIssuerNotListed {
         issuer: leaf.issuer().to_string(),
     });
-    let is_stranger = leaf.extensions().is_public
+    let is_public = leaf.extensions().is_publicly_trusted
         && truststore.identity().is_empty()
-        && !truststore.names_contact_point(leaf.der());
-    let stranger = is_stranger.then(|| TrustWarning::OwnCertificateIsStranger {
+        && !truststore.has_contact_point_host(leaf.der());
+    let public = is_public.then(|| TlsWarning::OwnCertificatePubliclyTrusted {
         subject: leaf.subject().to_string(),
     });
-    unlisted.into_iter().chain(stranger).collect()
+    unlisted.into_iter().chain(public).collect()
 }
 
 /// Returns the warnings about identity rules.
-pub(super) fn of_rules(rules: &IdentityRules) -> Vec<TrustWarning> {
-    let in_part = rules.bind_ids_in_part();
-    let loose = rules.loose_patterns();
-    let loose = loose.map(|pattern| TrustWarning::LoosePattern {
+pub(super) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {
+    let partial = rules.binds_ids_partially();
+    let loose = rules.unescaped_dot_patterns();
+    let loose = loose.map(|pattern| TlsWarning::UnescapedDot {
         pattern: pattern.to_owned(),
     });
-    let in_part = in_part.then_some(TrustWarning::IdsBoundInPart);
-    in_part.into_iter().chain(loose).collect()
+    let partial = partial.then_some(TlsWarning::IdsPartiallyBound);
+    partial.into_iter().chain(loose).collect()
 }
 
 /// Returns the warning about certificates for development. One warning is enough.
-pub(super) fn of_development(truststore: &Truststore) -> Option<TrustWarning> {
+pub(super) fn development_warning(truststore: &Truststore) -> Option<TlsWarning> {
     let mut anchors = truststore.anchors().iter();
     let found = anchors.find(|anchor| anchor.certificate().is_for_development())?;
-    Some(TrustWarning::ForDevelopment {
+    Some(TlsWarning::ForDevelopment {
         subject: found.certificate().subject().to_string(),
         origin: found.origin(),
     })
@@ -228,11 +232,11 @@ pub(super) fn of_development(truststore: &Truststore) -> Option<TrustWarning> {
 
 /// Returns the warnings about dates, first for the node's own certificate and then for the trusted
 /// ones.
-pub(super) fn of_dates(
-    credentials: &Credentials,
+pub(super) fn expiry_warnings(
+    credentials: &NodeCredentials,
     truststore: &Truststore,
     now: Timestamp,
-) -> Vec<TrustWarning> {
+) -> Vec<TlsWarning> {
     let own_path = credentials.chain();
     let mut warnings = Vec::new();
     for anchor in truststore.anchors() {
@@ -242,11 +246,11 @@ pub(super) fn of_dates(
             certificate.validity().not_after,
         );
         if own_path.contains(certificate.der()) && expires_soon(certificate, now) {
-            warnings.push(TrustWarning::ExpiresSoon { subject, not_after });
+            warnings.push(TlsWarning::ExpiresSoon { subject, not_after });
         } else if anchor.origin() != AnchorOrigin::SystemRoots
             && !certificate.validity().contains(now)
         {
-            warnings.push(TrustWarning::AnchorNotValid {
+            warnings.push(TlsWarning::AnchorNotValid {
                 subject,
                 origin: anchor.origin(),
                 not_after,
@@ -258,11 +262,11 @@ pub(super) fn of_dates(
 
 /// Returns whether a certificate expires within 30 days. If its whole life is shorter than 90 days,
 /// the last third of its life counts instead.
-fn expires_soon(certificate: &Certificate, now: Timestamp) -> bool {
+fn expires_soon(certificate: &ParsedCertificate, now: Timestamp) -> bool {
     let validity = certificate.validity();
-    let life = validity.not_after.saturating_since(validity.not_before);
+    let lifetime = validity.not_after.saturating_since(validity.not_before);
     validity.contains(now)
-        && validity.not_after.saturating_since(now) <= EXPIRY_NOTICE.min(life / 3)
+        && validity.not_after.saturating_since(now) <= EXPIRY_WARNING_PERIOD.min(lifetime / 3)
 }
 
-const EXPIRY_NOTICE: Duration = Duration::from_secs(30 * 86_400);
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);

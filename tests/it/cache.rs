@@ -21,12 +21,12 @@ const ROUNDS: usize = 10;
 const WRITERS: usize = 2;
 
 /// The members that clients can ask.
-struct Site {
+struct CacheCluster {
     network: Testbed,
     caches: Mutex<Vec<Arc<Cache>>>,
 }
 
-impl Site {
+impl CacheCluster {
     async fn join(self: Arc<Self>, id: String) {
         let node = self.network.node(id).start().await.unwrap();
         let cache = Cache::join(node).await.unwrap();
@@ -61,7 +61,7 @@ impl Site {
 /// Writes to the keys of one writer in turn, and reads any key after each write. It stops when each
 /// key has an acknowledged value and `has_ended` is true. Returns these values.
 async fn write(
-    site: Arc<Site>,
+    cluster: Arc<CacheCluster>,
     writer: usize,
     has_ended: watch::Receiver<bool>,
 ) -> BTreeMap<String, String> {
@@ -70,11 +70,11 @@ async fn write(
     for number in 0.. {
         let key = format!("key {}", (number * WRITERS + writer) % KEYS);
         let value = format!("value {number}");
-        assert_eq!(site.access(&mut rng, &key, Some(&value)).await, value);
+        assert_eq!(cluster.access(&mut rng, &key, Some(&value)).await, value);
         acknowledged.insert(key, value);
         let nth = rng.random_range(..acknowledged.len());
         let (key, value) = acknowledged.iter().nth(nth).unwrap();
-        assert_eq!(site.access(&mut rng, key, None).await, *value, "{key}");
+        assert_eq!(cluster.access(&mut rng, key, None).await, *value, "{key}");
         if acknowledged.len() == KEYS / WRITERS && *has_ended.borrow() {
             break;
         }
@@ -83,24 +83,24 @@ async fn write(
 }
 
 #[test]
-fn no_acknowledged_write_is_lost_while_members_join_and_leave() {
-    simulation::each_seed(1..=2, async |network| {
-        let site = Arc::new(Site {
+fn cache_keeps_writes_during_membership_churn() {
+    simulation::for_each_seed(1..=2, async |network| {
+        let cluster = Arc::new(CacheCluster {
             network,
             caches: Mutex::default(),
         });
         for id in ["first", "second", "third"] {
-            Arc::clone(&site).join(id.to_owned()).await;
+            Arc::clone(&cluster).join(id.to_owned()).await;
         }
         let (end, has_ended) = watch::channel(false);
-        let write = |writer| tokio::spawn(write(Arc::clone(&site), writer, has_ended.clone()));
+        let write = |writer| tokio::spawn(write(Arc::clone(&cluster), writer, has_ended.clone()));
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
         for round in 0..ROUNDS {
             // First two members join while one leaves, then one joins while two leave.
             let (joining, leaving) = [(2, 1), (1, 2)][round % 2];
-            let join = |number| Arc::clone(&site).join(format!("{round}.{number}"));
+            let join = |number| Arc::clone(&cluster).join(format!("{round}.{number}"));
             let joining: JoinSet<_> = (0..joining).map(join).collect();
-            site.leave(leaving).await;
+            cluster.leave(leaving).await;
             joining.join_all().await;
         }
         end.send_replace(true);
@@ -108,7 +108,7 @@ fn no_acknowledged_write_is_lost_while_members_join_and_leave() {
         let mut count = 0;
         for writer in writers {
             for (key, value) in writer.await? {
-                assert_eq!(site.access(&mut rng, &key, None).await, value, "{key}");
+                assert_eq!(cluster.access(&mut rng, &key, None).await, value, "{key}");
                 count += 1;
             }
         }
@@ -118,8 +118,8 @@ fn no_acknowledged_write_is_lost_while_members_join_and_leave() {
 }
 
 #[test]
-fn a_partition_loses_no_write() {
-    simulation::each_seed(1..=5, async |network| {
+fn cache_keeps_writes_across_partition() {
+    simulation::for_each_seed(1..=5, async |network| {
         let mut caches = Vec::new();
         for id in ["1", "2", "3"] {
             let node = network.node(id).start().await?;
@@ -130,7 +130,7 @@ fn a_partition_loses_no_write() {
 
         let cut = network.partition(&[&["1", "2"], &["3"]]);
         sleep(Duration::from_secs(30)).await;
-        network.lift(cut);
+        network.remove_rule(cut);
         sleep(Duration::from_secs(30)).await;
 
         for cache in &caches {

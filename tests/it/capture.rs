@@ -12,7 +12,7 @@ use crate::support::free_ports;
 
 /// This checks tcpdump and the parser together, with known traffic.
 #[test]
-fn a_capture_has_every_datagram_and_the_beginning_of_every_stream() {
+fn tcpdump_captures_datagrams_and_stream_prefixes() {
     let ports = free_ports(2);
     let Some(tcpdump) = Tcpdump::start(&ports) else {
         return;
@@ -26,12 +26,12 @@ fn a_capture_has_every_datagram_and_the_beginning_of_every_stream() {
     for number in 0..200_u8 {
         sender.send_to(&[number; 1_400], address).unwrap();
     }
-    let mut dialler = TcpStream::connect(address).unwrap();
+    let mut dialer = TcpStream::connect(address).unwrap();
     let mut acceptor = tcp.accept().unwrap().0;
-    dialler.write_all(b"question").unwrap();
+    dialer.write_all(b"question").unwrap();
     acceptor.read_exact(&mut [0; 8]).unwrap();
     acceptor.write_all(b"answer").unwrap();
-    dialler.read_exact(&mut [0; 6]).unwrap();
+    dialer.read_exact(&mut [0; 6]).unwrap();
 
     let capture = tcpdump.finish();
     let (sender, udp) = (sender.local_addr().unwrap(), udp.local_addr().unwrap());
@@ -45,7 +45,7 @@ fn a_capture_has_every_datagram_and_the_beginning_of_every_stream() {
         .iter()
         .map(|stream| (stream.source, stream.target, &stream.head[..]))
         .collect();
-    let (client, server) = (dialler.local_addr().unwrap(), tcp.local_addr().unwrap());
+    let (client, server) = (dialer.local_addr().unwrap(), tcp.local_addr().unwrap());
     assert_eq!(
         heads,
         [

@@ -13,33 +13,33 @@ mod manifest;
 use std::fs;
 use std::process::Command;
 
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::{
-    ClientAuth, DevCertificates, LoadError, Passphrase, PeerRole, SystemRoots, Trust, TrustOptions,
-    TrustPem, certificates_from_pem,
+    CertLoadError, ClientAuth, DevCertificates, Passphrase, PeerRole, SystemRoots, TlsConfig,
+    TlsContext, TlsPem, certificates_from_pem,
 };
 use rustls::HandshakeKind;
 use rustls::pki_types::CertificateDer;
 use tempfile::NamedTempFile;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use handshake::{Outcome, Presenter, meet};
-use manifest::{Case, Expect, Kind, Zoo};
+use handshake::{CertPresenter, HandshakeOutcome, handshake};
+use manifest::{CaseKind, CertCase, CertCorpus, ExpectedResult};
 
 #[tokio::test]
-async fn every_certificate_case_turns_out_as_the_manifest_says() {
-    let Some(zoo) = Zoo::generate() else {
+async fn certificate_corpus_matches_expected_results() {
+    let Some(corpus) = CertCorpus::generate() else {
         println!("SKIPPED: openssl is not installed, so the certificate table has not been run");
         return;
     };
-    let mut counts = Counts::default();
+    let mut counts = CaseCounts::default();
     let mut wrong = Vec::new();
-    for case in zoo.cases() {
+    for case in corpus.cases() {
         let outcome = match case.kind {
-            Kind::Handshake => run_handshake(&zoo, case, &mut counts).await,
-            Kind::Load => run_load(&zoo, case, &mut counts),
-            Kind::Verify => run_verify(&zoo, case, &mut counts),
+            CaseKind::Handshake => run_handshake(&corpus, case, &mut counts).await,
+            CaseKind::Load => run_load(&corpus, case, &mut counts),
+            CaseKind::Verify => run_verify(&corpus, case, &mut counts),
         };
         if let Err(found) = outcome {
             wrong.push(format!("{}: {found} ({})", case.name, case.why));
@@ -52,24 +52,24 @@ async fn every_certificate_case_turns_out_as_the_manifest_says() {
         wrong.len(),
         wrong.join("\n")
     );
-    assert_eq!(counts.total(), zoo.cases().len());
+    assert_eq!(counts.total(), corpus.cases().len());
 }
 
 /// A resumed handshake would skip the verifier, and therefore ignore every change of trust.
 #[tokio::test]
-async fn no_handshake_is_ever_resumed() {
-    let (verifier, peer) = neighbours();
-    let (client, server) = (verifier.dialling(&[]).0, peer.accepting().0);
+async fn tls_session_resumption_is_disabled() {
+    let (verifier, peer) = two_nodes_of_one_ca();
+    let (client, server) = (verifier.client_config(&[]).0, peer.server_config().0);
     for _ in 0..3 {
         let (near, far) = tokio::io::duplex(64 * 1024);
         let name = std::net::IpAddr::from([127, 0, 0, 1]).into();
-        let (dialled, accepted) = tokio::join!(
+        let (dialed, accepted) = tokio::join!(
             TlsConnector::from(client.clone()).connect(name, near),
             TlsAcceptor::from(server.clone()).accept(far)
         );
-        let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
+        let (dialed, accepted) = (dialed.unwrap(), accepted.unwrap());
         let kinds = [
-            dialled.get_ref().1.handshake_kind(),
+            dialed.get_ref().1.handshake_kind(),
             accepted.get_ref().1.handshake_kind(),
         ];
         assert_eq!(kinds, [Some(HandshakeKind::Full); 2]);
@@ -78,7 +78,7 @@ async fn no_handshake_is_ever_resumed() {
 
 /// The numbers of cases, by the way in which they ran.
 #[derive(Debug, Default)]
-struct Counts {
+struct CaseCounts {
     handshakes: usize,
     /// The connections for these cases, in both roles, with nodes and with plain files.
     connections: usize,
@@ -90,13 +90,13 @@ struct Counts {
     commands: usize,
 }
 
-impl Counts {
+impl CaseCounts {
     const fn total(&self) -> usize {
         self.handshakes + self.loads + self.verified_alone
     }
 }
 
-impl std::fmt::Display for Counts {
+impl std::fmt::Display for CaseCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -113,23 +113,27 @@ impl std::fmt::Display for Counts {
     }
 }
 
-async fn run_handshake(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<(), String> {
-    let judge = judge(zoo, case)?;
+async fn run_handshake(
+    corpus: &CertCorpus,
+    case: &CertCase,
+    counts: &mut CaseCounts,
+) -> Result<(), String> {
+    let verifier = load_verifier(corpus, case)?;
     counts.handshakes += 1;
     // The other node judges this one as well, so this node trusts that node's certificates.
-    let mut files = own_files(zoo, case.chain(), case.key());
-    let judges = zoo.join(std::slice::from_ref(
+    let mut files = own_files(corpus, case.chain(), case.key());
+    let verifier_chain = corpus.join(std::slice::from_ref(
         case.own_chain.as_ref().expect("own_chain"),
     ));
-    files.trusted_certificates = judges.as_ref().map(|file| file.path().to_owned());
-    let node = Trust::load(&files, now()).ok();
-    let node = node.map(|(node, _)| Presenter::Node(node));
-    let files = || Presenter::from_files(&zoo.read(case.chain()), &zoo.read(case.key()));
+    files.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
+    let node = TlsContext::load(&files, now()).ok();
+    let node = node.map(|(node, _)| CertPresenter::Node(node));
+    let files = || CertPresenter::from_files(&corpus.read(case.chain()), &corpus.read(case.key()));
     // A server sends its file unchanged. A client is a node, which sends the path that it has
     // verified.
     let presenters = [files(), node.unwrap_or_else(files)];
     for (role, presenter) in case.roles().iter().zip(presenters) {
-        let outcome = meet(&judge, presenter, *role).await;
+        let outcome = handshake(&verifier, presenter, *role).await;
         counts.connections += 1;
         counts.refusals += usize::from(outcome.refused.is_some());
         check_outcome(case, &outcome).map_err(|found| format!("as {role}: {found}"))?;
@@ -139,103 +143,110 @@ async fn run_handshake(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<()
         && case.system_roots.is_none()
         && !case.has_identity()
         && case.roles().contains(&PeerRole::Server)
-        && case.name != STOLEN;
+        && case.name != STOLEN_CERT_CASE;
     if is_plain && counts.handshakes.is_multiple_of(COMMAND_EVERY) {
         counts.commands += 1;
-        ask_command(zoo, case)?;
+        check_with_cli(corpus, case)?;
     }
     Ok(())
 }
 
 /// Compares the answer of `phalanx certs verify` with the expected result of the case.
-fn ask_command(zoo: &Zoo, case: &Case) -> Result<(), String> {
-    let own = |file: &Option<String>| zoo.path(file.as_deref().expect("it is a handshake"));
+fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
+    let own = |file: &Option<String>| corpus.path(file.as_deref().expect("it is a handshake"));
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .args(["certs", "verify", "--format", "json", "--chain"])
         .arg(own(&case.own_chain))
         .arg("--key")
         .arg(own(&case.own_key))
-        .arg(zoo.path(case.chain()))
+        .arg(corpus.path(case.chain()))
         .output()
         .unwrap();
-    if output.stdout.is_empty() && case.expect == Expect::Reject {
+    if output.stdout.is_empty() && case.expect == ExpectedResult::Reject {
         // The judging node does not start with such files.
         return Ok(());
     }
-    let answer: serde_json::Value = serde_json::from_slice(&output.stdout)
+    let output_json: serde_json::Value = serde_json::from_slice(&output.stdout)
         .map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    check(case, answer["verdict"]["reason"].as_str())
+    check(case, output_json["verdict"]["reason"].as_str())
         .map_err(|found| format!("certs verify: {found}"))
 }
 
-fn check_outcome(case: &Case, outcome: &Outcome) -> Result<(), String> {
+fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), String> {
     check(case, outcome.refused.map(|(reason, _)| reason))?;
     let code = outcome.refused.map(|(_, code)| code);
-    let vague = [Code::CertificateRejected, Code::HandshakeFailed];
+    let vague = [
+        RefusalCode::CertificateRejected,
+        RefusalCode::HandshakeFailed,
+    ];
     if code.is_some_and(|code| vague.contains(&code)) {
         return Err(format!("refused with no code of its own: {code:?}"));
     }
-    match code == outcome.told {
+    match code == outcome.received {
         true => Ok(()),
-        false => Err(format!("refused with {code:?}, told {:?}", outcome.told)),
+        false => Err(format!(
+            "refused with {code:?}, told {:?}",
+            outcome.received
+        )),
     }
 }
 
 /// Returns the judging node. It starts with the files of the case. If it does not start because of
 /// the error that the case tests, it gets its own credentials, and trusts the certificates in these
 /// files.
-fn judge(zoo: &Zoo, case: &Case) -> Result<Trust, String> {
-    let (options, _extra) = judging_files(zoo, case);
-    match Trust::load(&options, now()) {
+fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, String> {
+    let (options, _extra) = verifier_files(corpus, case);
+    match TlsContext::load(&options, now()) {
         Ok((trust, _)) => Ok(trust),
         Err(error)
-            if case.expect == Expect::Reject && case.own_chain.as_deref() == Some(case.chain()) =>
+            if case.expect == ExpectedResult::Reject
+                && case.own_chain.as_deref() == Some(case.chain()) =>
         {
             check(case, Some(error.reason()))
                 .map_err(|found| format!("the judge's own start: {found}"))?;
-            Ok(bystander(&zoo.read_all(&case.trust)))
+            Ok(verifier_trusting(&corpus.read_all(&case.trust)))
         }
         Err(error) => Err(format!("the judge does not start: {error}")),
     }
 }
 
 /// Returns a node with certificates that do not belong to the case. It trusts `anchors`.
-fn bystander(anchors: &[u8]) -> Trust {
+fn verifier_trusting(anchors: &[u8]) -> TlsContext {
     let directory = tempfile::tempdir().unwrap();
-    let made = DevCertificates::new(now())
+    let files = DevCertificates::new(now())
         .unwrap()
         .write_node(directory.path(), "bystander")
         .unwrap();
-    let pem = TrustPem {
-        certificate_chain: &fs::read(made.certificate_chain).unwrap(),
-        private_key: &fs::read(made.private_key).unwrap(),
+    let pem = TlsPem {
+        certificate_chain: &fs::read(files.certificate_chain).unwrap(),
+        private_key: &fs::read(files.private_key).unwrap(),
         trusted_certificates: Some(anchors),
         client_auth: ClientAuth::Required,
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, now()).unwrap().0
+    TlsContext::from_pem(&pem, now()).unwrap().0
 }
 
 /// Returns two nodes of one cluster.
-fn neighbours() -> (Trust, Trust) {
+fn two_nodes_of_one_ca() -> (TlsContext, TlsContext) {
     let directory = tempfile::tempdir().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
     let node = |name| {
         let files = certificates.write_node(directory.path(), name).unwrap();
-        let options = TrustOptions {
+        let options = TlsConfig {
             certificate_chain: files.certificate_chain,
             private_key: files.private_key,
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        Trust::load(&options, now()).unwrap().0
+        TlsContext::load(&options, now()).unwrap().0
     };
     (node("one"), node("two"))
 }
 
-fn run_load(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<(), String> {
+fn run_load(corpus: &CertCorpus, case: &CertCase, counts: &mut CaseCounts) -> Result<(), String> {
     counts.loads += 1;
     if let Some(expected) = case.count {
-        let file = zoo.read(case.chain.as_deref().unwrap_or_else(|| &case.trust[0]));
+        let file = corpus.read(case.chain.as_deref().unwrap_or_else(|| &case.trust[0]));
         let found = certificates_from_pem(&file)
             .map_err(|error| error.to_string())?
             .len();
@@ -246,10 +257,10 @@ fn run_load(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<(), String> {
     let Some(chain) = &case.chain else {
         return Ok(());
     };
-    let mut files = own_files(zoo, chain, case.key());
+    let mut files = own_files(corpus, chain, case.key());
     let passphrase = case.passphrase.as_deref();
-    files.passphrase = passphrase.map(|text| Passphrase::Given(text.into()));
-    let loaded = Trust::load(&files, now());
+    files.passphrase = passphrase.map(|text| Passphrase::Literal(text.into()));
+    let loaded = TlsContext::load(&files, now());
     if let Err(error) = &loaded {
         check_load_error_text(error)?;
     }
@@ -257,7 +268,7 @@ fn run_load(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<(), String> {
 }
 
 /// Checks that an error at the start is one line with the full path of the file.
-fn check_load_error_text(error: &LoadError) -> Result<(), String> {
+fn check_load_error_text(error: &CertLoadError) -> Result<(), String> {
     let text = error.to_string();
     let named = error
         .file
@@ -270,21 +281,21 @@ fn check_load_error_text(error: &LoadError) -> Result<(), String> {
     }
 }
 
-fn run_verify(zoo: &Zoo, case: &Case, counts: &mut Counts) -> Result<(), String> {
+fn run_verify(corpus: &CertCorpus, case: &CertCase, counts: &mut CaseCounts) -> Result<(), String> {
     counts.verified_alone += 1;
-    let verifier = bystander(&zoo.read_all(&case.trust));
+    let verifier = verifier_trusting(&corpus.read_all(&case.trust));
     let chain: Vec<CertificateDer<'_>> =
-        certificates_from_pem(&zoo.read(case.chain())).map_err(|error| error.to_string())?;
+        certificates_from_pem(&corpus.read(case.chain())).map_err(|error| error.to_string())?;
     let at = case.at.map_or_else(now, Timestamp::from_secs);
     let verdict = verifier.verify_peer(&chain, PeerRole::Server, at);
     check(case, verdict.err().map(|error| error.reason()))
 }
 
 /// Compares the result with the expected one. `None` means that the certificate was accepted.
-fn check(case: &Case, reason: Option<&str>) -> Result<(), String> {
+fn check(case: &CertCase, reason: Option<&str>) -> Result<(), String> {
     let expected: Vec<&str> = match case.expect {
-        Expect::Accept => Vec::new(),
-        Expect::LoadError | Expect::Reject => case.reason.split('|').collect(),
+        ExpectedResult::Accept => Vec::new(),
+        ExpectedResult::LoadError | ExpectedResult::Reject => case.reason.split('|').collect(),
     };
     expect_reason(reason, &expected)
 }
@@ -302,28 +313,28 @@ fn expect_reason(reason: Option<&str>, expected: &[&str]) -> Result<(), String> 
 
 /// Returns the files of the judging node in a case. One of them exists only as long as the second
 /// value.
-fn judging_files(zoo: &Zoo, case: &Case) -> (TrustOptions, Option<NamedTempFile>) {
+fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<NamedTempFile>) {
     let mut options = own_files(
-        zoo,
+        corpus,
         case.own_chain.as_deref().expect("own_chain"),
         case.own_key.as_deref().expect("own_key"),
     );
     options.client_auth = ClientAuth::Required;
     options.identity = case.identity();
-    let extra = zoo.join(&case.trust[1..]);
+    let extra = corpus.join(&case.trust[1..]);
     options.trusted_certificates = extra.as_ref().map(|file| file.path().to_owned());
     if let Some(bundle) = &case.system_roots {
-        options.system_roots = SystemRoots::Bundle(zoo.path(bundle));
+        options.system_roots = SystemRoots::Bundle(corpus.path(bundle));
     }
     (options, extra)
 }
 
-fn own_files(zoo: &Zoo, chain: &str, key: &str) -> TrustOptions {
-    TrustOptions {
-        certificate_chain: zoo.path(chain),
-        private_key: zoo.path(key),
+fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsConfig {
+    TlsConfig {
+        certificate_chain: corpus.path(chain),
+        private_key: corpus.path(key),
         system_roots: SystemRoots::Off,
-        ..TrustOptions::default()
+        ..TlsConfig::default()
     }
 }
 
@@ -342,4 +353,4 @@ fn now() -> Timestamp {
 const COMMAND_EVERY: usize = 15;
 /// A stolen certificate. Only a signature could show that its user does not have the key, and a
 /// file has no signature.
-const STOLEN: &str = "shared-stolen-cert";
+const STOLEN_CERT_CASE: &str = "shared-stolen-cert";

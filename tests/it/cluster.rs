@@ -1,17 +1,17 @@
 //! Nodes in one process, with certificates, addresses and settings that few tests need.
 
-use phalanx::options::Params;
-use phalanx::{Ended, JoinError, Node, NodeBuilder, StartError};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_trust::{ClientAuth, HostnameVerification, IdentityOptions, Trust, TrustPem};
+use phalanx::options::SwimConfig;
+use phalanx::{Node, NodeBuilder, NodeStopped, StartError, StopReason};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_trust::{ClientAuth, HostnameVerification, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };
 
-use crate::support::{PATIENCE, now, until, within};
+use crate::support::{TIMEOUT, now, until, with_timeout};
 
 #[tokio::test]
-async fn plaintext_nodes_form_with_and_without_udp() {
+async fn plaintext_cluster_forms_with_and_without_udp() {
     for udp in [true, false] {
         let one = start(builder("1").udp(udp)).await;
         let two = start(builder("2").udp(udp).contact_point(one.addr())).await;
@@ -19,78 +19,83 @@ async fn plaintext_nodes_form_with_and_without_udp() {
             until_live(node, 2).await;
             assert_eq!(node.local().record().udp, udp);
         }
-        two.leave(PATIENCE).await;
+        two.leave(TIMEOUT).await;
         until_live(&one, 1).await;
     }
 }
 
 /// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.
 #[tokio::test]
-async fn a_certificate_admits_only_the_member_it_names() {
-    let authority = Authority::new();
-    let rules = || TrustPem {
-        identity: IdentityOptions {
+async fn identity_rule_binds_certificate_to_member_id() {
+    let ca = TestCa::new();
+    let rules = || TlsPem {
+        identity: PeerIdentityConfig {
             common_name: vec!["node-{memberId}".to_owned()],
-            ..IdentityOptions::default()
+            ..PeerIdentityConfig::default()
         },
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    let node = |id, name| authority.node(id, Authority::named(name), rules());
+    let node = |id, name| ca.node(id, TestCa::named(name), rules());
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
-    within(second.joined()).await.unwrap();
-    let thief = start(node("3", "node-2").contact_point(first.addr())).await;
-    assert_eq!(refused(&thief).await, Code::IdentityMismatch);
+    with_timeout(second.joined()).await.unwrap();
+    let impostor = start(node("3", "node-2").contact_point(first.addr())).await;
+    assert_eq!(refusal_code(&impostor).await, RefusalCode::IdentityMismatch);
     assert_eq!(first.members().len(), 2);
 }
 
 /// The contact point is dialled by name, and the certificate of the node that answers must have
 /// that name.
 #[tokio::test]
-async fn a_contact_point_dialled_by_name_must_have_that_name() {
-    let authority = Authority::new();
-    let verifying = || TrustPem {
-        identity: IdentityOptions {
+async fn hostname_verification_rejects_name_mismatch() {
+    let ca = TestCa::new();
+    let verifying = || TlsPem {
+        identity: PeerIdentityConfig {
             hostname_verification: HostnameVerification::Require,
-            ..IdentityOptions::default()
+            ..PeerIdentityConfig::default()
         },
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
     let node = |id, names: &[&str]| {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let params = CertificateParams::new(names).unwrap();
-        authority.node(id, params, verifying())
+        ca.node(id, params, verifying())
     };
     let first = start(node("1", &["127.0.0.1", "localhost"])).await;
     let port = first.addr().port();
     let by_name = node("2", &["127.0.0.1"]).contact_point(format!("localhost:{port}"));
     let by_name = start(by_name).await;
-    within(by_name.joined()).await.unwrap();
+    with_timeout(by_name.joined()).await.unwrap();
     let other = start(node("3", &["127.0.0.1"])).await;
     let port = other.addr().port();
     let misled = node("4", &["127.0.0.1"]).contact_point(format!("localhost:{port}"));
     let misled = start(misled).await;
     until(|| {
         let refusals = misled.refusals();
-        refusals.iter().any(|it| it.code == Code::NameMismatch)
+        refusals
+            .iter()
+            .any(|it| it.code == RefusalCode::NameMismatch)
     })
     .await;
     let advertises_another = node("5", &["10.0.0.1"]).contact_point(first.addr());
     let advertises_another = start(advertises_another).await;
-    assert_eq!(refused(&advertises_another).await, Code::NameMismatch);
+    assert_eq!(
+        refusal_code(&advertises_another).await,
+        RefusalCode::NameMismatch
+    );
 }
 
 /// Listeners that require a client certificate, listeners that ask for one, and listeners that do
 /// not ask form one cluster.
 #[tokio::test]
-async fn client_certificates_are_asked_for_as_the_listener_says() {
-    let authority = Authority::new();
+async fn listener_applies_its_client_auth_mode() {
+    let ca = TestCa::new();
     let node = |id: &str, client_auth| {
-        let more = TrustPem {
+        let more = TlsPem {
             client_auth,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        authority.node(id, CertificateParams::default(), more)
+        ca.node(id, CertificateParams::default(), more)
     };
     let first = start(node("1", ClientAuth::Required)).await;
     let mut nodes = vec![first];
@@ -103,13 +108,13 @@ async fn client_certificates_are_asked_for_as_the_listener_says() {
     }
     let mut serves_only = CertificateParams::default();
     serves_only.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let one_way = authority.node("4", serves_only, TrustPem::default());
+    let one_way = ca.node("4", serves_only, TlsPem::default());
     let one_way = start(one_way.contact_point(nodes[0].addr())).await;
-    assert_eq!(refused(&one_way).await, Code::WrongUsage);
+    assert_eq!(refusal_code(&one_way).await, RefusalCode::WrongUsage);
 }
 
 #[tokio::test]
-async fn a_stopped_node_has_given_its_port_back() {
+async fn stopped_node_releases_its_port() {
     let node = start(builder("1")).await;
     let addr = node.addr();
     let taken = builder("2").bind(addr.to_string()).start().await;
@@ -117,12 +122,12 @@ async fn a_stopped_node_has_given_its_port_back() {
         panic!("the port is taken");
     };
     assert_eq!(error.addr, addr);
-    node.leave(PATIENCE).await;
+    node.leave(TIMEOUT).await;
     start(builder("2").bind(addr.to_string())).await;
 }
 
 #[tokio::test]
-async fn nodes_meet_over_ipv6_and_by_name() {
+async fn nodes_join_by_ipv6_or_hostname() {
     let Ok(one) = builder("1").bind("[::1]:0").start().await else {
         eprintln!("no IPv6 here: not tested");
         return;
@@ -141,7 +146,7 @@ fn builder(id: &str) -> NodeBuilder {
     Node::builder()
         .member_id(id)
         .bind("127.0.0.1:0")
-        .membership(Params::local())
+        .membership(SwimConfig::local())
 }
 
 async fn start(builder: NodeBuilder) -> Node {
@@ -151,21 +156,21 @@ async fn start(builder: NodeBuilder) -> Node {
 /// Waits until a node sees this number of live members, itself included.
 async fn until_live(node: &Node, count: usize) {
     let live = node.wait_until(|live| live.len() == count);
-    within(live).await.unwrap();
+    with_timeout(live).await.unwrap();
 }
 
 /// Returns the code with which a node was refused for good.
-async fn refused(node: &Node) -> Code {
-    match within(node.joined()).await {
-        Err(JoinError(Ended::Refused { code, .. })) => code,
+async fn refusal_code(node: &Node) -> RefusalCode {
+    match with_timeout(node.joined()).await {
+        Err(NodeStopped(StopReason::Refused { code, .. })) => code,
         other => panic!("not refused: {other:?}"),
     }
 }
 
 /// A CA for this test.
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl TestCa {
     fn new() -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "ours");
@@ -175,17 +180,17 @@ impl Authority {
     }
 
     /// Returns a node with a certificate of this kind. `more` adds trusted certificates and rules.
-    fn node(&self, id: &str, params: CertificateParams, more: TrustPem<'_>) -> NodeBuilder {
+    fn node(&self, id: &str, params: CertificateParams, more: TlsPem<'_>) -> NodeBuilder {
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         let chain = certificate.pem() + &self.0.pem();
         let key = key.serialize_pem();
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
             ..more
         };
-        let (trust, _warnings) = Trust::from_pem(&pem, now()).unwrap();
+        let (trust, _warnings) = TlsContext::from_pem(&pem, now()).unwrap();
         builder(id).trust(trust)
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Runs `phalanx config` with `arguments`. The environment has only `variables`, each written as
 /// `NAME=value`.
-fn phalanx(arguments: &[&str], variables: &[&str]) -> Run {
+fn phalanx(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
     let variables = variables
         .iter()
         .map(|variable| variable.split_once('=').unwrap());
@@ -23,7 +23,7 @@ fn phalanx(arguments: &[&str], variables: &[&str]) -> Run {
         .envs(variables)
         .output()
         .unwrap();
-    Run {
+    ConfigOutput {
         code: status.code().unwrap(),
         stdout: String::from_utf8(stdout).unwrap(),
         stderr: String::from_utf8(stderr).unwrap(),
@@ -31,13 +31,13 @@ fn phalanx(arguments: &[&str], variables: &[&str]) -> Run {
 }
 
 #[derive(Debug)]
-struct Run {
+struct ConfigOutput {
     code: i32,
     stdout: String,
     stderr: String,
 }
 
-impl Run {
+impl ConfigOutput {
     /// Returns the entries of `config show --format json` whose keys begin with `prefix`.
     fn entries(&self, prefix: &str) -> Vec<Value> {
         assert_eq!(self.code, 0, "{self:?}");
@@ -58,12 +58,12 @@ impl Run {
 }
 
 /// Runs `config show --format json` for a broker.
-fn show(variables: &[&str]) -> Run {
+fn show(variables: &[&str]) -> ConfigOutput {
     phalanx(&["show", "--format", "json"], variables)
 }
 
 /// Like `show`, but with a file.
-fn show_file(file: &Path, variables: &[&str]) -> Run {
+fn show_file(file: &Path, variables: &[&str]) -> ConfigOutput {
     let file = file.to_str().unwrap();
     phalanx(&["show", "--format", "json", "--config", file], variables)
 }
@@ -91,7 +91,7 @@ fn from_file(path: &Path, line: usize) -> Value {
 }
 
 #[test]
-fn a_node_needs_no_file_and_no_variables() {
+fn defaults_need_no_file_or_environment() {
     let from_default = json!({"kind": "default", "file": null, "line": null, "variable": null});
     for (section, id) in [
         ("broker", "zeebe.broker.cluster.nodeId"),
@@ -107,7 +107,7 @@ fn a_node_needs_no_file_and_no_variables() {
 
 /// The paths are set while TLS is off, which causes a warning.
 #[test]
-fn both_spellings_bind_and_are_reported_as_set() {
+fn env_var_binds_in_both_spellings() {
     for variable in [
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATE_CHAIN_PATH",
@@ -121,7 +121,7 @@ fn both_spellings_bind_and_are_reported_as_set() {
 }
 
 #[test]
-fn list_elements_have_their_own_sources() {
+fn list_elements_report_their_own_source() {
     let by_comma = show(&["ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1, [::1]:2"]);
     let source = from_environment("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS");
     let expected = [element(0, "a:1", &source), element(1, "[::1]:2", &source)];
@@ -137,7 +137,7 @@ fn list_elements_have_their_own_sources() {
 }
 
 #[test]
-fn the_environment_replaces_a_list_whole_and_can_empty_it() {
+fn env_var_replaces_whole_list() {
     let yaml = "zeebe:\n  broker:\n    cluster:\n      initial-contact-points:\n        - a:1\n        - b:2\n";
     let (_directory, path) = file(yaml);
     let expected = [
@@ -156,7 +156,7 @@ fn the_environment_replaces_a_list_whole_and_can_empty_it() {
 /// Each row has an error in the environment, and the words that must be in the only line on
 /// standard error.
 #[test]
-fn a_bad_variable_is_one_line_and_exit_2() {
+fn invalid_env_var_exits_with_2() {
     for row in [
         "BROKER_CLUSTER_NODEID=a => cluster.nodeId \"a\" whole number",
         "BROKER_CLUSTER_NODEID=-1 => \"-1\" 0 to 2147483647",
@@ -191,7 +191,7 @@ fn a_bad_variable_is_one_line_and_exit_2() {
 
 /// Each row has an error in the file. The line on standard error must begin with its position.
 #[test]
-fn a_bad_file_is_one_line_with_a_position_and_exit_2() {
+fn invalid_config_file_error_has_position() {
     for (yaml, at, words) in [
         (
             "zeebe.broker.cluster.nodeId: a\n",
@@ -247,7 +247,7 @@ fn a_bad_file_is_one_line_with_a_position_and_exit_2() {
 }
 
 #[test]
-fn everything_wrong_is_told_at_once() {
+fn config_check_reports_all_errors() {
     let run = phalanx(
         &["check", "--format", "json"],
         &[
@@ -266,14 +266,14 @@ fn everything_wrong_is_told_at_once() {
 }
 
 #[test]
-fn a_missing_file_is_named_in_full() {
+fn missing_config_error_has_absolute_path() {
     let run = phalanx(&["check", "--config", "no/such.yaml"], &[]);
     let absolute = std::path::absolute("no/such.yaml").unwrap();
     run.expect_line(2, "error: ", &format!("{} --config", absolute.display()));
 }
 
 #[test]
-fn warnings_do_not_keep_a_node_from_starting() {
+fn config_check_succeeds_despite_warnings() {
     for row in [
         "ZEEBE_BROKER_CLUSTER_PARTITIONSCOUNT=3 => ignores it",
         "ZEEBE_BROKER_NETWORK_COMMANDAPI_PORT=1 => ignores it",
@@ -307,7 +307,7 @@ fn warnings_do_not_keep_a_node_from_starting() {
 }
 
 #[test]
-fn an_empty_variable_takes_the_files_value_away_and_says_so() {
+fn empty_env_var_unsets_file_value() {
     let yaml = "zeebe.broker.network.security:\n  enabled: true\n  certificateChainPath: a.pem\n  privateKeyPath: a.key\n";
     let (_directory, path) = file(yaml);
     let run = phalanx(
@@ -324,7 +324,7 @@ fn an_empty_variable_takes_the_files_value_away_and_says_so() {
 }
 
 #[test]
-fn every_variable_that_env_prints_binds_in_both_spellings() {
+fn all_listed_env_vars_are_accepted() {
     let run = phalanx(&["env", "--format", "json"], &[]);
     assert_eq!(run.code, 0);
     let variables: Vec<Value> = serde_json::from_str(&run.stdout).unwrap();
@@ -346,7 +346,7 @@ fn every_variable_that_env_prints_binds_in_both_spellings() {
 }
 
 #[test]
-fn wrong_usage_is_exit_2_and_help_is_exit_0() {
+fn usage_error_and_help_set_exit_codes() {
     assert_eq!(phalanx(&["show", "--format", "xml"], &[]).code, 2);
     assert_eq!(phalanx(&["--help"], &[]).code, 0);
 }

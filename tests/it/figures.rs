@@ -7,26 +7,30 @@ use std::thread;
 use std::time::Duration;
 
 use phalanx_gossip::member::MemberState;
-use phalanx_protocol::membership::Options;
+use phalanx_protocol::membership::MembershipOptions;
 use phalanx_simulation::{
-    Change, Effect, Loss, Network, NetworkOptions, NodeId, Rule, plain_options,
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
 };
 use phalanx_time::Timestamp;
-use phalanx_trust::{Trust, TrustPem};
+use phalanx_trust::{TlsContext, TlsPem};
 
-use crate::hold::hold;
+use crate::hold::assert_doc_table;
 
-pub(crate) const STEP: Duration = Duration::from_millis(10);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns a network with `count` nodes that know each other.
-fn formed(count: u32, seed: u64, options: impl Fn(u32) -> Options) -> (Network, Vec<NodeId>) {
+fn formed(
+    count: u32,
+    seed: u64,
+    options: impl Fn(u32) -> MembershipOptions,
+) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let contact = options(0).local.advertised;
     let add = |number| network.add_node(options(number), None, vec![contact.into()]);
     let nodes = (0..count).map(add).collect();
     network.start_all();
     let formed = network
-        .run_until(secs(60), STEP, Network::views_are_complete)
+        .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
     assert!(formed.is_some(), "seed {seed}: {}", network.transcript());
     (network, nodes)
@@ -36,7 +40,7 @@ pub(crate) const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-pub(crate) fn figure(name: &str, value: impl Display) {
+pub(crate) fn print_figure(name: &str, value: impl Display) {
     println!("figure {name}: {value}");
 }
 
@@ -63,27 +67,27 @@ fn mass_join(count: u32, seed: u64) -> Duration {
         network.run_for(secs(1) / count).unwrap();
     }
     let known = network
-        .run_until(secs(60), STEP, Network::views_are_complete)
+        .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
     known.expect("everybody knows everybody within a minute")
 }
 
 /// A description, and the function that measures the result and checks its limits.
-type Row = (&'static str, fn() -> String);
+type Measurement = (&'static str, fn() -> String);
 
 /// The first table of `docs/RESULTS.md`.
-const ROWS: [Row; 5] = [
+const MEASUREMENTS: [Measurement; 5] = [
     (
         "100 nodes join through one contact point within 1 s",
-        a_hundred_join,
+        measure_mass_join,
     ),
     (
         "100 nodes are cut in two halves for 10 minutes, then the network heals",
         || {
-            let whole = heals_after_ten_minutes(1, plain_options);
+            let whole = partition_heal_time(1, plain_options);
             format!(
                 "all views are complete after {}, without false suspicions within either half",
-                shown(whole)
+                format_secs(whole)
             )
         },
     ),
@@ -93,35 +97,35 @@ const ROWS: [Row; 5] = [
             options.params.tombstone_ttl = secs(60);
             options
         };
-        shown(heals_after_ten_minutes(2, forgetful))
+        format_secs(partition_heal_time(2, forgetful))
     }),
     (
         "100 nodes lose 20 % of all datagrams for 10 minutes",
-        a_fifth_is_lost,
+        measure_packet_loss,
     ),
-    ("one of three nodes crashes", one_crashes),
+    ("one of three nodes crashes", measure_crash_detection),
 ];
 
 #[ignore = "it takes more than a minute of processor time"]
 #[test]
-fn the_figures_in_the_docs_are_those_of_a_run() {
+fn docs_performance_table_matches_measurements() {
     let results = thread::scope(|scope| {
-        let runs = ROWS.map(|(what, measure)| (what, scope.spawn(measure)));
-        runs.map(|(what, run)| format!("| {what} | {} |\n", run.join().unwrap()))
+        let runs = MEASUREMENTS.map(|(description, measure)| (description, scope.spawn(measure)));
+        runs.map(|(description, run)| format!("| {description} | {} |\n", run.join().unwrap()))
     });
     let rows = results.concat();
     let table = format!("\n| what happens | result |\n|---|---|\n{rows}\n");
-    hold("docs/RESULTS.md", "figures", &table);
+    assert_doc_table("docs/RESULTS.md", "figures", &table);
 }
 
-fn shown(duration: Duration) -> String {
+fn format_secs(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
-fn a_hundred_join() -> String {
+fn measure_mass_join() -> String {
     let mut known: Vec<_> = (1..=7).map(|seed| mass_join(100, seed)).collect();
     let median = median(&mut known);
-    figure(
+    print_figure(
         "100 nodes join within 1 s, all pairs known after, seven seeds",
         millis(&known),
     );
@@ -129,29 +133,29 @@ fn a_hundred_join() -> String {
     assert!(known.iter().all(|one| *one <= secs(15)), "{known:?}");
     format!(
         "all pairs know each other after {} (median of seven seeds)",
-        shown(median)
+        format_secs(median)
     )
 }
 
 /// Divides 100 nodes into halves for 10 minutes. Returns the time from the end of the partition
 /// until all nodes know each other.
-fn heals_after_ten_minutes(seed: u64, options: impl Fn(u32) -> Options) -> Duration {
+fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) -> Duration {
     let (mut network, nodes) = formed(100, seed, options);
     let (left, right) = nodes.split_at(50);
     let before = network.transcript().entries().len();
-    let cut = network.impose(Rule::partition(&[left, right]));
+    let cut = network.add_rule(FaultRule::partition(&[left, right]));
     network.run_for(secs(600)).unwrap();
     for node in &nodes {
         assert_eq!(network.live_members_seen_by(*node), 50);
     }
-    network.lift(cut);
-    let whole = network
-        .run_until(secs(120), STEP, Network::views_are_complete)
+    network.remove_rule(cut);
+    let heal_time = network
+        .run_until(secs(120), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
     network.run_for(secs(30)).unwrap();
     assert!(network.views_are_complete());
     let is_left = |node: NodeId| node.index() < 50;
-    let own: Vec<&Change> = network
+    let own: Vec<&StateChange> = network
         .transcript()
         .changes_since(before)
         .filter(|change| is_left(change.observer) == is_left(change.subject))
@@ -159,16 +163,16 @@ fn heals_after_ten_minutes(seed: u64, options: impl Fn(u32) -> Options) -> Durat
         .collect();
     assert_eq!(
         own,
-        Vec::<&Change>::new(),
+        Vec::<&StateChange>::new(),
         "events about members of the own side"
     );
-    let whole = whole.expect("whole within two minutes");
-    figure(
+    let heal_time = heal_time.expect("whole within two minutes");
+    print_figure(
         &format!("halves of 100, cut for 10 min, seed {seed}, whole after"),
-        millis(&[whole]),
+        millis(&[heal_time]),
     );
-    assert!(whole <= secs(15), "{whole:?}");
-    whole
+    assert!(heal_time <= secs(15), "{heal_time:?}");
+    heal_time
 }
 
 /// Returns the longest time up to now for which any node has declared another one dead.
@@ -194,9 +198,12 @@ pub(crate) fn longest_death(network: &Network) -> Duration {
     open.max().unwrap_or_default().max(longest)
 }
 
-fn a_fifth_is_lost() -> String {
+fn measure_packet_loss() -> String {
     let (mut network, _) = formed(100, 1, plain_options);
-    let loss = network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(20))));
+    let loss = network.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(20)),
+    ));
     network.run_for(secs(600)).unwrap();
     let count = |state| {
         let changes = network.transcript().changes();
@@ -204,18 +211,18 @@ fn a_fifth_is_lost() -> String {
     };
     let (suspected, died) = (count(MemberState::Suspect), count(MemberState::Dead));
     let longest = longest_death(&network);
-    figure("20 % loss for 600 s, 100 nodes: suspicions", suspected);
-    figure("20 % loss for 600 s, 100 nodes: deaths", died);
-    figure(
+    print_figure("20 % loss for 600 s, 100 nodes: suspicions", suspected);
+    print_figure("20 % loss for 600 s, 100 nodes: deaths", died);
+    print_figure(
         "20 % loss for 600 s, 100 nodes: longest death",
         millis(&[longest]),
     );
     assert!(longest <= secs(5));
-    network.lift(loss);
+    network.remove_rule(loss);
     let complete = network
-        .run_until(secs(15), STEP, Network::views_are_complete)
+        .run_until(secs(15), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
-    figure(
+    print_figure(
         "20 % loss for 600 s, 100 nodes: complete after",
         format!("{complete:?}"),
     );
@@ -226,7 +233,7 @@ fn a_fifth_is_lost() -> String {
     }
 }
 
-pub(crate) fn shared_trust(now: Timestamp) -> Trust {
+pub(crate) fn shared_tls_context(now: Timestamp) -> TlsContext {
     // An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
     let mut der = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20".to_vec();
     der.extend([42; 32]);
@@ -235,16 +242,16 @@ pub(crate) fn shared_trust(now: Timestamp) -> Trust {
         .self_signed(&key)
         .unwrap();
     let (chain, key) = (certificate.pem(), key.serialize_pem());
-    let pem = TrustPem {
+    let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, now).unwrap().0
+    TlsContext::from_pem(&pem, now).unwrap().0
 }
 
 /// Returns the time from the crash of one of three nodes until both others have declared it dead.
-fn detection(seed: u64) -> Duration {
+fn detection_time(seed: u64) -> Duration {
     let (mut network, nodes) = formed(3, seed, plain_options);
     network.run_for(secs(5)).unwrap();
     network.crash(nodes[1]);
@@ -252,14 +259,14 @@ fn detection(seed: u64) -> Duration {
         network.state_seen_by(observer, nodes[1]) == Some(MemberState::Dead)
     };
     let both = |network: &Network| sees_it(network, nodes[0]) && sees_it(network, nodes[2]);
-    let detected = network.run_until(secs(30), STEP, both).unwrap();
+    let detected = network.run_until(secs(30), POLL_INTERVAL, both).unwrap();
     detected.expect("detected within 30 s")
 }
 
-fn one_crashes() -> String {
-    let mut times: Vec<_> = (1..=10).map(detection).collect();
+fn measure_crash_detection() -> String {
+    let mut times: Vec<_> = (1..=10).map(detection_time).collect();
     let middle = median(&mut times);
-    figure(
+    print_figure(
         "crash of one of three detected by both, ten seeds",
         millis(&times),
     );
@@ -268,25 +275,25 @@ fn one_crashes() -> String {
     assert!(middle <= secs(5));
     format!(
         "both others declare it dead after {} (median of ten seeds)",
-        shown(middle)
+        format_secs(middle)
     )
 }
 
 #[test]
-fn a_restarted_node_is_a_member_everywhere_within_2_s() {
+fn restarted_node_rejoins_within_2s() {
     let restarts = |seed, down: u64| {
         let (mut network, nodes) = formed(3, seed, plain_options);
         network.crash(nodes[1]);
         network.run_for(secs(down)).unwrap();
         network.start(nodes[1]);
         let back = network
-            .run_until(secs(30), STEP, Network::views_are_complete)
+            .run_until(secs(30), POLL_INTERVAL, Network::views_are_complete)
             .unwrap();
         back.expect("back within 30 s")
     };
     for down in [0, 2, 30] {
         let times: Vec<_> = (1..=5).map(|seed| restarts(seed, down)).collect();
-        figure(
+        print_figure(
             &format!("restart {down} s after a crash, a member everywhere after"),
             millis(&times),
         );
@@ -303,7 +310,7 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
     network.run_for(pause).unwrap();
     network.resume(nodes[2]);
     let healed = network
-        .run_until(secs(30), STEP, Network::views_are_complete)
+        .run_until(secs(30), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
     network.run_for(secs(20)).unwrap();
     assert!(
@@ -315,11 +322,11 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
 }
 
 #[test]
-fn a_pause_shorter_than_the_suspicion_floor_removes_nobody() {
+fn short_pause_causes_no_false_death() {
     let floor = plain_options(0).params.suspicion_floor;
     for seed in 1..=10 {
-        let (network, _) = pause(seed, floor - STEP);
-        let died = |change: &&Change| change.to.state == MemberState::Dead;
+        let (network, _) = pause(seed, floor - POLL_INTERVAL);
+        let died = |change: &&StateChange| change.to.state == MemberState::Dead;
         assert_eq!(
             network.transcript().changes().find(died),
             None,
@@ -330,10 +337,10 @@ fn a_pause_shorter_than_the_suspicion_floor_removes_nobody() {
 }
 
 #[test]
-fn a_longer_pause_is_healed_within_5_s() {
+fn cluster_converges_within_5s_after_long_pause() {
     for length in [secs(8), secs(30), secs(120)] {
         let times: Vec<_> = (1..=5).map(|seed| pause(seed, length).1).collect();
-        figure(
+        print_figure(
             &format!("paused for {length:?}, healed after"),
             millis(&times),
         );

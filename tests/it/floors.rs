@@ -21,7 +21,7 @@ const PACKAGES: [&str; 9] = [
 
 /// The modules of the protocol's two packages, the lowest first. A module may import only lower
 /// ones.
-const FLOORS: [(&str, &[&str]); 2] = [
+const LAYERS: [(&str, &[&str]); 2] = [
     ("gossip", &["member", "wire", "event", "swim"]),
     ("protocol", &["seal", "admission", "membership"]),
 ];
@@ -30,15 +30,15 @@ const FLOORS: [(&str, &[&str]); 2] = [
 const FIRST_PAGE_NAMES_MAX: usize = 40;
 
 #[test]
-fn imports_within_the_protocol_point_down() {
-    for (package, floors) in FLOORS {
-        let floor = |module: &str| floors.iter().position(|floor| *floor == module);
+fn modules_import_only_lower_layers() {
+    for (package, layers) in LAYERS {
+        let layer = |module: &str| layers.iter().position(|layer| *layer == module);
         for (path, code) in sources(package) {
             let module = path.iter().next().expect("a file name").to_string_lossy();
             let module = module.trim_end_matches(".rs");
-            let Some(own) = floor(module) else { continue };
+            let Some(own) = layer(module) else { continue };
             for import in imports_of(&code) {
-                let is_below = floor(&import).is_none_or(|below| below <= own);
+                let is_below = layer(&import).is_none_or(|below| below <= own);
                 assert!(is_below, "{} imports `{import}`", path.display());
             }
         }
@@ -46,7 +46,7 @@ fn imports_within_the_protocol_point_down() {
 }
 
 #[test]
-fn the_map_names_functions_that_exist() {
+fn functions_named_in_architecture_md_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let map = fs::read_to_string(root.join("ARCHITECTURE.md")).expect("readable map");
     let mut files = BTreeSet::new();
@@ -56,8 +56,8 @@ fn the_map_names_functions_that_exist() {
             dir = root.join(head.split('`').next().expect("a directory"));
             files.clear();
         }
-        for place in line.split("`; `").filter(|_| line.starts_with("| ")) {
-            let Some((file, functions)) = place.split_once(".rs`: `") else {
+        for reference in line.split("`; `").filter(|_| line.starts_with("| ")) {
+            let Some((file, functions)) = reference.split_once(".rs`: `") else {
                 continue;
             };
             let file = file.rsplit('`').next().expect("a path").to_owned() + ".rs";
@@ -67,10 +67,10 @@ fn the_map_names_functions_that_exist() {
                 .map(word)
                 .filter(|name| !name.is_empty())
             {
-                let is_there = ["(", "<"]
+                let exists = ["(", "<"]
                     .iter()
                     .any(|end| code.contains(&format!("fn {function}{end}")));
-                assert!(is_there, "{file} has no function `{function}`");
+                assert!(exists, "{file} has no function `{function}`");
             }
             files.insert(file);
             assert!(files.len() <= 10, "{files:#?}");
@@ -80,7 +80,7 @@ fn the_map_names_functions_that_exist() {
 
 /// The facade names everything that it exports.
 #[test]
-fn the_first_page_is_short_and_no_two_public_types_share_a_name() {
+fn crate_root_exports_few_names() {
     let names = exported();
     let modules = [
         "admin", "errors", "members", "messages", "metrics", "options",
@@ -130,7 +130,7 @@ fn exported() -> Vec<String> {
 
 /// Otherwise, a new variant would be a breaking release.
 #[test]
-fn the_enums_of_an_embedder_can_grow() {
+fn public_enums_are_non_exhaustive() {
     // Every reader of one of these must know all of its variants.
     let closed = [
         "Delivery",
@@ -157,8 +157,8 @@ fn the_enums_of_an_embedder_can_grow() {
                 if let Some(name) = line.strip_prefix("pub enum ").map(word)
                     && exported.contains(&name)
                 {
-                    let may_be = is_open || closed.contains(&name.as_str());
-                    assert!(may_be, "{package}/{}: `{name}`", path.display());
+                    let is_allowed = is_open || closed.contains(&name.as_str());
+                    assert!(is_allowed, "{package}/{}: `{name}`", path.display());
                     count += 1;
                 }
                 is_open = line == "#[non_exhaustive]" || is_open && line.starts_with('#');
@@ -170,28 +170,28 @@ fn the_enums_of_an_embedder_can_grow() {
 
 /// Their `Debug` output is for people, because a program prints it if its `main` returns the error.
 #[test]
-fn the_errors_of_an_embedder_say_what_is_wrong_and_what_to_do() {
+fn public_errors_have_readable_debug_output() {
     let errors = exported().into_iter().filter_map(|name| {
         let name = name.rsplit("::").next()?.to_owned();
         name.ends_with("Error").then_some(name)
     });
     let errors: BTreeSet<String> = errors.collect();
-    let mut told = BTreeSet::new();
+    let mut readable = BTreeSet::new();
     for package in PACKAGES {
         for (_, code) in sources(package) {
             for list in code.split("debug_as_text! {").skip(1) {
                 let list = list.split('}').next().unwrap_or_default();
-                told.extend(list.split(';').map(|entry| word(entry.trim())));
+                readable.extend(list.split(';').map(|entry| word(entry.trim())));
             }
         }
     }
     // This error has nothing but its text.
-    told.insert("HandlerError".to_owned());
+    readable.insert("HandlerError".to_owned());
     // No function returns these errors. They are causes of others.
-    told.extend(["CertificateError", "NameError", "PemError"].map(str::to_owned));
+    readable.extend(["CertificateError", "NameError", "PemError"].map(str::to_owned));
     assert!(errors.len() > 12, "{errors:?}");
-    let silent: Vec<_> = errors.difference(&told).collect();
-    assert!(silent.is_empty(), "{silent:?}");
+    let missing: Vec<_> = errors.difference(&readable).collect();
+    assert!(missing.is_empty(), "{missing:?}");
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn only_dev_dependencies_enable_fault_injection() {
 
 /// Otherwise, a program could compile in debug builds and fail to compile in release builds.
 #[test]
-fn no_item_depends_on_the_profile() {
+fn no_item_depends_on_debug_assertions() {
     for package in PACKAGES.into_iter().chain(["phalanx"]) {
         for (path, code) in sources(package) {
             let path = path.display();
@@ -224,7 +224,7 @@ fn no_item_depends_on_the_profile() {
 }
 
 #[test]
-fn the_reader_of_code_sees_every_form() {
+fn import_scanner_ignores_comments_and_tests() {
     let source = "use crate::{swim::Swim, wire::{frame, hash}};\nlet x = crate::time::Timestamp::ZERO;\n\
                   // crate::cli\n/// [`crate::admin`]\nimpl<T: Ord> Held<T> {\n    fn a(&self) {}\n    pub(crate) const fn b() {}\n}\n\
                   impl Clone for Held<u8> {\n    fn clone(&self) {}\n}\n\

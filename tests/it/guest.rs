@@ -7,17 +7,17 @@ use std::thread;
 use std::time::Duration;
 
 use phalanx::testing::{self, DevCertificates};
-use phalanx::{Event, EventStream, Node, NodeEvent};
+use phalanx::{Event, EventStream, Node, StreamItem};
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::support::{Process, now};
+use crate::support::{ChildProcess, now};
 
 /// This is longer than any step takes, including the build of an example.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 async fn until_joined(events: &mut EventStream) {
     let joined = |event| matches!(event, Event::MemberJoined(_)).then_some(());
@@ -39,23 +39,23 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
     let found = async {
         loop {
             let event = events.next().await.expect("the node runs");
-            if let NodeEvent::Happened(event) = event
+            if let StreamItem::Event(event) = event
                 && let Some(found) = wanted(event)
             {
                 return found;
             }
         }
     };
-    let found = tokio::time::timeout(PATIENCE, found).await;
+    let found = tokio::time::timeout(TIMEOUT, found).await;
     found.expect("it happens soon")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_is_told_to_end_leaves_at_once() {
+async fn member_example_leaves_on_signal() {
     let directory = TempDir::new().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
     let watcher = Node::builder().member_id("watcher").bind("127.0.0.1:0");
-    let watcher = watcher.tls(certificates.trust_options("watcher").unwrap());
+    let watcher = watcher.tls(certificates.tls_config("watcher").unwrap());
     let watcher = watcher.start().await.unwrap();
     let mut events = watcher.events();
     for signal in ["TERM", "INT"] {
@@ -66,30 +66,30 @@ async fn a_program_that_is_told_to_end_leaves_at_once() {
         let mut command = example("member", directory.path());
         let contact = watcher.addr().to_string();
         command.args(["--", signal, "127.0.0.1:0", &contact]);
-        let mut member = Process::spawn(signal, &mut command, directory.path());
+        let mut member = ChildProcess::spawn(signal, &mut command, directory.path());
         until_joined(&mut events).await;
         while member.stdout().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         member.signal(signal);
         assert!(has_left(&mut events).await, "{signal}");
-        assert!(member.wait(PATIENCE).success(), "{signal}");
+        assert!(member.wait(TIMEOUT).success(), "{signal}");
     }
 }
 
 /// A program forgets to leave. It drops its last handle before the runtime, or after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_runtime_that_ends_says_goodbye_for_its_nodes() {
+async fn node_leaves_when_runtime_shuts_down() {
     let watcher = testing::node("watcher").start().await.unwrap();
     let mut events = watcher.events();
     for is_dropped_first in [true, false] {
         for runtime in [Runtime::new, current_thread] {
-            let (contact, (end, until_told)) = (watcher.addr(), oneshot::channel());
+            let (contact, (end, stop_signal)) = (watcher.addr(), oneshot::channel());
             let program = thread::spawn(move || {
                 let runtime = runtime().unwrap();
                 let node = testing::node("program").contact_point(contact);
                 let node = runtime.block_on(node.start()).unwrap();
-                runtime.block_on(until_told).unwrap();
+                runtime.block_on(stop_signal).unwrap();
                 let kept = (!is_dropped_first).then_some(node);
                 drop(runtime);
                 kept
@@ -109,10 +109,14 @@ fn current_thread() -> std::io::Result<Runtime> {
 
 /// The default of a process can be set only once, so each case needs a process of its own.
 #[test]
-fn nodes_leave_the_tls_of_the_program_alone() {
+fn node_keeps_default_crypto_provider_unchanged() {
     for host in ["none", "own"] {
         let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", "guest::a_program_with_tls"])
+            .args([
+                "--ignored",
+                "--exact",
+                "guest::crypto_provider_is_unchanged_in_child_process",
+            ])
             .env("PROVIDER", host)
             .output()
             .unwrap();
@@ -123,7 +127,7 @@ fn nodes_leave_the_tls_of_the_program_alone() {
 
 #[tokio::test]
 #[ignore = "another test runs it, in a process of its own"]
-async fn a_program_with_tls() {
+async fn crypto_provider_is_unchanged_in_child_process() {
     let own = std::env::var("PROVIDER").unwrap() == "own";
     if own {
         // A program does this if its `main` first calls `install_default`.

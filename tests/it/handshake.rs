@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::{fs, thread};
 
 use phalanx_simulation::{
-    CertificateAuthority, NetworkOptions, NodeCertificate, TlsFlights, Validity,
+    CertValidity, CertificateAuthority, NetworkOptions, NodeCertificate, TlsFlights,
 };
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
@@ -18,38 +18,38 @@ use rustls::{ClientConnection, ServerConnection};
 const TOLERANCE_PERCENT: usize = 2;
 
 /// A stream that counts the bytes of each flight and records their direction.
-struct Counted {
+struct CountingStream {
     stream: TcpStream,
-    flights: Vec<(Way, usize)>,
+    flights: Vec<(Direction, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Direction {
     In,
     Out,
 }
 
-impl Counted {
-    fn count(&mut self, way: Way, len: usize) {
+impl CountingStream {
+    fn count(&mut self, direction: Direction, len: usize) {
         match self.flights.last_mut() {
-            Some((last, total)) if *last == way => *total += len,
-            _ => self.flights.push((way, len)),
+            Some((last, total)) if *last == direction => *total += len,
+            _ => self.flights.push((direction, len)),
         }
     }
 }
 
-impl Read for Counted {
+impl Read for CountingStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.stream.read(buffer)?;
-        self.count(Way::In, len);
+        self.count(Direction::In, len);
         Ok(len)
     }
 }
 
-impl Write for Counted {
+impl Write for CountingStream {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let len = self.stream.write(buffer)?;
-        self.count(Way::Out, len);
+        self.count(Direction::Out, len);
         Ok(len)
     }
 
@@ -59,10 +59,10 @@ impl Write for Counted {
 }
 
 /// Returns the flights of a handshake between two nodes with this trust, as the dialer sees them.
-fn flights(trust: &Trust) -> Vec<(Way, usize)> {
+fn flights(trust: &TlsContext) -> Vec<(Direction, usize)> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let (server_config, _verdict) = trust.accepting();
+    let (server_config, _verdict) = trust.server_config();
     let server = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut connection = ServerConnection::new(server_config).unwrap();
@@ -71,10 +71,10 @@ fn flights(trust: &Trust) -> Vec<(Way, usize)> {
         }
         stream
     });
-    let (client_config, _verdict) = trust.dialling(&[]);
+    let (client_config, _verdict) = trust.client_config(&[]);
     let name = ServerName::IpAddress(addr.ip().into());
     let mut connection = ClientConnection::new(Arc::clone(&client_config), name).unwrap();
-    let mut counted = Counted {
+    let mut counted = CountingStream {
         stream: TcpStream::connect(addr).unwrap(),
         flights: Vec::new(),
     };
@@ -86,11 +86,11 @@ fn flights(trust: &Trust) -> Vec<(Way, usize)> {
 }
 
 #[test]
-fn simulated_handshakes_have_the_flights_and_sizes_of_real_ones() {
+fn simulated_handshake_sizes_match_real_tls() {
     let now = NetworkOptions::default().start;
-    let validity = Validity::lasting(now, std::time::Duration::from_secs(3_600));
-    let mut authority = CertificateAuthority::new(1, "red", validity);
-    let ed25519 = authority.issue("a", validity, &["10.0.0.1"]);
+    let validity = CertValidity::lasting(now, std::time::Duration::from_secs(3_600));
+    let mut ca = CertificateAuthority::new(1, "red", validity);
+    let ed25519 = ca.issue("a", validity, &["10.0.0.1"]);
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/simulation/fixtures");
     let read = |name| fs::read_to_string(fixtures.join(name)).unwrap();
     let rsa = NodeCertificate {
@@ -101,15 +101,19 @@ fn simulated_handshakes_have_the_flights_and_sizes_of_real_ones() {
         let trust = certificate.load(None, now).unwrap();
         let model = TlsFlights::of(&trust);
         let expected = [
-            (Way::Out, model.client_hello),
-            (Way::In, model.server),
-            (Way::Out, model.client_finished),
+            (Direction::Out, model.client_hello),
+            (Direction::In, model.server),
+            (Direction::Out, model.client_finished),
         ];
         let real = flights(&trust);
         println!("{name}: real {real:?}, model {expected:?}");
-        let ways =
-            |flights: &[(Way, usize)]| flights.iter().map(|(way, _)| *way).collect::<Vec<_>>();
-        assert_eq!(ways(&real), ways(&expected), "{name}");
+        let directions = |flights: &[(Direction, usize)]| {
+            flights
+                .iter()
+                .map(|(direction, _)| *direction)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(directions(&real), directions(&expected), "{name}");
         for ((_, real), (_, model)) in real.iter().zip(&expected) {
             let off = real.abs_diff(*model);
             assert!(

@@ -9,30 +9,32 @@ mod swim;
 
 use std::time::Duration;
 
-use lifeguard::{Cell, Counts, Parts, Setup, interval, threshold};
+use lifeguard::{
+    AnomalyPattern, IntervalCounts, LifeguardFeatures, LifeguardSetup, interval, threshold,
+};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-fn setup(parts: Parts) -> Setup {
-    Setup {
-        parts,
+fn setup(features: LifeguardFeatures) -> LifeguardSetup {
+    LifeguardSetup {
+        features,
         service_time: MILLISECOND / 10,
-        at_once: false,
+        eager_gossip: false,
     }
 }
 
 #[ignore = "it takes a minute of processor time"]
 #[test]
-fn lifeguard_spares_19_of_20_that_swim_declares_dead_for_no_more_messages() {
-    let cell = Cell {
+fn lifeguard_cuts_false_positives_by_95_percent() {
+    let pattern = AnomalyPattern {
         anomalous: 16,
         blocked: 2_048 * MILLISECOND,
         normal: 4 * MILLISECOND,
     };
-    let [swim, lifeguard] =
-        [Parts::SWIM, Parts::LIFEGUARD].map(|parts| interval(setup(parts), cell, 1));
+    let [swim, lifeguard] = [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD]
+        .map(|features| interval(setup(features), pattern, 1));
     println!("figure Lifeguard, C 16, D 2,048 ms, I 4 ms: {swim:?} without, {lifeguard:?} with");
-    let Counts {
+    let IntervalCounts {
         false_positives,
         messages,
         ..
@@ -44,13 +46,14 @@ fn lifeguard_spares_19_of_20_that_swim_declares_dead_for_no_more_messages() {
 
 #[ignore = "it takes a minute of processor time"]
 #[test]
-fn lifeguard_finds_the_dead_as_soon_as_swim() {
-    let [swim, lifeguard] = [Parts::SWIM, Parts::LIFEGUARD].map(|parts| {
-        let mut first = threshold(setup(parts), 16, 60_000 * MILLISECOND, 1).first;
-        first.sort_unstable();
-        assert_eq!(first.len(), 16);
-        first[8].as_secs_f64()
-    });
+fn lifeguard_detects_failures_as_fast_as_swim() {
+    let [swim, lifeguard] =
+        [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD].map(|features| {
+            let mut first = threshold(setup(features), 16, 60_000 * MILLISECOND, 1).first;
+            first.sort_unstable();
+            assert_eq!(first.len(), 16);
+            first[8].as_secs_f64()
+        });
     println!(
         "figure first detection of 16 of 128, median: {swim:.2} s without Lifeguard, {lifeguard:.2} s with"
     );
@@ -58,7 +61,7 @@ fn lifeguard_finds_the_dead_as_soon_as_swim() {
 }
 
 #[test]
-fn each_member_sends_two_datagrams_a_period_however_many_there_are() {
+fn message_load_is_independent_of_cluster_size() {
     for members in [8, 56] {
         let load = swim::load(members, 50);
         assert!((load - 2.0).abs() <= 0.04, "{members} members: {load}");
@@ -67,7 +70,7 @@ fn each_member_sends_two_datagrams_a_period_however_many_there_are() {
 
 #[ignore = "it takes a minute of processor time"]
 #[test]
-fn suspicions_last_as_long_as_swim_says_and_crashes_are_found_in_e_over_e_less_1_periods() {
+fn detection_times_match_swim_paper() {
     let mut periods = Vec::new();
     for (members, seeds, expected) in [(19, 4, 9), (20, 4, 12), (54, 1, 15)] {
         assert_eq!(swim::suspicion_periods(members), expected);
@@ -94,7 +97,7 @@ fn suspicions_last_as_long_as_swim_says_and_crashes_are_found_in_e_over_e_less_1
 
 #[ignore = "it takes a minute of processor time"]
 #[test]
-fn live_members_fail_as_many_probes_as_swims_formula_says() {
+fn probe_failure_rate_matches_swim_formula() {
     for relays in [1, 3] {
         let (failed, expected) = (
             swim::false_detections(10, relays, 1_000),
@@ -108,7 +111,7 @@ fn live_members_fail_as_many_probes_as_swims_formula_says() {
 }
 
 #[test]
-fn under_loss_suspicion_keeps_the_group_together() {
+fn suspicion_keeps_members_alive_under_packet_loss() {
     let with = swim::group_under_loss(swim::PERIOD * swim::suspicion_periods(17), 1);
     let without = swim::group_under_loss(MILLISECOND, 1);
     println!(

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_node::transport::door::{self, Secured};
-use phalanx_node::transport::tcp::{self, Listener, SocketOptions};
-use phalanx_node::transport::{LinkError, Security};
-use phalanx_trust::{ALPN, Trust, TrustPem};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::door::{self, SecuredStream};
+use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
+use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_trust::{ALPN, TlsContext, TlsPem};
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,35 +21,35 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::certificates::handshake::BelievesAnybody;
+use crate::certificates::handshake::AcceptAnyServerCert;
 use crate::support::now;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// A node that requires it refuses other nodes, as listener and as dialer, and the other end reads
 /// the code. A node that does not require it reports the key exchange that was agreed.
 #[tokio::test]
-async fn a_classical_key_exchange_is_refused_where_policy_demands_it() {
-    let site = Site::new();
+async fn require_post_quantum_rejects_classical_key_exchange() {
+    let fixture = KeyExchangeFixture::new();
     let classical = kx_group::X25519;
     for required in [false, true] {
-        let (listened, heard) = site.listen(required, classical).await;
-        let (dialled, told) = site.dial(required, classical).await;
-        for (outcome, word) in [(listened, heard), (dialled, told)] {
+        let (listened, dialer_read) = fixture.listen(required, classical).await;
+        let (dialed, listener_read) = fixture.dial(required, classical).await;
+        for (outcome, received) in [(listened, dialer_read), (dialed, listener_read)] {
             match (required, outcome) {
                 (true, Err(error)) => {
-                    assert_eq!(error.code, Code::PostQuantumRequired);
+                    assert_eq!(error.code, RefusalCode::PostQuantumRequired);
                     let text = error.source.unwrap().to_string();
                     assert!(
                         text.contains("X25519") && text.contains("requirePostQuantum"),
                         "{text}"
                     );
                     let refused = Frame::Refused {
-                        code: Code::PostQuantumRequired,
+                        code: RefusalCode::PostQuantumRequired,
                         after_ms: 0,
                     };
-                    assert_eq!(word, refused.encode().unwrap());
+                    assert_eq!(received, refused.encode().unwrap());
                 }
                 (false, Ok(secured)) => {
                     let session = secured.session.unwrap();
@@ -63,11 +63,11 @@ async fn a_classical_key_exchange_is_refused_where_policy_demands_it() {
 }
 
 #[tokio::test]
-async fn a_hybrid_key_exchange_passes_and_is_named() {
-    let site = Site::new();
-    let (listened, _) = site.listen(true, kx_group::X25519MLKEM768).await;
-    let (dialled, _) = site.dial(true, kx_group::X25519MLKEM768).await;
-    for secured in [listened, dialled] {
+async fn hybrid_key_exchange_is_negotiated() {
+    let fixture = KeyExchangeFixture::new();
+    let (listened, _) = fixture.listen(true, kx_group::X25519MLKEM768).await;
+    let (dialed, _) = fixture.dial(true, kx_group::X25519MLKEM768).await;
+    for secured in [listened, dialed] {
         let session = secured.ok().unwrap().session.unwrap();
         assert_eq!(session.key_exchange(), "X25519MLKEM768");
         assert!(session.cipher_suite().starts_with("TLS13_"), "{session}");
@@ -76,65 +76,77 @@ async fn a_hybrid_key_exchange_passes_and_is_named() {
 }
 
 /// One self-signed certificate for a node and a peer. The key exchange of the peer can be chosen.
-struct Site {
+struct KeyExchangeFixture {
     chain: String,
     key: String,
     der: CertificateDer<'static>,
     key_der: PrivateKeyDer<'static>,
 }
 
-impl Site {
+impl KeyExchangeFixture {
     fn new() -> Self {
-        let made = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+        let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
         Self {
-            chain: made.cert.pem(),
-            key: made.signing_key.serialize_pem(),
-            der: made.cert.der().clone(),
-            key_der: PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap(),
+            chain: generated.cert.pem(),
+            key: generated.signing_key.serialize_pem(),
+            der: generated.cert.der().clone(),
+            key_der: PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap(),
         }
     }
 
-    fn security(&self, require_post_quantum: bool) -> Security {
-        let pem = TrustPem {
+    fn security(&self, require_post_quantum: bool) -> TransportSecurity {
+        let pem = TlsPem {
             certificate_chain: self.chain.as_bytes(),
             private_key: self.key.as_bytes(),
             require_post_quantum,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        Security::Tls(Trust::from_pem(&pem, now()).unwrap().0)
+        TransportSecurity::Tls(TlsContext::from_pem(&pem, now()).unwrap().0)
     }
 
     /// A node listens, and the peer dials. Returns the node's result, and the bytes that the peer
     /// has read.
-    async fn listen(&self, required: bool, group: Group) -> (Result<Secured, LinkError>, Vec<u8>) {
+    async fn listen(
+        &self,
+        required: bool,
+        group: KxGroup,
+    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
         let (listener, addr) = bind();
         let mut client = ClientConfig::builder_with_provider(provider(group))
             .with_protocol_versions(&[&TLS13])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(BelievesAnybody))
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert))
             .with_no_client_auth();
         client.alpn_protocols = vec![ALPN.to_vec()];
         let peer = async {
             let stream = TcpStream::connect(addr).await.unwrap();
             let connector = TlsConnector::from(Arc::new(client));
             let mut stream = connector.connect(LOOPBACK.into(), stream).await.unwrap();
-            let mut word = Vec::new();
+            let mut received = Vec::new();
             // The node sends nothing unless it refuses the peer.
-            let _ = timeout(Duration::from_millis(100), stream.read_to_end(&mut word)).await;
-            word
+            let _ = timeout(
+                Duration::from_millis(100),
+                stream.read_to_end(&mut received),
+            )
+            .await;
+            received
         };
         let security = self.security(required);
         let node = async {
             let accepted = listener.accept().await.unwrap();
-            let answer = door::answer(accepted.stream, &security, PATIENCE).await;
-            answer.map_err(Option::unwrap)
+            let result = door::accept(accepted.stream, &security, TIMEOUT).await;
+            result.map_err(Option::unwrap)
         };
         tokio::join!(node, peer)
     }
 
     /// Like `listen`, but the node dials and the peer listens.
-    async fn dial(&self, required: bool, group: Group) -> (Result<Secured, LinkError>, Vec<u8>) {
+    async fn dial(
+        &self,
+        required: bool,
+        group: KxGroup,
+    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
         let (listener, addr) = bind();
         let mut server = ServerConfig::builder_with_provider(provider(group))
             .with_protocol_versions(&[&TLS13])
@@ -147,27 +159,31 @@ impl Site {
             let stream = listener.accept().await.unwrap().stream;
             let acceptor = TlsAcceptor::from(Arc::new(server));
             let mut stream = acceptor.accept(stream).await.unwrap();
-            let mut word = Vec::new();
-            let _ = timeout(Duration::from_millis(100), stream.read_to_end(&mut word)).await;
-            word
+            let mut received = Vec::new();
+            let _ = timeout(
+                Duration::from_millis(100),
+                stream.read_to_end(&mut received),
+            )
+            .await;
+            received
         };
         let security = self.security(required);
         let options = SocketOptions::default();
-        let node = door::dial(addr.into(), &options, &security, PATIENCE);
+        let node = door::dial(addr.into(), &options, &security, TIMEOUT);
         tokio::join!(node, peer)
     }
 }
 
-type Group = &'static dyn SupportedKxGroup;
+type KxGroup = &'static dyn SupportedKxGroup;
 
-fn bind() -> (Listener, SocketAddr) {
+fn bind() -> (ClusterListener, SocketAddr) {
     let options = SocketOptions::default();
     let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
     let addr = listener.local_addr().unwrap();
     (listener, addr)
 }
 
-fn provider(group: Group) -> Arc<CryptoProvider> {
+fn provider(group: KxGroup) -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: vec![group],
         ..aws_lc_rs::default_provider()

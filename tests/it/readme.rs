@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::support::browser::{Browser, keep};
+use crate::support::browser::{HeadlessBrowser, save_screenshot};
 
 fn readme() -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md")).unwrap()
@@ -19,8 +19,8 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
 }
 
 #[test]
-fn a_browser_shows_its_simulated_partition() {
-    let Some(browser) = Browser::find() else {
+fn browser_renders_readme_simulation_report() {
+    let Some(browser) = HeadlessBrowser::find() else {
         return;
     };
     let dir = TempDir::new().unwrap();
@@ -35,5 +35,5 @@ fn a_browser_shows_its_simulated_partition() {
     let page = dir.path().join("pages/halves-1.html");
     assert!(browser.dump(&page, "").contains(r#"class="pass">PASS<"#));
     // The picture ends below the lane of the last node.
-    keep("simulation", &browser.picture(&page, 580));
+    save_screenshot("simulation", &browser.screenshot(&page, 580));
 }

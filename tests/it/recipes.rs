@@ -9,21 +9,21 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use phalanx_trust::{AnchorOrigin, PeerRole, Trust, TrustOptions};
+use phalanx_trust::{AnchorOrigin, PeerRole, TlsConfig, TlsContext};
 use tempfile::TempDir;
 
 use crate::support::{is_installed, now};
 
 /// The files that the instructions create, in a directory that exists as long as this.
-pub(crate) struct Recipe {
+pub(crate) struct OpensslRecipe {
     directory: TempDir,
     /// The nodes in the order of the walk-through.
-    pub(crate) nodes: Vec<NodeFiles>,
+    pub(crate) nodes: Vec<NodeCertFiles>,
 }
 
 /// The files of one node.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeFiles {
+pub(crate) struct NodeCertFiles {
     /// `certificateChainPath`.
     pub(crate) chain: PathBuf,
     /// `privateKeyPath`.
@@ -38,14 +38,14 @@ const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
 /// The place of the root certificate in the second instructions.
 #[cfg(feature = "daemon")]
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Root {
+pub(crate) enum RootLocation {
     /// After the node's own certificate, in one file.
     InChainFile,
     /// In a separate file.
     Separate,
 }
 
-impl Recipe {
+impl OpensslRecipe {
     /// Creates the nodes A, B and C, each with a chain file, as in Zeebe's documentation.
     ///
     /// Prints a note and returns `None` if openssl is not installed.
@@ -68,7 +68,7 @@ impl Recipe {
     ///
     /// Prints a note and returns `None` if openssl is not installed.
     #[cfg(feature = "daemon")]
-    pub(crate) fn leader_and_worker(root: Root) -> Option<Self> {
+    pub(crate) fn leader_and_worker(root: RootLocation) -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in LEADER_AND_WORKER.lines().filter(|line| !line.is_empty()) {
             recipe.run(command, "");
@@ -76,12 +76,14 @@ impl Recipe {
         for name in ["leader", "worker"] {
             let key = format!("{name}.key");
             match root {
-                Root::InChainFile => {
+                RootLocation::InChainFile => {
                     let chain = format!("{name}-chain.pem");
                     recipe.run(&format!("cat {name}.pem root.pem > {chain}"), "");
                     recipe.node(&chain, &key, None);
                 }
-                Root::Separate => recipe.node(&format!("{name}.pem"), &key, Some("root.pem")),
+                RootLocation::Separate => {
+                    recipe.node(&format!("{name}.pem"), &key, Some("root.pem"))
+                }
             }
         }
         Some(recipe)
@@ -124,7 +126,7 @@ impl Recipe {
 
     fn node(&mut self, chain: &str, key: &str, trusted: Option<&str>) {
         let file = |name: &str| self.directory().join(name);
-        let files = NodeFiles {
+        let files = NodeCertFiles {
             chain: file(chain),
             key: file(key),
             trusted: trusted.map(file),
@@ -133,20 +135,20 @@ impl Recipe {
     }
 }
 
-impl NodeFiles {
+impl NodeCertFiles {
     /// Returns these files as options of the library.
-    pub(crate) fn options(&self) -> TrustOptions {
-        TrustOptions {
+    pub(crate) fn options(&self) -> TlsConfig {
+        TlsConfig {
             certificate_chain: self.chain.clone(),
             private_key: self.key.clone(),
             trusted_certificates: self.trusted.clone(),
             contact_hosts: vec!["127.0.0.1".to_owned()],
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         }
     }
 
-    fn load(&self) -> Trust {
-        let (trust, warnings) = Trust::load(&self.options(), now()).unwrap();
+    fn load(&self) -> TlsContext {
+        let (trust, warnings) = TlsContext::load(&self.options(), now()).unwrap();
         assert_eq!(warnings, []);
         trust
     }
@@ -183,20 +185,20 @@ openssl x509 -req -in worker.csr -CA root.pem -CAkey root.key -CAcreateserial -o
 
 /// The commands run as written, and every question is answered with Enter.
 #[test]
-fn chain_files_with_default_answers_make_nodes_that_believe_each_other() {
-    let Some(recipe) = Recipe::chain_files() else {
+fn openssl_recipe_nodes_trust_each_other() {
+    let Some(recipe) = OpensslRecipe::chain_files() else {
         return;
     };
     let nodes = load_all(&recipe);
     assert_eq!(nodes[0].subject(), nodes[1].subject(), "one name for all");
-    all_believe_each_other(&nodes, AnchorOrigin::ChainFile);
-    let Some(other) = Recipe::chain_files() else {
+    assert_mutual_trust(&nodes, AnchorOrigin::ChainFile);
+    let Some(other) = OpensslRecipe::chain_files() else {
         return;
     };
-    let stranger = load_all(&other).swap_remove(1);
-    assert_eq!(stranger.subject(), nodes[1].subject());
+    let untrusted = load_all(&other).swap_remove(1);
+    assert_eq!(untrusted.subject(), nodes[1].subject());
     for node in &nodes {
-        let verdict = node.verify_peer(stranger.chain(), PeerRole::Server, now());
+        let verdict = node.verify_peer(untrusted.chain(), PeerRole::Server, now());
         assert_eq!(verdict.unwrap_err().reason(), "bad-signature");
     }
 }
@@ -204,31 +206,31 @@ fn chain_files_with_default_answers_make_nodes_that_believe_each_other() {
 /// All nodes share one self-signed certificate from `openssl req -x509`. This file is also a
 /// complete chain file.
 #[test]
-fn one_certificate_for_all_is_enough() {
-    let Some(recipe) = Recipe::new() else {
+fn shared_self_signed_certificate_is_trusted() {
+    let Some(recipe) = OpensslRecipe::new() else {
         return;
     };
     recipe.run(
         "openssl req -x509 -newkey rsa:2048 -nodes -days 365 -keyout shared.key -out shared.pem",
         ENTER,
     );
-    let shared = NodeFiles {
+    let shared = NodeCertFiles {
         chain: recipe.directory().join("shared.pem"),
         key: recipe.directory().join("shared.key"),
         trusted: None,
     };
-    all_believe_each_other(&[shared.load(), shared.load()], AnchorOrigin::ChainFile);
+    assert_mutual_trust(&[shared.load(), shared.load()], AnchorOrigin::ChainFile);
 }
 
-fn load_all(recipe: &Recipe) -> Vec<Trust> {
+fn load_all(recipe: &OpensslRecipe) -> Vec<TlsContext> {
     for node in &recipe.nodes {
         let pem = fs::read_to_string(&node.chain).unwrap();
         assert!(pem.starts_with("-----BEGIN CERTIFICATE-----"), "{pem}");
     }
-    recipe.nodes.iter().map(NodeFiles::load).collect()
+    recipe.nodes.iter().map(NodeCertFiles::load).collect()
 }
 
-fn all_believe_each_other(nodes: &[Trust], origin: AnchorOrigin) {
+fn assert_mutual_trust(nodes: &[TlsContext], origin: AnchorOrigin) {
     for (one, node) in nodes.iter().enumerate() {
         for (other, peer) in nodes.iter().enumerate() {
             if one == other {

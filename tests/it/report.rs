@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use phalanx_simulation::report::{Story, page};
-use phalanx_simulation::{Detail, Network, NetworkOptions, Rule};
+use phalanx_simulation::report::{ReportMeta, page};
+use phalanx_simulation::{FaultRule, Network, NetworkOptions, TranscriptDetail};
 use tempfile::TempDir;
 
-use super::support::browser::Browser;
+use super::support::browser::HeadlessBrowser;
 
 /// Runs five nodes for 60 s. Two are cut off from 5 s to 35 s, and one crashes at 45 s.
-fn halves() -> Network {
+fn partitioned_run() -> Network {
     let options = NetworkOptions {
-        detail: Detail::Packets,
+        detail: TranscriptDetail::Packets,
         ..NetworkOptions::default()
     };
     let mut network = Network::new(options, 3);
@@ -24,35 +24,35 @@ fn halves() -> Network {
     };
     network.start_all();
     run(&mut network, 5);
-    let cut = network.impose(Rule::partition(&[&nodes[..3], &nodes[3..]]));
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[..3], &nodes[3..]]));
     run(&mut network, 30);
-    network.lift(cut);
+    network.remove_rule(cut);
     run(&mut network, 10);
     network.crash(nodes[1]);
     run(&mut network, 15);
     network
 }
 
-fn written(dir: &Path) -> PathBuf {
-    let story = Story {
+fn write_report(dir: &Path) -> PathBuf {
+    let meta = ReportMeta {
         title: "two of five are cut off",
-        about: "And one crashes <later>.",
-        replay: "phalanx simulate cut-off.yaml --seeds 3",
+        description: "And one crashes <later>.",
+        replay_command: "phalanx simulate cut-off.yaml --seeds 3",
         duration: Duration::from_secs(60),
-        ..Story::default()
+        ..ReportMeta::default()
     };
     let file = dir.join("report.html");
-    std::fs::write(&file, page(halves().transcript(), &story)).unwrap();
+    std::fs::write(&file, page(partitioned_run().transcript(), &meta)).unwrap();
     file
 }
 
 #[test]
-fn a_browser_draws_a_lane_for_each_node_the_fault_and_the_curve() {
-    let Some(browser) = Browser::find() else {
+fn browser_renders_simulation_report_timeline() {
+    let Some(browser) = HeadlessBrowser::find() else {
         return;
     };
     let dir = TempDir::new().unwrap();
-    let file = written(dir.path());
+    let file = write_report(dir.path());
     let drawn = browser.dump(&file, "");
     for expected in [
         r#"data-drawn="yes""#,
@@ -79,14 +79,14 @@ fn a_browser_draws_a_lane_for_each_node_the_fault_and_the_curve() {
         "messages are drawn on demand"
     );
 
-    let picture = browser.picture(&file, 900);
+    let picture = browser.screenshot(&file, 900);
     assert!(picture.starts_with(b"\x89PNG"));
     // The picture of an empty page with this size has about 6 kB.
     assert!(picture.len() > 20_000, "{} bytes", picture.len());
 }
 
 /// A scenario with three nodes that expects the third one to be dead, although it has no fault.
-const DISAPPOINTED: &str = "\
+const FAILING_SCENARIO: &str = "\
 version: 1
 name: disappointed
 about: Nothing happens, and yet n3 is expected to be seen dead.
@@ -99,10 +99,10 @@ expect:
 ";
 
 #[test]
-fn a_failed_run_names_its_page_and_the_page_says_what_was_expected() {
+fn failed_run_report_shows_violated_expectation() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("disappointed.yaml");
-    std::fs::write(&file, DISAPPOINTED).unwrap();
+    std::fs::write(&file, FAILING_SCENARIO).unwrap();
     let reports = dir.path().join("not/there/yet");
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .current_dir(&dir)
@@ -117,7 +117,7 @@ fn a_failed_run_names_its_page_and_the_page_says_what_was_expected() {
         stderr.contains(&format!("see the page: {}", report.display())),
         "{stderr}"
     );
-    let Some(browser) = Browser::find() else {
+    let Some(browser) = HeadlessBrowser::find() else {
         return;
     };
     let drawn = browser.dump(&report, "");
@@ -139,10 +139,10 @@ fn a_failed_run_names_its_page_and_the_page_says_what_was_expected() {
 }
 
 #[test]
-fn a_directory_for_pages_that_cannot_be_made_is_named() {
+fn unwritable_report_directory_is_usage_error() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("disappointed.yaml");
-    std::fs::write(&file, DISAPPOINTED).unwrap();
+    std::fs::write(&file, FAILING_SCENARIO).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")
         .args([&file, Path::new("--report"), &file])

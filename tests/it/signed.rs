@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
-use phalanx_gossip::member::{IntroductionTag, MemberState};
+use phalanx_gossip::member::{IdentityDigest, MemberState};
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::update::{SIGNATURE_LEN, encode_record};
-use phalanx_protocol::membership::Params;
+use phalanx_protocol::membership::SwimConfig;
 use phalanx_simulation::{
-    Change, Effect, Loss, Network, NetworkOptions, NodeId, Rule, plain_options,
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
 };
 
-use crate::figures::{STEP, figure, longest_death, millis, secs, shared_trust};
+use crate::figures::{
+    POLL_INTERVAL, longest_death, millis, print_figure, secs, shared_tls_context,
+};
 
 /// Returns `count` nodes with TLS. None of them runs yet.
 fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
-    let trust = shared_trust(network.now());
+    let trust = shared_tls_context(network.now());
     let contact = plain_options(0).local.advertised;
     let nodes = (0..count)
         .map(|number| {
@@ -31,7 +33,7 @@ fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
 fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let (mut network, nodes) = nodes(count, seed);
     network.start_all();
-    let formed = network.run_until(secs(60), STEP, Network::views_are_complete);
+    let formed = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
     assert!(
         formed.unwrap().is_some(),
         "seed {seed}: {}",
@@ -48,7 +50,7 @@ fn mass_join(count: u32) -> Duration {
         network.start(*node);
         network.run_for(secs(1) / count).unwrap();
     }
-    let known = network.run_until(secs(60), STEP, Network::views_are_complete);
+    let known = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
     let known = known
         .unwrap()
         .expect("everybody knows everybody within a minute");
@@ -59,11 +61,11 @@ fn mass_join(count: u32) -> Duration {
         (verified + records.verified, fetched + records.fetched)
     });
     let pairs = u64::from(count) * u64::from(count - 1);
-    figure(
+    print_figure(
         &format!("TLS, {count} nodes join within 1 s, all pairs known after"),
         millis(&[known]),
     );
-    figure(
+    print_figure(
         &format!(
             "TLS, {count} nodes: records verified and introductions fetched, of {pairs} pairs"
         ),
@@ -73,7 +75,7 @@ fn mass_join(count: u32) -> Duration {
 }
 
 #[test]
-fn a_hundred_nodes_with_tls_join_at_once_and_all_know_all_within_15_s() {
+fn hundred_tls_nodes_converge_within_15s() {
     assert!(mass_join(100) <= secs(15));
 }
 
@@ -81,55 +83,58 @@ fn a_hundred_nodes_with_tls_join_at_once_and_all_know_all_within_15_s() {
 /// introduction and the signature of every other one.
 #[test]
 #[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored a_thousand"]
-fn a_thousand_nodes_with_tls_join_at_once_and_all_know_all_within_15_s() {
+fn thousand_tls_nodes_converge_within_15s() {
     assert!(mass_join(1_000) <= secs(15));
 }
 
 #[test]
-fn with_tls_a_partition_of_ten_minutes_heals_within_15_s_and_nobody_doubts_its_own_side() {
+fn long_tls_partition_heals_within_15s() {
     let (mut network, nodes) = formed(60, 1);
     let (left, right) = nodes.split_at(30);
     let before = network.transcript().entries().len();
-    let cut = network.impose(Rule::partition(&[left, right]));
+    let cut = network.add_rule(FaultRule::partition(&[left, right]));
     network.run_for(secs(600)).unwrap();
-    network.lift(cut);
-    let whole = network.run_until(secs(120), STEP, Network::views_are_complete);
-    let whole = whole.unwrap().expect("whole within two minutes");
-    figure(
+    network.remove_rule(cut);
+    let heal_time = network.run_until(secs(120), POLL_INTERVAL, Network::views_are_complete);
+    let heal_time = heal_time.unwrap().expect("whole within two minutes");
+    print_figure(
         "TLS, halves of 60, cut for 10 min, whole after",
-        millis(&[whole]),
+        millis(&[heal_time]),
     );
-    assert!(whole <= secs(15));
+    assert!(heal_time <= secs(15));
     network.run_for(secs(30)).unwrap();
     let is_left = |node: NodeId| node.index() < 30;
-    let own = |change: &&Change| is_left(change.observer) == is_left(change.subject);
-    let mut doubts = network.transcript().changes_since(before).filter(own);
+    let own = |change: &&StateChange| is_left(change.observer) == is_left(change.subject);
+    let mut same_side = network.transcript().changes_since(before).filter(own);
     assert_eq!(
-        doubts.find(|change| change.to.state != MemberState::Alive),
+        same_side.find(|change| change.to.state != MemberState::Alive),
         None
     );
 }
 
 #[test]
-fn with_tls_and_20_percent_loss_nobody_stays_dead_longer_than_a_refutation_takes() {
+fn false_deaths_under_loss_are_refuted_quickly() {
     let (mut network, _) = formed(60, 1);
-    let loss = network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(20))));
+    let loss = network.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(20)),
+    ));
     network.run_for(secs(300)).unwrap();
     let longest = longest_death(&network);
-    figure(
+    print_figure(
         "TLS, 20 % loss for 300 s, 60 nodes: longest death",
         millis(&[longest]),
     );
     assert!(longest <= secs(5));
-    network.lift(loss);
-    let complete = network.run_until(secs(15), STEP, Network::views_are_complete);
+    network.remove_rule(loss);
+    let complete = network.run_until(secs(15), POLL_INTERVAL, Network::views_are_complete);
     assert!(complete.unwrap().is_some());
 }
 
 /// Gossip and syncs repeat known updates over and over. A node verifies the signature of an update
 /// only while the update is new.
 #[test]
-fn a_known_update_is_never_verified_twice() {
+fn known_update_is_never_verified_twice() {
     let (mut network, nodes) = formed(30, 1);
     let counted = |network: &Network| {
         let stats = nodes
@@ -152,7 +157,7 @@ fn a_known_update_is_never_verified_twice() {
     );
     network.run_for(secs(120)).unwrap();
     let (since, more) = counted(&network);
-    figure(
+    print_figure(
         "TLS, 30 nodes: records verified as they join, and in the two minutes after",
         format!("{verified}, {}", since - verified),
     );
@@ -162,7 +167,7 @@ fn a_known_update_is_never_verified_twice() {
 
 /// The figures are for a record with an id of four digits and an IPv4 address.
 #[test]
-fn a_signed_record_takes_so_many_bytes_and_so_many_fit_a_datagram() {
+fn datagram_fits_eight_signed_records() {
     let (network, nodes) = formed(1, 1);
     let mut record = network
         .membership(nodes[0])
@@ -171,19 +176,19 @@ fn a_signed_record_takes_so_many_bytes_and_so_many_fit_a_datagram() {
         .record()
         .clone();
     record.id = plain_options(1_234).local.id;
-    record.introduction = None;
+    record.identity = None;
     let plain = encode_record(&record, &[]).len();
-    record.introduction = Some(IntroductionTag([0xff; 16]));
+    record.identity = Some(IdentityDigest([0xff; 16]));
     let signed = encode_record(&record, &[0xff; SIGNATURE_LEN]).len();
-    let len_max = Params::lan().datagram_len_max;
+    let len_max = SwimConfig::lan().datagram_len_max;
     // A message without fields takes one byte.
     let fit = |len: usize, tagged| (len_max - datagram::overhead("1234", "5678", tagged) - 1) / len;
     let updates = [fit(plain, false), fit(signed, true)];
-    figure(
+    print_figure(
         "bytes of a record, plain and signed",
         format!("{plain}, {signed}"),
     );
-    figure(
+    print_figure(
         "records in a datagram, plain and signed",
         format!("{updates:?}"),
     );

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use phalanx_simulation::scenario::Loaded;
+use phalanx_simulation::scenario::LoadedScenario;
 use serde_json::Value;
 use tempfile::TempDir;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A scenario with the name `planted` whose expectation cannot come true.
-const PLANTED: &str = "\
+const FAILING_SCENARIO: &str = "\
 version: 1
 name: planted
 about: A crash is expected to go unnoticed.
@@ -27,21 +27,21 @@ expect:
     - {never: {who: n4, as: dead}}
 ";
 
-struct Run {
+struct SimulateOutput {
     code: i32,
     stdout: String,
     stderr: String,
 }
 
 /// Runs `phalanx simulate` with these arguments in `dir`.
-fn simulate(dir: &Path, arguments: &[&str]) -> Run {
+fn simulate(dir: &Path, arguments: &[&str]) -> SimulateOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")
         .args(arguments)
         .current_dir(dir)
         .output()
         .unwrap();
-    Run {
+    SimulateOutput {
         code: output.status.code().unwrap(),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),
@@ -57,7 +57,7 @@ fn shipped(path: &str) -> String {
 }
 
 #[test]
-fn lines_of_json_are_the_same_for_any_number_of_threads() {
+fn simulate_output_is_independent_of_thread_count() {
     let dir = TempDir::new().unwrap();
     let files = [
         shipped("basics/bootstrap-3.yaml"),
@@ -105,9 +105,9 @@ fn lines_of_json_are_the_same_for_any_number_of_threads() {
 }
 
 #[test]
-fn what_fails_says_how_to_replay_it_and_leaves_a_smaller_scenario_that_fails() {
+fn failing_scenario_is_shrunk_and_replayable() {
     let dir = TempDir::new().unwrap();
-    fs::write(dir.path().join("planted.yaml"), PLANTED).unwrap();
+    fs::write(dir.path().join("planted.yaml"), FAILING_SCENARIO).unwrap();
     let run = simulate(dir.path(), &["planted.yaml", "--seeds", "2..3"]);
     assert_eq!(run.code, 1, "{}", run.stderr);
     assert!(
@@ -138,9 +138,9 @@ fn what_fails_says_how_to_replay_it_and_leaves_a_smaller_scenario_that_fails() {
 }
 
 #[test]
-fn a_scenario_that_is_none_is_exit_code_2_with_file_and_line() {
+fn invalid_scenario_error_has_file_and_line() {
     let dir = TempDir::new().unwrap();
-    let text = PLANTED.replace("crash: n4", "crsh: n4");
+    let text = FAILING_SCENARIO.replace("crash: n4", "crsh: n4");
     fs::write(dir.path().join("planted.yaml"), text).unwrap();
     for arguments in [&["planted.yaml"][..], &["planted.yaml", "--check"], &["."]] {
         let run = simulate(dir.path(), arguments);
@@ -166,11 +166,11 @@ fn a_scenario_that_is_none_is_exit_code_2_with_file_and_line() {
 }
 
 #[test]
-fn large_scenarios_run_on_their_first_seed_and_the_summary_says_so() {
+fn large_scenarios_run_one_seed_by_default() {
     let dir = TempDir::new().unwrap();
     fs::write(
         dir.path().join("planted.yaml"),
-        PLANTED
+        FAILING_SCENARIO
             .replace("cost: quick", "cost: large")
             .replace("as: dead", "as: left"),
     )
@@ -196,10 +196,10 @@ fn large_scenarios_run_on_their_first_seed_and_the_summary_says_so() {
 }
 
 #[test]
-fn every_scenario_is_valid_and_has_a_name_of_its_own() {
+fn shipped_scenarios_are_valid_and_uniquely_named() {
     let mut names = BTreeMap::new();
     for file in scenarios() {
-        let loaded = Loaded::load(&file).unwrap_or_else(|error| panic!("{error}"));
+        let loaded = LoadedScenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
         let earlier = names.insert(loaded.scenario.name.clone(), file.clone());
         assert_eq!(earlier, None, "{}", file.display());
         assert!(

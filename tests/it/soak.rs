@@ -14,10 +14,10 @@ use std::{env, fs};
 use bytes::Bytes;
 use cap::Cap;
 use phalanx::{
-    HandlerError, IncomingStream, MemberId, MessagingOptions, Messenger, Node, Request, testing,
+    HandlerError, IncomingStream, MemberId, MessagingConfig, Messenger, Node, Request, testing,
 };
 use phalanx_gossip::wire::hash::sha256;
-use phalanx_node::Operator;
+use phalanx_node::AdminHandle;
 use phalanx_node::transport::Transport;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
@@ -35,11 +35,11 @@ const MEMBERS: usize = 4;
 /// The number of tasks of each member that send.
 const WORKERS: usize = 8;
 /// The time that a request, a message or the opening of a stream may take.
-const DEADLINE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most time by which a time limit may be exceeded on a busy machine.
 const LATENESS_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for anything else. It allows for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// In this time, the process makes all allocations that happen only once.
 const WARM_UP: Duration = Duration::from_secs(10);
 /// The lengths of payloads: empty, in one segment, in many, and the longest that there may be.
@@ -57,70 +57,73 @@ const SUBJECTS: [&str; 8] = [
 
 #[ignore = "it takes more than a minute"]
 #[tokio::test(flavor = "multi_thread")]
-async fn all_work_ends_and_nothing_is_kept_while_members_are_killed() {
-    let seconds = number("PHALANX_SOAK_SECONDS").unwrap_or(60);
-    let seed = number("PHALANX_SOAK_SEED").unwrap_or_else(|| now().as_micros());
+async fn member_churn_leaks_no_memory_or_files() {
+    let seconds = env_number("PHALANX_SOAK_SECONDS").unwrap_or(60);
+    let seed = env_number("PHALANX_SOAK_SEED").unwrap_or_else(|| now().as_micros());
     println!("soak: PHALANX_SOAK_SECONDS={seconds} PHALANX_SOAK_SEED={seed}");
-    let mut site = Site::new(seed);
+    let mut cluster = SoakCluster::new(seed);
     for number in 1..=MEMBERS {
-        site.start(number).await;
+        cluster.start(number).await;
     }
     sleep(WARM_UP).await;
-    let before = site.level_at_rest(Level::MAX).await;
+    let before = cluster.usage_when_idle(ResourceUsage::MAX).await;
 
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut kills = 0;
     while Instant::now() < end {
-        let pause = site.rng.random_range(200..2_000);
+        let pause = cluster.rng.random_range(200..2_000);
         sleep(Duration::from_millis(pause)).await;
-        let victim = site.rng.random_range(1..=MEMBERS);
-        site.kill(victim).await;
-        site.start(victim).await;
+        let victim = cluster.rng.random_range(1..=MEMBERS);
+        cluster.kill(victim).await;
+        cluster.start(victim).await;
         kills += 1;
     }
-    let after = site.level_at_rest(before).await;
-    let ends = site.ends.lock().unwrap();
-    println!("soak: {kills} kills; {before:?} before, {after:?} after; {ends:#?}");
+    let after = cluster.usage_when_idle(before).await;
+    let outcomes = cluster.outcomes.lock().unwrap();
+    println!("soak: {kills} kills; {before:?} before, {after:?} after; {outcomes:#?}");
     for subject in ["echo", "slow", "news", "stream"] {
-        assert!(ends.contains_key(&format!("{subject}: done")), "{subject}");
+        assert!(
+            outcomes.contains_key(&format!("{subject}: done")),
+            "{subject}"
+        );
     }
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
     let number = text.parse();
     Some(number.unwrap_or_else(|_| panic!("{variable}={text} is no number")))
 }
 
 /// All members, and the results of all their operations.
-struct Site {
-    members: BTreeMap<usize, Member>,
+struct SoakCluster {
+    members: BTreeMap<usize, SoakMember>,
     rng: Pcg64,
-    is_resting: watch::Sender<bool>,
-    ends: Arc<Mutex<BTreeMap<String, u64>>>,
+    is_idle: watch::Sender<bool>,
+    outcomes: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
-struct Member {
+struct SoakMember {
     node: Node,
     is_killed: Arc<AtomicBool>,
     workers: JoinSet<()>,
 }
 
-impl Site {
+impl SoakCluster {
     fn new(seed: u64) -> Self {
         Self {
             members: BTreeMap::new(),
             rng: Pcg64::seed_from_u64(seed),
-            is_resting: watch::Sender::new(false),
-            ends: Arc::default(),
+            is_idle: watch::Sender::new(false),
+            outcomes: Arc::default(),
         }
     }
 
     /// Starts a member and its traffic. All members except the last one have QUIC.
     async fn start(&mut self, number: usize) {
-        let options = MessagingOptions {
+        let options = MessagingConfig {
             idle_timeout: Duration::from_secs(1),
-            ..MessagingOptions::default()
+            ..MessagingConfig::default()
         };
         let builder = testing::node(number)
             .messaging(options)
@@ -131,20 +134,20 @@ impl Site {
         let contacts = self.members.values().map(|member| member.node.addr());
         let builder = contacts.fold(builder, |builder, addr| builder.contact_point(addr));
         let node = builder.start().await.unwrap();
-        answer(&node.messenger());
+        register_handlers(&node.messenger());
         let is_killed = Arc::new(AtomicBool::new(false));
         let mut workers = JoinSet::new();
         for _ in 0..WORKERS {
-            let worker = Worker {
+            let worker = TrafficGenerator {
                 messenger: node.messenger(),
                 rng: Pcg64::seed_from_u64(self.rng.random()),
-                is_resting: self.is_resting.subscribe(),
+                is_idle: self.is_idle.subscribe(),
                 is_killed: Arc::clone(&is_killed),
-                ends: Arc::clone(&self.ends),
+                outcomes: Arc::clone(&self.outcomes),
             };
             workers.spawn(worker.run());
         }
-        let member = Member {
+        let member = SoakMember {
             node,
             is_killed,
             workers,
@@ -162,25 +165,25 @@ impl Site {
                 worker.unwrap();
             }
         };
-        timeout(PATIENCE, ended).await.expect("all work ends");
+        timeout(TIMEOUT, ended).await.expect("all work ends");
     }
 
-    /// Lets all members rest until they use no more than `most`. Returns their use at that time.
-    async fn level_at_rest(&mut self, most: Level) -> Level {
+    /// Lets all members rest until they use no more than `limit`. Returns their use at that time.
+    async fn usage_when_idle(&mut self, limit: ResourceUsage) -> ResourceUsage {
         let nodes: Vec<_> = self.members.values().map(|it| it.node.clone()).collect();
-        testing::until_all_know(&nodes).await;
-        self.is_resting.send_replace(true);
-        let end = Instant::now() + PATIENCE;
-        let level = loop {
-            let connections = |node| Operator::new(node).stats().messaging.connections;
+        testing::wait_converged(&nodes).await;
+        self.is_idle.send_replace(true);
+        let end = Instant::now() + TIMEOUT;
+        let usage = loop {
+            let connections = |node| AdminHandle::new(node).stats().messaging.connections;
             let open: usize = nodes.iter().map(connections).sum();
-            let level = Level::now();
-            if open == 0 && level.is_within(most) {
-                break level;
+            let usage = ResourceUsage::now();
+            if open == 0 && usage.is_within(limit) {
+                break usage;
             }
             assert!(
                 Instant::now() < end,
-                "{open} connections, {level:?}, and {most:?} before"
+                "{open} connections, {usage:?}, and {limit:?} before"
             );
             sleep(Duration::from_millis(100)).await;
         };
@@ -188,19 +191,19 @@ impl Site {
             let failed = member.workers.try_join_next();
             assert!(failed.is_none(), "{failed:?}");
         }
-        self.is_resting.send_replace(false);
-        level
+        self.is_idle.send_replace(false);
+        usage
     }
 }
 
 /// The resources that this process uses.
 #[derive(Clone, Copy, Debug)]
-struct Level {
+struct ResourceUsage {
     files: usize,
     allocated_kib: usize,
 }
 
-impl Level {
+impl ResourceUsage {
     const MAX: Self = Self {
         files: usize::MAX / 2,
         allocated_kib: usize::MAX / 2,
@@ -214,13 +217,13 @@ impl Level {
     }
 
     /// Links between members come and go, so each member may have one file more.
-    fn is_within(self, most: Self) -> bool {
-        self.files <= most.files + MEMBERS && self.allocated_kib <= most.allocated_kib + 1024
+    fn is_within(self, limit: Self) -> bool {
+        self.files <= limit.files + MEMBERS && self.allocated_kib <= limit.allocated_kib + 1024
     }
 }
 
 /// Answers the subjects that have a handler.
-fn answer(messenger: &Messenger) {
+fn register_handlers(messenger: &Messenger) {
     let echo = async |request: Request| Ok::<_, HandlerError>(request.into_payload());
     messenger.handle("echo", echo).forever();
     let slow = async |request: Request| {
@@ -248,19 +251,19 @@ fn answer(messenger: &Messenger) {
 }
 
 /// Sends messages, requests and streams, one after the other, until its member is killed.
-struct Worker {
+struct TrafficGenerator {
     messenger: Messenger,
     rng: Pcg64,
-    is_resting: watch::Receiver<bool>,
+    is_idle: watch::Receiver<bool>,
     is_killed: Arc<AtomicBool>,
-    ends: Arc<Mutex<BTreeMap<String, u64>>>,
+    outcomes: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
-impl Worker {
+impl TrafficGenerator {
     async fn run(mut self) {
         while !self.is_killed.load(Ordering::Relaxed) {
-            let has_rested = self.is_resting.wait_for(|is_resting| !is_resting);
-            if has_rested.await.is_err() {
+            let resumed = self.is_idle.wait_for(|is_idle| !is_idle);
+            if resumed.await.is_err() {
                 return;
             }
             let subject = SUBJECTS[self.rng.random_range(..SUBJECTS.len())];
@@ -269,11 +272,11 @@ impl Worker {
             self.rng.fill(&mut bytes[..]);
             let to = self.rng.random_range(1..=MEMBERS).to_string();
             let to = MemberId::new(&to).unwrap();
-            let sent = timeout(PATIENCE, self.send(&to, subject, bytes.into())).await;
+            let sent = timeout(TIMEOUT, self.send(&to, subject, bytes.into())).await;
             let ended = sent.unwrap_or_else(|_| panic!("{subject} with {len} bytes never ends"));
-            let end = ended.map_or_else(|error| error, |()| "done".to_owned());
-            let end = format!("{subject}: {end}");
-            *self.ends.lock().unwrap().entry(end).or_default() += 1;
+            let outcome = ended.map_or_else(|error| error, |()| "done".to_owned());
+            let outcome = format!("{subject}: {outcome}");
+            *self.outcomes.lock().unwrap().entry(outcome).or_default() += 1;
             let pause = self.rng.random_range(0..40);
             sleep(Duration::from_millis(pause)).await;
         }
@@ -286,22 +289,30 @@ impl Worker {
         }
         let (messenger, began) = (&self.messenger, Instant::now());
         let ended = if subject == "news" {
-            messenger.send_within(DEADLINE, to, subject, bytes).await
+            messenger
+                .send_with_timeout(REQUEST_TIMEOUT, to, subject, bytes)
+                .await
         } else {
-            let asked = messenger.request_within(DEADLINE, to, subject, bytes.clone());
-            asked.await.map(|reply| {
+            let request =
+                messenger.request_with_timeout(REQUEST_TIMEOUT, to, subject, bytes.clone());
+            request.await.map(|reply| {
                 assert!(["echo", "slow"].contains(&subject), "{subject} is answered");
                 assert!(reply == bytes, "{subject} returns other bytes");
             })
         };
         let took = began.elapsed();
-        assert!(took < DEADLINE + LATENESS_MAX, "{subject} takes {took:?}");
+        assert!(
+            took < REQUEST_TIMEOUT + LATENESS_MAX,
+            "{subject} takes {took:?}"
+        );
         ended.map_err(|error| error.name().to_owned())
     }
 
     async fn stream(&self, to: &MemberId, bytes: &[u8]) -> Result<(), String> {
         let text = |error: std::io::Error| error.kind().to_string();
-        let opened = self.messenger.open_stream_within(DEADLINE, to, "stream");
+        let opened = self
+            .messenger
+            .open_stream_with_timeout(REQUEST_TIMEOUT, to, "stream");
         let mut stream = opened.await.map_err(|error| error.name().to_owned())?;
         stream.write_all(bytes).await.map_err(text)?;
         stream.shutdown().await.map_err(text)?;

@@ -10,16 +10,18 @@ use std::time::Duration;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_LEN_MAX, Frame};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::LinkSecurity;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_node::transport::door::{self, Secured};
-use phalanx_node::transport::link::{self, GivenUp, LinkEvent, LinkHandle, RAW_LEN_MAX};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::door::{self, SecuredStream};
+use phalanx_node::transport::link::{
+    self, DetachedStream, HANDSHAKE_LEN_MAX, LinkEvent, LinkHandle,
+};
 use phalanx_node::transport::session::TlsSession;
 use phalanx_node::transport::sniff::UNEXPECTED_MESSAGE;
-use phalanx_node::transport::tcp::{self, BindError, Listener, SocketOptions};
-use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, Udp};
-use phalanx_node::transport::{LinkError, Security};
+use phalanx_node::transport::tcp::{self, BindError, ClusterListener, SocketOptions};
+use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
+use phalanx_node::transport::{LinkError, TransportSecurity};
 use phalanx_time::Timestamp;
-use phalanx_trust::{Trust, TrustPem};
+use phalanx_trust::{TlsContext, TlsPem};
 use rcgen::{CertifiedKey, KeyPair};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,12 +29,12 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::support::{PATIENCE, within};
+use crate::support::{TIMEOUT, with_timeout};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 #[tokio::test]
-async fn port_zero_finds_one_number_for_tcp_and_udp() {
+async fn port_zero_binds_same_tcp_and_udp_port() {
     let (listener, udp) = bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     assert_ne!(port, 0);
@@ -40,16 +42,16 @@ async fn port_zero_finds_one_number_for_tcp_and_udp() {
 }
 
 #[tokio::test]
-async fn without_udp_there_is_no_datagram_socket() {
+async fn disabled_udp_binds_no_udp_socket() {
     let options = SocketOptions::default();
     let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
     assert!(udp.is_none());
     // Another program can use this port for datagrams.
-    Udp::bind(listener.local_addr().unwrap(), &options).unwrap();
+    GossipSocket::bind(listener.local_addr().unwrap(), &options).unwrap();
 }
 
 #[tokio::test]
-async fn a_taken_port_is_named_with_its_protocol() {
+async fn bind_error_names_port_and_protocol() {
     let (listener, udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     let error = bind(&addr.to_string()).unwrap_err();
@@ -63,16 +65,16 @@ async fn a_taken_port_is_named_with_its_protocol() {
 }
 
 #[tokio::test]
-async fn configured_buffers_reach_the_sockets() {
+async fn socket_buffer_sizes_are_applied() {
     let options = SocketOptions {
         send_buffer: Some(20_000),
         receive_buffer: Some(30_000),
     };
     let (listener, _udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), true, &options).unwrap();
     let addr = listener.local_addr().unwrap();
-    let dialled = tcp::connect(addr, LOOPBACK, &options).await.unwrap();
+    let dialed = tcp::connect(addr, LOOPBACK, &options).await.unwrap();
     let accepted: Box<dyn Any> = listener.accept().await.unwrap().stream;
-    for stream in [&dialled, accepted.downcast_ref().unwrap()] {
+    for stream in [&dialed, accepted.downcast_ref().unwrap()] {
         let socket = socket2::SockRef::from(stream);
         // Linux doubles the values for its own bookkeeping.
         assert!((20_000..=40_000).contains(&socket.send_buffer_size().unwrap()));
@@ -82,7 +84,7 @@ async fn configured_buffers_reach_the_sockets() {
 }
 
 #[tokio::test]
-async fn ipv6_and_dual_stack_datagrams_come_from_plain_addresses() {
+async fn dual_stack_socket_reports_canonical_source_address() {
     for (bound, other) in [
         ("[::1]:0", "[::1]:0"),
         ("[::]:0", "127.0.0.1:0"),
@@ -93,15 +95,15 @@ async fn ipv6_and_dual_stack_datagrams_come_from_plain_addresses() {
             continue;
         };
         let udp = udp.unwrap();
-        let other = Udp::bind(other.parse().unwrap(), &SocketOptions::default()).unwrap();
+        let other = GossipSocket::bind(other.parse().unwrap(), &SocketOptions::default()).unwrap();
         let other_addr = other.local_addr().unwrap();
         let port = udp.local_addr().unwrap().port();
         other.send(SocketAddr::new(other_addr.ip(), port), b"there");
         let mut buffer = [0; 64];
-        let (from, len) = within(udp.receive(&mut buffer)).await;
+        let (from, len) = with_timeout(udp.receive(&mut buffer)).await;
         assert_eq!((from, &buffer[..len]), (other_addr, &b"there"[..]));
         udp.send(from, b"and back");
-        let (from, len) = within(other.receive(&mut buffer)).await;
+        let (from, len) = with_timeout(other.receive(&mut buffer)).await;
         assert_eq!(
             (from.port(), &buffer[..len]),
             (port, &b"and back"[..]),
@@ -112,23 +114,23 @@ async fn ipv6_and_dual_stack_datagrams_come_from_plain_addresses() {
 }
 
 #[tokio::test]
-async fn failing_sends_are_counted_and_stop_nothing() {
+async fn udp_send_error_is_counted_not_fatal() {
     let udp = bind("127.0.0.1:0").unwrap().1.unwrap();
     let too_long = vec![0; DATAGRAM_LEN_MAX + 1];
     udp.send(udp.local_addr().unwrap(), &too_long);
     assert_eq!(errors(&udp), 1);
     udp.send(udp.local_addr().unwrap(), b"still here");
     let mut buffer = [0; 16];
-    let (_, len) = within(udp.receive(&mut buffer)).await;
+    let (_, len) = with_timeout(udp.receive(&mut buffer)).await;
     assert_eq!(&buffer[..len], b"still here");
     assert!(udp.try_receive(&mut buffer).is_none());
 }
 
 #[tokio::test]
-async fn a_tls_node_answers_a_frame_with_the_fixed_refusal_and_nothing_else() {
-    let mut node = Node::new(Security::tls()).await;
+async fn tls_listener_refuses_plaintext_frame() {
+    let mut node = TestListener::new(TransportSecurity::tls()).await;
     let mut peer = node.dial_raw().await;
-    let verdict = node.answer();
+    let result = node.accept();
     // The frame is sent byte by byte, and it is longer than the node will ever read. The refusal
     // still arrives.
     let hello = Frame::Hello {
@@ -140,134 +142,137 @@ async fn a_tls_node_answers_a_frame_with_the_fixed_refusal_and_nothing_else() {
         peer.write_all(&[*byte]).await.unwrap();
     }
     peer.write_all(&bytes[4..]).await.unwrap();
-    let mut answer = Vec::new();
-    within(peer.read_to_end(&mut answer)).await.unwrap();
+    let mut response = Vec::new();
+    with_timeout(peer.read_to_end(&mut response)).await.unwrap();
     assert_eq!(
-        answer,
+        response,
         [b'P', b'H', 1, 2, 0, 0, 0, 6, 0, 1, 0, 0, 0, 0],
         "Refused(SecurityMismatch)"
     );
     drop(peer);
-    let (verdict, _node) = within(verdict).await;
-    assert_eq!(code(verdict), Some(Code::SecurityMismatch));
+    let (result, _node) = with_timeout(result).await;
+    assert_eq!(code(result), Some(RefusalCode::SecurityMismatch));
 }
 
 #[tokio::test]
-async fn a_plaintext_node_answers_tls_with_one_fatal_alert() {
-    let mut node = Node::new(Security::Plain).await;
+async fn plaintext_listener_sends_alert_to_tls_client() {
+    let mut node = TestListener::new(TransportSecurity::Plain).await;
     let mut peer = node.dial_raw().await;
-    let verdict = node.answer();
+    let result = node.accept();
     peer.write_all(&[0x16, 3, 1, 0, 200]).await.unwrap();
-    let mut answer = Vec::new();
-    within(peer.read_to_end(&mut answer)).await.unwrap();
-    assert_eq!(answer, UNEXPECTED_MESSAGE);
-    assert_eq!(answer, [0x15, 3, 3, 0, 2, 2, 10]);
+    let mut response = Vec::new();
+    with_timeout(peer.read_to_end(&mut response)).await.unwrap();
+    assert_eq!(response, UNEXPECTED_MESSAGE);
+    assert_eq!(response, [0x15, 3, 3, 0, 2, 2, 10]);
     drop(peer);
-    let (verdict, _node) = within(verdict).await;
-    assert_eq!(code(verdict), Some(Code::SecurityMismatch));
+    let (result, _node) = with_timeout(result).await;
+    assert_eq!(code(result), Some(RefusalCode::SecurityMismatch));
 }
 
 #[tokio::test]
-async fn neither_kind_of_node_answers_garbage() {
-    for security in [Security::Plain, Security::tls()] {
+async fn listener_does_not_respond_to_garbage() {
+    for security in [TransportSecurity::Plain, TransportSecurity::tls()] {
         for garbage in [&b"GET / HTTP/1.1\r\n"[..], &[0; 8], &[0x80, 0x2e, 1]] {
-            let mut node = Node::new(security.clone()).await;
+            let mut node = TestListener::new(security.clone()).await;
             let mut peer = node.dial_raw().await;
-            let verdict = node.answer();
+            let result = node.accept();
             peer.write_all(garbage).await.unwrap();
-            let (verdict, _node) = within(verdict).await;
-            assert_eq!(code(verdict), Some(Code::ProtocolViolation));
-            let mut answer = Vec::new();
+            let (result, _node) = with_timeout(result).await;
+            assert_eq!(code(result), Some(RefusalCode::ProtocolViolation));
+            let mut response = Vec::new();
             // A connection that is closed with unread bytes ends with a reset, which is an error
             // here, or with a normal end.
-            let _ = within(peer.read_to_end(&mut answer)).await;
-            assert!(answer.is_empty());
+            let _ = with_timeout(peer.read_to_end(&mut response)).await;
+            assert!(response.is_empty());
         }
     }
-    let mut node = Node::new(Security::tls()).await;
+    let mut node = TestListener::new(TransportSecurity::tls()).await;
     let mut post = node.dial_raw().await;
-    let verdict = node.answer();
+    let result = node.accept();
     post.write_all(b"POST / HTTP/1.1\r\n").await.unwrap();
-    let mut answer = Vec::new();
-    let _ = within(post.read_to_end(&mut answer)).await;
-    assert!(answer.is_empty(), "P alone is not the magic");
-    assert_eq!(code(within(verdict).await.0), Some(Code::ProtocolViolation));
+    let mut response = Vec::new();
+    let _ = with_timeout(post.read_to_end(&mut response)).await;
+    assert!(response.is_empty(), "P alone is not the magic");
+    assert_eq!(
+        code(with_timeout(result).await.0),
+        Some(RefusalCode::ProtocolViolation)
+    );
 }
 
 #[tokio::test]
-async fn a_port_check_is_no_refusal() {
-    let mut node = Node::new(Security::tls()).await;
+async fn empty_connection_is_not_counted_as_refusal() {
+    let mut node = TestListener::new(TransportSecurity::tls()).await;
     drop(node.dial_raw().await);
-    let (verdict, _node) = within(node.answer()).await;
-    assert_eq!(code(verdict), None);
+    let (result, _node) = with_timeout(node.accept()).await;
+    assert_eq!(code(result), None);
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_cut_at_the_deadline() {
-    for (security, words) in [
-        (Security::Plain, b"".as_slice()),
-        (Security::tls(), b""),
-        (Security::tls(), &[0x16, 3, 1]),
-        (Security::tls(), b"P"),
+async fn handshake_with_silent_dialer_times_out() {
+    for (security, bytes) in [
+        (TransportSecurity::Plain, b"".as_slice()),
+        (TransportSecurity::tls(), b""),
+        (TransportSecurity::tls(), &[0x16, 3, 1]),
+        (TransportSecurity::tls(), b"P"),
     ] {
-        let mut node = Node::new(security).await;
-        node.deadline = Duration::from_millis(50);
+        let mut node = TestListener::new(security).await;
+        node.timeout = Duration::from_millis(50);
         let mut peer = node.dial_raw().await;
-        let verdict = node.answer();
-        peer.write_all(words).await.unwrap();
-        let mut answer = Vec::new();
-        let _ = within(peer.read_to_end(&mut answer)).await;
-        assert!(answer.is_empty(), "after {words:?}");
+        let result = node.accept();
+        peer.write_all(bytes).await.unwrap();
+        let mut response = Vec::new();
+        let _ = with_timeout(peer.read_to_end(&mut response)).await;
+        assert!(response.is_empty(), "after {bytes:?}");
         assert_eq!(
-            code(within(verdict).await.0),
-            Some(Code::HandshakeTimeout),
-            "after {words:?}"
+            code(with_timeout(result).await.0),
+            Some(RefusalCode::HandshakeTimeout),
+            "after {bytes:?}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_silent_listener_is_given_up_at_the_deadline() {
+async fn handshake_with_silent_listener_times_out() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let (options, security) = (SocketOptions::default(), Security::tls());
-    let deadline = Duration::from_millis(50);
-    let dialled = door::dial(addr.into(), &options, &security, deadline);
-    let error = within(dialled).await.err().unwrap();
-    assert_eq!(error.code, Code::HandshakeTimeout);
+    let (options, security) = (SocketOptions::default(), TransportSecurity::tls());
+    let timeout = Duration::from_millis(50);
+    let dialed = door::dial(addr.into(), &options, &security, timeout);
+    let error = with_timeout(dialed).await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::HandshakeTimeout);
 }
 
 #[tokio::test]
-async fn nobody_listening_is_unreachable() {
+async fn dial_to_closed_port_is_unreachable() {
     let addr = bind("127.0.0.1:0").unwrap().0.local_addr().unwrap();
-    let error = dial(addr, &Security::Plain).await.err().unwrap();
-    assert_eq!(error.code, Code::Unreachable);
+    let error = dial(addr, &TransportSecurity::Plain).await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::Unreachable);
     assert!(error.source.is_some(), "the detail is ours to log");
 }
 
 #[tokio::test]
-async fn a_tls_dialer_knows_a_plaintext_node_by_its_alert() {
-    let node = Node::new(Security::Plain).await;
+async fn tls_dialer_detects_plaintext_listener_by_alert() {
+    let node = TestListener::new(TransportSecurity::Plain).await;
     let addr = node.addr();
-    let verdict = node.answer();
-    let error = dial(addr, &Security::tls()).await.err().unwrap();
-    assert_eq!(error.code, Code::SecurityMismatch);
+    let result = node.accept();
+    let error = dial(addr, &TransportSecurity::tls()).await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::SecurityMismatch);
     assert_eq!(
-        code(within(verdict).await.0),
-        Some(Code::SecurityMismatch),
+        code(with_timeout(result).await.0),
+        Some(RefusalCode::SecurityMismatch),
         "both sides say the same"
     );
 }
 
 #[tokio::test]
-async fn a_tls_dialer_knows_a_plaintext_node_by_its_frames() {
+async fn tls_dialer_detects_plaintext_listener_by_frame() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let security = Security::tls();
-    let dialled = tokio::spawn(async move { dial(addr, &security).await });
+    let security = TransportSecurity::tls();
+    let dialed = tokio::spawn(async move { dial(addr, &security).await });
     let mut accepted = listener.accept().await.unwrap();
     let frame = Frame::Refused {
-        code: Code::Busy,
+        code: RefusalCode::Busy,
         after_ms: 0,
     };
     accepted
@@ -275,17 +280,17 @@ async fn a_tls_dialer_knows_a_plaintext_node_by_its_frames() {
         .write_all(&frame.encode().unwrap())
         .await
         .unwrap();
-    let error = within(dialled).await.unwrap().err().unwrap();
-    assert_eq!(error.code, Code::SecurityMismatch);
+    let error = with_timeout(dialed).await.unwrap().err().unwrap();
+    assert_eq!(error.code, RefusalCode::SecurityMismatch);
 }
 
 #[tokio::test]
-async fn a_plaintext_dialer_reads_the_refusal_of_a_tls_node() {
-    let node = Node::new(Security::tls()).await;
+async fn plaintext_dialer_reads_refusal_from_tls_listener() {
+    let node = TestListener::new(TransportSecurity::tls()).await;
     let addr = node.addr();
-    let verdict = node.answer();
-    let dialled = dial(addr, &Security::Plain).await.unwrap();
-    let mut link = Link::open(dialled);
+    let result = node.accept();
+    let dialed = dial(addr, &TransportSecurity::Plain).await.unwrap();
+    let mut link = TestLink::open(dialed);
     link.handle
         .send(&Frame::Hello {
             hello: vec![1, 2, 3],
@@ -293,17 +298,20 @@ async fn a_plaintext_dialer_reads_the_refusal_of_a_tls_node() {
         })
         .unwrap();
     let refused = Frame::Refused {
-        code: Code::SecurityMismatch,
+        code: RefusalCode::SecurityMismatch,
         after_ms: 0,
     };
     assert_eq!(link.frame().await, refused);
     drop(link);
-    assert_eq!(code(within(verdict).await.0), Some(Code::SecurityMismatch));
+    assert_eq!(
+        code(with_timeout(result).await.0),
+        Some(RefusalCode::SecurityMismatch)
+    );
 }
 
 #[tokio::test]
-async fn both_ends_of_a_tls_link_share_the_exporter_and_frames_pass() {
-    let (mut one, mut two) = Link::pair(&Security::tls()).await;
+async fn tls_peers_derive_same_exporter() {
+    let (mut one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
     let (
         LinkSecurity::Tls {
             exporter,
@@ -333,28 +341,31 @@ async fn both_ends_of_a_tls_link_share_the_exporter_and_frames_pass() {
         two.handle.send(&frame).unwrap();
         assert_eq!(one.frame().await, frame);
     }
-    let (three, _four) = Link::pair(&Security::tls()).await;
+    let (three, _four) = TestLink::pair(&TransportSecurity::tls()).await;
     assert_ne!(one.channel, three.channel, "bound to one connection");
     drop(two);
     assert!(matches!(one.event().await, LinkEvent::Closed(_)));
 }
 
 #[tokio::test]
-async fn an_end_that_offers_no_application_protocol_is_refused() {
-    let Security::Tls(trust) = Security::tls() else {
+async fn peer_without_alpn_is_refused() {
+    let TransportSecurity::Tls(trust) = TransportSecurity::tls() else {
         unreachable!("it is TLS");
     };
-    let mut client = ClientConfig::clone(&trust.dialling(&[]).0);
+    let mut client = ClientConfig::clone(&trust.client_config(&[]).0);
     client.alpn_protocols.clear();
-    let node = Node::new(Security::tls()).await;
+    let node = TestListener::new(TransportSecurity::tls()).await;
     let stream = TcpStream::connect(node.addr()).await.unwrap();
-    let verdict = node.answer();
+    let result = node.accept();
     let name = LOOPBACK.into();
-    let dialled = TlsConnector::from(Arc::new(client)).connect(name, stream);
-    let _stream = within(dialled).await.unwrap();
-    assert_eq!(code(within(verdict).await.0), Some(Code::ProtocolMismatch));
+    let dialed = TlsConnector::from(Arc::new(client)).connect(name, stream);
+    let _stream = with_timeout(dialed).await.unwrap();
+    assert_eq!(
+        code(with_timeout(result).await.0),
+        Some(RefusalCode::ProtocolMismatch)
+    );
 
-    let mut server = ServerConfig::clone(&trust.accepting().0);
+    let mut server = ServerConfig::clone(&trust.server_config().0);
     server.alpn_protocols.clear();
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
@@ -362,16 +373,16 @@ async fn an_end_that_offers_no_application_protocol_is_refused() {
         let stream = listener.accept().await.unwrap().stream;
         TlsAcceptor::from(Arc::new(server)).accept(stream).await
     });
-    let error = dial(addr, &Security::tls()).await.err().unwrap();
-    assert_eq!(error.code, Code::ProtocolMismatch);
+    let error = dial(addr, &TransportSecurity::tls()).await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::ProtocolMismatch);
     accepted.abort();
 }
 
 #[tokio::test]
-async fn frames_split_over_many_segments_come_out_whole() {
-    let (mut link, mut peer) = Link::with_raw_peer().await;
+async fn link_reassembles_fragmented_frames() {
+    let (mut link, mut peer) = TestLink::with_raw_peer().await;
     let frames = [
-        Frame::WantIntroduction,
+        Frame::WantIdentity,
         Frame::Probe { probe: 1, view: 2 },
         Frame::Body(vec![9; 300]),
     ];
@@ -388,41 +399,41 @@ async fn frames_split_over_many_segments_come_out_whole() {
 }
 
 #[tokio::test]
-async fn an_oversize_header_ends_the_link_with_a_refusal() {
-    let (mut link, mut peer) = Link::with_raw_peer().await;
-    let mut header = Frame::WantIntroduction.encode().unwrap();
+async fn oversized_frame_header_closes_link() {
+    let (mut link, mut peer) = TestLink::with_raw_peer().await;
+    let mut header = Frame::WantIdentity.encode().unwrap();
     let len = u32::try_from(FRAME_LEN_MAX + 1).unwrap();
     header[4..8].copy_from_slice(&len.to_be_bytes());
     peer.write_all(&header).await.unwrap();
-    assert_eq!(link.closed().await.code, Code::ProtocolViolation);
-    let mut answer = Vec::new();
-    peer.read_to_end(&mut answer).await.unwrap();
+    assert_eq!(link.closed().await.code, RefusalCode::ProtocolViolation);
+    let mut response = Vec::new();
+    peer.read_to_end(&mut response).await.unwrap();
     let refused = Frame::Refused {
-        code: Code::ProtocolViolation,
+        code: RefusalCode::ProtocolViolation,
         after_ms: 0,
     };
-    assert_eq!(answer, refused.encode().unwrap());
+    assert_eq!(response, refused.encode().unwrap());
 }
 
 #[tokio::test]
-async fn an_unproven_peer_is_not_read_beyond_the_limit() {
+async fn link_limits_bytes_from_unauthenticated_peer() {
     let hello = Frame::Hello {
-        hello: vec![0; RAW_LEN_MAX - 2 * FRAME_HEADER_LEN],
+        hello: vec![0; HANDSHAKE_LEN_MAX - 2 * FRAME_HEADER_LEN],
         proof: Vec::new(),
     };
-    let more = Frame::Introduction(phalanx_gossip::wire::hello::Introduction {
-        fields: vec![0; FRAME_HEADER_LEN],
+    let more = Frame::Identity(phalanx_gossip::wire::hello::SignedIdentity {
+        claims: vec![0; FRAME_HEADER_LEN],
         chain: vec![vec![0]],
         scheme: 0,
         signature: Vec::new(),
     });
-    let (mut link, mut peer) = Link::with_raw_peer().await;
+    let (mut link, mut peer) = TestLink::with_raw_peer().await;
     peer.write_all(&hello.encode().unwrap()).await.unwrap();
     assert_eq!(link.frame().await, hello);
     peer.write_all(&more.encode().unwrap()).await.unwrap();
-    assert_eq!(link.closed().await.code, Code::ProtocolViolation);
+    assert_eq!(link.closed().await.code, RefusalCode::ProtocolViolation);
 
-    let (mut link, mut peer) = Link::with_raw_peer().await;
+    let (mut link, mut peer) = TestLink::with_raw_peer().await;
     peer.write_all(&hello.encode().unwrap()).await.unwrap();
     assert_eq!(link.frame().await, hello);
     link.handle.lift_limit();
@@ -431,60 +442,64 @@ async fn an_unproven_peer_is_not_read_beyond_the_limit() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_given_up_loses_nothing_that_came_behind_the_last_frame() {
-    for security in [Security::Plain, Security::tls()] {
-        let (dialer, mut listener) = Link::secured_pair(&security).await;
+async fn detached_stream_keeps_buffered_bytes() {
+    for security in [TransportSecurity::Plain, TransportSecurity::tls()] {
+        let (dialer, mut listener) = TestLink::secured_pair(&security).await;
         // The bytes after the last frame in the same write are not parsed as frames, and are not a
         // violation of the protocol.
-        let mut dialer = dialer.give_up().await;
-        let words = b"no frame at all, but something else";
-        let said = [&Frame::Ready.encode().unwrap()[..], words].concat();
-        dialer.stream.write_all(&said).await.unwrap();
+        let mut dialer = dialer.detach().await;
+        let bytes = b"no frame at all, but something else";
+        let sent = [&Frame::Ready.encode().unwrap()[..], bytes].concat();
+        dialer.stream.write_all(&sent).await.unwrap();
         dialer.stream.flush().await.unwrap();
         assert_eq!(listener.frame().await, Frame::Ready);
 
-        let mut listener = listener.give_up().await;
+        let mut listener = listener.detach().await;
         listener.stream.write_all(b"and back").await.unwrap();
         listener.stream.flush().await.unwrap();
-        let mut heard = listener.early;
-        let missing = words.len() - heard.len();
+        let mut received = listener.buffered;
+        let missing = bytes.len() - received.len();
         let mut rest = vec![0; missing];
-        within(listener.stream.read_exact(&mut rest)).await.unwrap();
-        heard.extend(rest);
-        assert_eq!(heard, words);
+        with_timeout(listener.stream.read_exact(&mut rest))
+            .await
+            .unwrap();
+        received.extend(rest);
+        assert_eq!(received, bytes);
         let mut back = [0; 8];
-        within(dialer.stream.read_exact(&mut back)).await.unwrap();
-        assert_eq!((&back, dialer.early), (b"and back", vec![]));
+        with_timeout(dialer.stream.read_exact(&mut back))
+            .await
+            .unwrap();
+        assert_eq!((&back, dialer.buffered), (b"and back", vec![]));
     }
 }
 
 #[tokio::test]
-async fn what_was_sent_goes_out_before_a_stream_is_given_up() {
-    let (dialer, mut listener) = Link::secured_pair(&Security::Plain).await;
+async fn link_flushes_frames_before_detaching() {
+    let (dialer, mut listener) = TestLink::secured_pair(&TransportSecurity::Plain).await;
     let frame = Frame::Body(vec![7; 1_000]);
     for _ in 0..1_000 {
         dialer.handle.send(&frame).unwrap();
     }
     listener.handle.lift_limit();
-    let given_up = tokio::spawn(dialer.give_up());
+    let detached = tokio::spawn(dialer.detach());
     for _ in 0..1_000 {
         assert_eq!(listener.frame().await, frame);
     }
-    within(given_up).await.unwrap();
+    with_timeout(detached).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_link_that_has_ended_cannot_be_given_up() {
-    let (mut link, peer) = Link::with_raw_peer().await;
+async fn closed_link_cannot_be_detached() {
+    let (mut link, peer) = TestLink::with_raw_peer().await;
     drop(peer);
     link.closed().await;
-    within(link.task).await.unwrap();
-    assert!(within(link.handle.give_up()).await.is_err());
+    with_timeout(link.task).await.unwrap();
+    assert!(with_timeout(link.handle.detach()).await.is_err());
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_read_overflows_its_queue_and_is_cut() {
-    let (link, peer) = Link::with_raw_peer().await;
+async fn send_queue_overflow_closes_link() {
+    let (link, peer) = TestLink::with_raw_peer().await;
     let frame = Frame::Body(vec![0; 100_000]);
     let mut sent = 0;
     while link.handle.send(&frame).is_ok() {
@@ -493,72 +508,72 @@ async fn a_peer_that_does_not_read_overflows_its_queue_and_is_cut() {
     }
     assert!(sent * 100_000 <= link::QUEUE_LEN_MAX + 16 * 1024 * 1024);
     drop(link.handle);
-    within(link.task).await.unwrap();
+    with_timeout(link.task).await.unwrap();
     drop(peer);
 }
 
 #[tokio::test]
 async fn link_rejects_oversized_frame_without_sending() {
-    let (link, mut peer) = Link::with_raw_peer().await;
+    let (link, mut peer) = TestLink::with_raw_peer().await;
     let too_long = Frame::Body(vec![0; FRAME_LEN_MAX + 1]);
     let result = link.handle.send(&too_long);
-    assert!(matches!(result, Err(link::SendError::Encode(_))));
+    assert!(matches!(result, Err(link::LinkSendError::Encode(_))));
     drop(link.handle);
     let mut received = Vec::new();
-    within(peer.read_to_end(&mut received)).await.unwrap();
+    with_timeout(peer.read_to_end(&mut received)).await.unwrap();
     assert!(received.is_empty());
 }
 
 #[tokio::test]
-async fn a_dropped_handle_sends_what_was_queued_then_closes() {
-    let (link, mut peer) = Link::with_raw_peer().await;
+async fn dropped_link_handle_flushes_then_closes() {
+    let (link, mut peer) = TestLink::with_raw_peer().await;
     let page = Frame::Body(vec![5; 200_000]);
     let refused = Frame::Refused {
-        code: Code::Leaving,
+        code: RefusalCode::Leaving,
         after_ms: 0,
     };
     link.handle.send(&page).unwrap();
     link.handle.send(&refused).unwrap();
     drop(link.handle);
     let mut received = Vec::new();
-    within(peer.read_to_end(&mut received)).await.unwrap();
+    with_timeout(peer.read_to_end(&mut received)).await.unwrap();
     assert_eq!(
         received,
         [page.encode().unwrap(), refused.encode().unwrap()].concat()
     );
 }
 
-fn bind(addr: &str) -> Result<(Listener, Option<Udp>), BindError> {
+fn bind(addr: &str) -> Result<(ClusterListener, Option<GossipSocket>), BindError> {
     tcp::bind(addr.parse().unwrap(), true, &SocketOptions::default())
 }
 
-fn errors(udp: &Udp) -> u64 {
+fn errors(udp: &GossipSocket) -> u64 {
     udp.errors().load(Ordering::Relaxed)
 }
 
-async fn dial(addr: SocketAddr, security: &Security) -> Result<Secured, LinkError> {
+async fn dial(addr: SocketAddr, security: &TransportSecurity) -> Result<SecuredStream, LinkError> {
     let options = SocketOptions::default();
-    within(door::dial(addr.into(), &options, security, PATIENCE)).await
+    with_timeout(door::dial(addr.into(), &options, security, TIMEOUT)).await
 }
 
-fn code(verdict: Result<Secured, Option<LinkError>>) -> Option<Code> {
-    verdict.err().unwrap().map(|error| error.code)
+fn code(result: Result<SecuredStream, Option<LinkError>>) -> Option<RefusalCode> {
+    result.err().unwrap().map(|error| error.code)
 }
 
 /// The listening side of the `door`.
-struct Node {
-    listener: Listener,
-    security: Security,
-    deadline: Duration,
+struct TestListener {
+    listener: ClusterListener,
+    security: TransportSecurity,
+    timeout: Duration,
 }
 
-impl Node {
-    async fn new(security: Security) -> Self {
+impl TestListener {
+    async fn new(security: TransportSecurity) -> Self {
         let (listener, _udp) = bind("127.0.0.1:0").unwrap();
         Self {
             listener,
             security,
-            deadline: PATIENCE,
+            timeout: TIMEOUT,
         }
     }
 
@@ -573,18 +588,18 @@ impl Node {
     }
 
     /// Answers one connection in the background.
-    fn answer(self) -> impl Future<Output = (Result<Secured, Option<LinkError>>, Self)> {
+    fn accept(self) -> impl Future<Output = (Result<SecuredStream, Option<LinkError>>, Self)> {
         let task = tokio::spawn(async move {
             let accepted = self.listener.accept().await.unwrap();
-            let verdict = door::answer(accepted.stream, &self.security, self.deadline).await;
-            (verdict, self)
+            let result = door::accept(accepted.stream, &self.security, self.timeout).await;
+            (result, self)
         });
         async { task.await.unwrap() }
     }
 }
 
 /// One end of a link.
-struct Link {
+struct TestLink {
     handle: LinkHandle,
     events: mpsc::Receiver<((), LinkEvent)>,
     task: tokio::task::JoinHandle<()>,
@@ -592,14 +607,14 @@ struct Link {
     session: Option<TlsSession>,
 }
 
-impl Link {
+impl TestLink {
     fn open(
-        Secured {
+        SecuredStream {
             stream,
-            channel,
+            security,
             session,
             ..
-        }: Secured,
+        }: SecuredStream,
     ) -> Self {
         let (sender, events) = mpsc::channel(4);
         let (handle, task) = link::open(stream, (), sender);
@@ -607,34 +622,34 @@ impl Link {
             handle,
             events,
             task: tokio::spawn(task),
-            channel,
+            channel: security,
             session,
         }
     }
 
-    async fn pair(security: &Security) -> (Self, Self) {
-        let node = Node::new(security.clone()).await;
+    async fn pair(security: &TransportSecurity) -> (Self, Self) {
+        let node = TestListener::new(security.clone()).await;
         let addr = node.addr();
-        let accepted = node.answer();
-        let dialled = dial(addr, security).await.unwrap();
-        let accepted = within(accepted).await.0.ok().unwrap();
+        let accepted = node.accept();
+        let dialed = dial(addr, security).await.unwrap();
+        let accepted = with_timeout(accepted).await.0.ok().unwrap();
         assert_eq!(
-            dialled.correlation, accepted.correlation,
+            dialed.correlation, accepted.correlation,
             "one name for both"
         );
-        assert!(dialled.correlation.is_some());
-        (Self::open(dialled), Self::open(accepted))
+        assert!(dialed.correlation.is_some());
+        (Self::open(dialed), Self::open(accepted))
     }
 
     /// Like `pair`, but also for plaintext, where the `door` waits for the dialer's first byte.
-    async fn secured_pair(security: &Security) -> (Self, Self) {
-        if let Security::Tls(_) = security {
+    async fn secured_pair(security: &TransportSecurity) -> (Self, Self) {
+        if let TransportSecurity::Tls(_) = security {
             return Self::pair(security).await;
         }
         let (listener, peer) = Self::with_raw_peer().await;
-        let dialer = Self::open(Secured {
+        let dialer = Self::open(SecuredStream {
             stream: Box::new(peer),
-            channel: LinkSecurity::Plain,
+            security: LinkSecurity::Plain,
             peer: None,
             session: None,
             quic: None,
@@ -649,9 +664,9 @@ impl Link {
             .await
             .unwrap();
         peer.set_nodelay(true).unwrap();
-        let secured = Secured {
+        let secured = SecuredStream {
             stream: Box::new(listener.accept().await.unwrap().stream),
-            channel: LinkSecurity::Plain,
+            security: LinkSecurity::Plain,
             peer: None,
             session: None,
             quic: None,
@@ -660,14 +675,14 @@ impl Link {
         (Self::open(secured), peer)
     }
 
-    async fn give_up(self) -> GivenUp {
-        let given_up = within(self.handle.give_up()).await.unwrap();
-        within(self.task).await.unwrap();
-        given_up
+    async fn detach(self) -> DetachedStream {
+        let detached = with_timeout(self.handle.detach()).await.unwrap();
+        with_timeout(self.task).await.unwrap();
+        detached
     }
 
     async fn event(&mut self) -> LinkEvent {
-        within(self.events.recv()).await.unwrap().1
+        with_timeout(self.events.recv()).await.unwrap().1
     }
 
     async fn frame(&mut self) -> Frame {
@@ -685,21 +700,21 @@ impl Link {
     }
 }
 
-trait Tls {
+trait SecurityExt {
     fn tls() -> Self;
 }
 
-impl Tls for Security {
+impl SecurityExt for TransportSecurity {
     /// Returns TLS with one shared certificate, because these tests do not check trust.
     fn tls() -> Self {
         let CertifiedKey { cert, signing_key } = &*CERTIFICATE;
         let (chain, key) = (cert.pem(), signing_key.serialize_pem());
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        let loaded = Trust::from_pem(&pem, Timestamp::from_secs(2_000_000_000));
+        let loaded = TlsContext::from_pem(&pem, Timestamp::from_secs(2_000_000_000));
         Self::Tls(loaded.unwrap().0)
     }
 }

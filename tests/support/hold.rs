@@ -6,7 +6,7 @@ use std::{env, fs};
 
 /// Checks that `expected` is between the marks of `name` on a page. With `UPDATE_DOCS=1`, it is
 /// written there instead.
-pub(crate) fn hold(page: &str, name: &str, expected: &str) {
+pub(crate) fn assert_doc_table(page: &str, name: &str, expected: &str) {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = package.ancestors().map(|folder| folder.join(page));
     let Some(file) = files.find(|file| file.exists()) else {

@@ -9,8 +9,8 @@ use std::alloc::System;
 use std::time::Duration;
 
 use cap::Cap;
-use peers::site::{Site, Way, check_way, id};
-use peers::{Args, Failed};
+use peers::site::{BenchFixture, TransportMode, check_transport, id};
+use peers::{BenchArgs, BoxError};
 use phalanx::{HandlerError, Node, Request};
 
 #[global_allocator]
@@ -21,17 +21,21 @@ const NODES: usize = 21;
 const NODES_SHORT: usize = 5;
 /// The time in which the lowest value of allocated memory is searched. Short-lived memory does not
 /// count.
-const WATCHED: Duration = Duration::from_secs(3);
+const SAMPLING_TIME: Duration = Duration::from_secs(3);
 
 #[tokio::main]
-async fn main() -> Result<(), Failed> {
-    let args = Args::new();
-    let site = Site::new()?;
+async fn main() -> Result<(), BoxError> {
+    let args = BenchArgs::new();
+    let fixture = BenchFixture::new()?;
     let count = if args.is_short { NODES_SHORT } else { NODES };
-    for way in [Way::Plain, Way::Tls, Way::Quic] {
-        let name = format!("memory-{}", way.name());
+    for mode in [
+        TransportMode::Plain,
+        TransportMode::Tls,
+        TransportMode::Quic,
+    ] {
+        let name = format!("memory-{}", mode.name());
         if args.wants(&name) {
-            let bytes = bytes_per_end(&site, way, count).await?;
+            let bytes = bytes_per_end(&fixture, mode, count).await?;
             let connections = count * (count - 1) / 2;
             println!(
                 "{name:<14} {bytes:>7} bytes for an end of an idle connection, of {connections}"
@@ -41,8 +45,12 @@ async fn main() -> Result<(), Failed> {
     Ok(())
 }
 
-async fn bytes_per_end(site: &Site, way: Way, count: usize) -> Result<usize, Failed> {
-    let nodes = site.nodes(way, count).await?;
+async fn bytes_per_end(
+    fixture: &BenchFixture,
+    mode: TransportMode,
+    count: usize,
+) -> Result<usize, BoxError> {
+    let nodes = fixture.nodes(mode, count).await?;
     let handlers: Vec<_> = nodes
         .iter()
         .map(|node| {
@@ -50,15 +58,15 @@ async fn bytes_per_end(site: &Site, way: Way, count: usize) -> Result<usize, Fai
             node.messenger().handle("echo", echo)
         })
         .collect();
-    let before = settled().await;
-    for (here, node) in nodes.iter().enumerate() {
-        for there in here + 1..count {
-            let (messenger, there) = (node.messenger(), id(there + 1));
-            messenger.request(&there, "echo", "x").await?;
+    let before = min_allocated().await;
+    for (from, node) in nodes.iter().enumerate() {
+        for to in from + 1..count {
+            let (messenger, to) = (node.messenger(), id(to + 1));
+            messenger.request(&to, "echo", "x").await?;
         }
     }
-    check_way(&nodes[0], way)?;
-    let after = settled().await;
+    check_transport(&nodes[0], mode)?;
+    let after = min_allocated().await;
     let ends: usize = nodes.iter().map(connections).sum();
     drop(handlers);
     for node in nodes {
@@ -71,15 +79,15 @@ async fn bytes_per_end(site: &Site, way: Way, count: usize) -> Result<usize, Fai
 }
 
 fn connections(node: &Node) -> usize {
-    phalanx_node::Operator::new(node)
+    phalanx_node::AdminHandle::new(node)
         .stats()
         .messaging
         .connections
 }
 
 /// Returns the lowest value of allocated memory within some time.
-async fn settled() -> usize {
-    let until = tokio::time::Instant::now() + WATCHED;
+async fn min_allocated() -> usize {
+    let until = tokio::time::Instant::now() + SAMPLING_TIME;
     let mut least = usize::MAX;
     while tokio::time::Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,4 +1,4 @@
-//! [`Args`]: the chosen measures, and their length.
+//! [`BenchArgs`]: the chosen measures, and their length.
 
 use std::env;
 
@@ -9,13 +9,13 @@ const ROUNDS_SHORT: usize = 3;
 
 /// The arguments of the command line: names that select measures, and `--short`.
 #[derive(Clone, Debug)]
-pub struct Args {
+pub struct BenchArgs {
     names: Vec<String>,
     /// True if the run must only show that the benchmarks work.
     pub is_short: bool,
 }
 
-impl Args {
+impl BenchArgs {
     /// Returns the arguments of this process.
     #[must_use]
     pub fn new() -> Self {
@@ -46,7 +46,7 @@ impl Args {
     }
 }
 
-impl Default for Args {
+impl Default for BenchArgs {
     fn default() -> Self {
         Self::new()
     }

@@ -11,11 +11,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::Failed;
-use crate::site::{PEER_NAME, SUITE, Site, Way};
+use crate::BoxError;
+use crate::site::{BenchFixture, PEER_NAME, SUITE, TransportMode};
 
 /// Both ends of a connection. The dialer's end is the first one.
-pub type Ends = (Box<dyn Duplex>, Box<dyn Duplex>);
+pub type StreamEnds = (Box<dyn Duplex>, Box<dyn Duplex>);
 
 /// A stream that a task can read and write.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -27,17 +27,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 /// # Errors
 ///
 /// If the connection fails.
-pub async fn connect(site: &Site, way: Way) -> Result<Ends, Failed> {
-    match way {
-        Way::Plain => {
+pub async fn connect(fixture: &BenchFixture, mode: TransportMode) -> Result<StreamEnds, BoxError> {
+    match mode {
+        TransportMode::Plain => {
             let (dialer, listener) = tcp().await?;
             Ok((Box::new(dialer), Box::new(listener)))
         }
-        Way::Tls => {
-            let (dialer, listener) = tls(site, b"bare").await?;
+        TransportMode::Tls => {
+            let (dialer, listener) = tls(fixture, b"bare").await?;
             Ok((Box::new(dialer), Box::new(listener)))
         }
-        Way::Quic => quic(site).await,
+        TransportMode::Quic => quic(fixture).await,
     }
 }
 
@@ -47,17 +47,17 @@ pub async fn connect(site: &Site, way: Way) -> Result<Ends, Failed> {
 ///
 /// If the connection fails.
 pub async fn tls(
-    site: &Site,
+    fixture: &BenchFixture,
     alpn: &[u8],
 ) -> Result<
     (
         tokio_rustls::client::TlsStream<TcpStream>,
         tokio_rustls::server::TlsStream<TcpStream>,
     ),
-    Failed,
+    BoxError,
 > {
-    let connector = TlsConnector::from(Arc::new(site.client_config(alpn)?));
-    let acceptor = TlsAcceptor::from(Arc::new(site.server_config(alpn)?));
+    let connector = TlsConnector::from(Arc::new(fixture.client_config(alpn)?));
+    let acceptor = TlsAcceptor::from(Arc::new(fixture.server_config(alpn)?));
     let (dialer, listener) = tcp().await?;
     let name = ServerName::try_from(PEER_NAME)?;
     let (dialer, listener) =
@@ -70,7 +70,7 @@ pub async fn tls(
     }
 }
 
-async fn tcp() -> Result<(TcpStream, TcpStream), Failed> {
+async fn tcp() -> Result<(TcpStream, TcpStream), BoxError> {
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let (dialer, accepted) =
         tokio::try_join!(TcpStream::connect(socket.local_addr()?), socket.accept())?;
@@ -80,24 +80,24 @@ async fn tcp() -> Result<(TcpStream, TcpStream), Failed> {
 }
 
 /// Returns the first stream of a QUIC connection, which exists as long as the stream does.
-async fn quic(site: &Site) -> Result<Ends, Failed> {
-    let here = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+async fn quic(fixture: &BenchFixture) -> Result<StreamEnds, BoxError> {
+    let local_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let transport = Arc::new(quic_transport());
-    let tls = QuicServerConfig::try_from(site.server_config(b"bare")?)?;
+    let tls = QuicServerConfig::try_from(fixture.server_config(b"bare")?)?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(tls));
     server.transport_config(Arc::clone(&transport));
-    let listener = quinn::Endpoint::server(server, here)?;
-    let tls = QuicClientConfig::try_from(site.client_config(b"bare")?)?;
+    let listener = quinn::Endpoint::server(server, local_addr)?;
+    let tls = QuicClientConfig::try_from(fixture.client_config(b"bare")?)?;
     let mut client = quinn::ClientConfig::new(Arc::new(tls));
     client.transport_config(transport);
-    let dialer = quinn::Endpoint::client(here)?;
+    let dialer = quinn::Endpoint::client(local_addr)?;
     let connecting = dialer.connect_with(client, listener.local_addr()?, PEER_NAME)?;
     let accepting = async {
         let incoming = listener.accept().await.ok_or("the endpoint is closed")?;
-        Ok::<_, Failed>(incoming.await?)
+        Ok::<_, BoxError>(incoming.await?)
     };
-    let (dialled, accepted) = tokio::try_join!(async { Ok(connecting.await?) }, accepting)?;
-    let (mut send, recv) = dialled.open_bi().await?;
+    let (dialed, accepted) = tokio::try_join!(async { Ok(connecting.await?) }, accepting)?;
+    let (mut send, recv) = dialed.open_bi().await?;
     // The other end learns of a stream when its first byte arrives.
     send.write_all(&[0]).await?;
     let (other_send, mut other_recv) = accepted.accept_bi().await?;

@@ -12,8 +12,8 @@ pub mod bare;
 pub mod ratio;
 pub mod site;
 
-pub use args::Args;
+pub use args::BenchArgs;
 pub use bytes::Bytes;
 
 /// The reason why a measure failed.
-pub type Failed = Box<dyn std::error::Error + Send + Sync>;
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

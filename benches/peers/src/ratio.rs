@@ -1,4 +1,4 @@
-//! [`Ratio`]: rounds in which two sides take turns, so that a busy machine slows both, and their
+//! [`RatioBenchmark`]: rounds in which two sides take turns, so that a busy machine slows both, and their
 //! results.
 //!
 //! ```text
@@ -7,11 +7,11 @@
 
 use std::fmt;
 
-use crate::{Args, Failed};
+use crate::{BenchArgs, BoxError};
 
 /// The goal for the median of the ratios.
 #[derive(Clone, Copy, Debug)]
-pub enum Goal {
+pub enum RatioGoal {
     /// The ratio should be at least this value, because higher figures are better.
     AtLeast(f64),
     /// The ratio should be at most this value, because lower figures are better.
@@ -22,7 +22,7 @@ pub enum Goal {
 
 /// The unit of the two sides' figures.
 #[derive(Clone, Copy, Debug)]
-pub enum Unit {
+pub enum MeasurementUnit {
     /// Bytes per second.
     BytesPerSecond,
     /// Operations per second.
@@ -33,22 +33,27 @@ pub enum Unit {
 
 /// A measure, which is our figure divided by the other side's for each round.
 #[derive(Clone, Debug)]
-pub struct Ratio {
+pub struct RatioBenchmark {
     /// The name of the measure.
     pub name: String,
     /// The name of the other side.
     pub peer: &'static str,
     /// The unit of both figures.
-    pub unit: Unit,
+    pub unit: MeasurementUnit,
     /// The goal for the ratio.
-    pub goal: Goal,
+    pub goal: RatioGoal,
     rounds: Vec<(f64, f64)>,
 }
 
-impl Ratio {
+impl RatioBenchmark {
     /// Creates a measure without results.
     #[must_use]
-    pub fn new(name: impl Into<String>, peer: &'static str, unit: Unit, goal: Goal) -> Self {
+    pub fn new(
+        name: impl Into<String>,
+        peer: &'static str,
+        unit: MeasurementUnit,
+        goal: RatioGoal,
+    ) -> Self {
         Self {
             name: name.into(),
             peer,
@@ -66,9 +71,9 @@ impl Ratio {
     /// If a round fails.
     pub async fn measure(
         mut self,
-        args: &Args,
-        mut round: impl AsyncFnMut() -> Result<(f64, f64), Failed>,
-    ) -> Result<Self, Failed> {
+        args: &BenchArgs,
+        mut round: impl AsyncFnMut() -> Result<(f64, f64), BoxError>,
+    ) -> Result<Self, BoxError> {
         round().await?;
         for _ in 0..args.rounds() {
             self.rounds.push(round().await?);
@@ -85,13 +90,13 @@ impl Ratio {
     }
 }
 
-impl fmt::Display for Ratio {
+impl fmt::Display for RatioBenchmark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [low, middle, high] = [10, 50, 90].map(|percent| self.percentile(percent));
         let (is_met, goal) = match self.goal {
-            Goal::AtLeast(least) => (middle >= least, format!("goal >= {least:.2}")),
-            Goal::AtMost(most) => (middle <= most, format!("goal <= {most:.2}")),
-            Goal::None => (true, String::new()),
+            RatioGoal::AtLeast(least) => (middle >= least, format!("goal >= {least:.2}")),
+            RatioGoal::AtMost(most) => (middle <= most, format!("goal <= {most:.2}")),
+            RatioGoal::None => (true, String::new()),
         };
         let goal = match (goal.is_empty(), is_met) {
             (true, _) => "no goal".to_owned(),
@@ -111,7 +116,7 @@ impl fmt::Display for Ratio {
     }
 }
 
-impl Unit {
+impl MeasurementUnit {
     fn show(self, figure: f64) -> String {
         match self {
             Self::BytesPerSecond => format!("{:.0} MiB/s", figure / f64::from(1 << 20)),

@@ -1,13 +1,13 @@
-//! [`Site`]: one CA, and the certificates and cipher suite that both sides of a comparison use.
+//! [`BenchFixture`]: one CA, and the certificates and cipher suite that both sides of a comparison use.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::{MessagingOptions, Node};
+use phalanx::{MessagingConfig, Node};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::transport::Transport;
 use phalanx_time::Timestamp;
-use phalanx_trust::{ClientAuth, IdentityOptions, Trust, TrustPem};
+use phalanx_trust::{ClientAuth, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite};
@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::Failed;
+use crate::BoxError;
 
 /// The cipher suite of both sides. It is the one that rustls prefers. The other side accepts no
 /// other suite, and a check confirms it on our connections.
@@ -28,7 +28,7 @@ const NODE_NAME: &str = "node";
 
 /// The transport and the security of our connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum TransportMode {
     /// TCP without TLS.
     Plain,
     /// TLS 1.3 over TCP.
@@ -37,7 +37,7 @@ pub enum Way {
     Quic,
 }
 
-impl Way {
+impl TransportMode {
     /// Returns the word for it in the name of a measure.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -50,29 +50,29 @@ impl Way {
 }
 
 /// A CA that exists as long as the benchmark.
-pub struct Site {
-    authority: CertifiedIssuer<'static, KeyPair>,
+pub struct BenchFixture {
+    ca: CertifiedIssuer<'static, KeyPair>,
 }
 
 /// A certificate and its key, as PEM.
-struct Issued {
+struct IssuedCert {
     chain: String,
     key: String,
 }
 
-impl Site {
+impl BenchFixture {
     /// Creates a CA.
     ///
     /// # Errors
     ///
     /// If no key can be created.
-    pub fn new() -> Result<Self, Failed> {
+    pub fn new() -> Result<Self, BoxError> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "peers");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate()?;
         Ok(Self {
-            authority: CertifiedIssuer::self_signed(params, key)?,
+            ca: CertifiedIssuer::self_signed(params, key)?,
         })
     }
 
@@ -81,11 +81,11 @@ impl Site {
     /// # Errors
     ///
     /// If a node does not start.
-    pub async fn nodes(&self, way: Way, count: usize) -> Result<Vec<Node>, Failed> {
-        let messaging = MessagingOptions {
+    pub async fn nodes(&self, mode: TransportMode, count: usize) -> Result<Vec<Node>, BoxError> {
+        let messaging = MessagingConfig {
             // This is longer than any measure.
             idle_timeout: Duration::from_secs(3_600),
-            ..MessagingOptions::default()
+            ..MessagingConfig::default()
         };
         let mut nodes: Vec<Node> = Vec::new();
         for number in 1..=count {
@@ -94,10 +94,10 @@ impl Site {
                 .member_id(&id)
                 .bind("127.0.0.1:0")
                 .messaging(messaging);
-            if way != Way::Plain {
-                builder = builder.trust(self.trust()?);
+            if mode != TransportMode::Plain {
+                builder = builder.trust(self.tls_context()?);
             }
-            if way == Way::Quic {
+            if mode == TransportMode::Quic {
                 builder = builder.transport(Transport::Quic);
             }
             if let Some(contact) = nodes.first() {
@@ -120,7 +120,7 @@ impl Site {
     /// # Errors
     ///
     /// If no certificate can be created.
-    pub fn server_config(&self, alpn: &[u8]) -> Result<ServerConfig, Failed> {
+    pub fn server_config(&self, alpn: &[u8]) -> Result<ServerConfig, BoxError> {
         let issued = self.issue(PEER_NAME)?;
         let chain = CertificateDer::pem_slice_iter(issued.chain.as_bytes());
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
@@ -139,9 +139,9 @@ impl Site {
     /// # Errors
     ///
     /// If no truststore can be created.
-    pub fn client_config(&self, alpn: &[u8]) -> Result<ClientConfig, Failed> {
+    pub fn client_config(&self, alpn: &[u8]) -> Result<ClientConfig, BoxError> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.der().clone())?;
+        roots.add(self.ca.der().clone())?;
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(roots)
@@ -151,26 +151,26 @@ impl Site {
         Ok(config)
     }
 
-    fn trust(&self) -> Result<Trust, Failed> {
+    fn tls_context(&self) -> Result<TlsContext, BoxError> {
         let issued = self.issue(NODE_NAME)?;
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: issued.chain.as_bytes(),
             private_key: issued.key.as_bytes(),
             trusted_certificates: None,
             passphrase: None,
-            identity: IdentityOptions::default(),
+            identity: PeerIdentityConfig::default(),
             client_auth: ClientAuth::default(),
             require_post_quantum: false,
         };
-        Ok(Trust::from_pem(&pem, now())?.0)
+        Ok(TlsContext::from_pem(&pem, now())?.0)
     }
 
-    fn issue(&self, name: &str) -> Result<Issued, Failed> {
+    fn issue(&self, name: &str) -> Result<IssuedCert, BoxError> {
         let key = KeyPair::generate()?;
         let params = CertificateParams::new(vec![name.to_owned()])?;
-        let certificate = params.signed_by(&key, &self.authority)?;
-        Ok(Issued {
-            chain: certificate.pem() + &self.authority.pem(),
+        let certificate = params.signed_by(&key, &self.ca)?;
+        Ok(IssuedCert {
+            chain: certificate.pem() + &self.ca.pem(),
             key: key.serialize_pem(),
         })
     }
@@ -187,20 +187,20 @@ pub fn id(number: usize) -> MemberId {
 /// # Errors
 ///
 /// If they use another one. The error names it.
-pub fn check_way(node: &Node, way: Way) -> Result<(), Failed> {
+pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError> {
     let connections = node.connections();
-    let carries = connections.iter().find(|it| it.has_messages);
-    let carries = carries.ok_or("there is no connection for messages")?;
-    let suite = carries.session.map(|session| session.cipher_suite());
-    let is_right = match way {
-        Way::Plain => carries.transport == Transport::Tcp && suite.is_none(),
-        Way::Tls => carries.transport == Transport::Tcp && suite == Some(SUITE),
+    let connection = connections.iter().find(|it| it.has_messages);
+    let connection = connection.ok_or("there is no connection for messages")?;
+    let suite = connection.session.map(|session| session.cipher_suite());
+    let matches_mode = match mode {
+        TransportMode::Plain => connection.transport == Transport::Tcp && suite.is_none(),
+        TransportMode::Tls => connection.transport == Transport::Tcp && suite == Some(SUITE),
         // quinn does not report the agreed suite. Both sides prefer the same one.
-        Way::Quic => carries.transport == Transport::Quic,
+        TransportMode::Quic => connection.transport == Transport::Quic,
     };
-    match is_right {
+    match matches_mode {
         true => Ok(()),
-        false => Err(format!("messages go over {:?}, {suite:?}", carries.transport).into()),
+        false => Err(format!("messages go over {:?}, {suite:?}", connection.transport).into()),
     }
 }
 

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::{Id, Raft};
+use crate::{Raft, RaftNodeId};
 
 /// The time between two steps of the job.
-const PAUSE: Duration = Duration::from_millis(500);
+const STEP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Does the job whenever this node leads.
-pub(crate) async fn run(raft: Raft, id: Id) {
+pub(crate) async fn run(raft: Raft, id: RaftNodeId) {
     let mut last = None;
     loop {
         let term = raft.metrics().borrow().current_term;
@@ -18,13 +18,13 @@ pub(crate) async fn run(raft: Raft, id: Id) {
         if raft.ensure_linearizable().await.is_ok() {
             step(id, term, &mut last);
         }
-        sleep(PAUSE).await;
+        sleep(STEP_INTERVAL).await;
     }
 }
 
 /// Another member may lead before the step is done. Therefore send the term with all changes
 /// outside this program, and refuse terms there that are lower than the highest one so far.
-fn step(id: Id, term: u64, last: &mut Option<u64>) {
+fn step(id: RaftNodeId, term: u64, last: &mut Option<u64>) {
     if last.replace(term) != Some(term) {
         eprintln!("{id} does the job from now on, in term {term}");
     }

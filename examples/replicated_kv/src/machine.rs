@@ -1,4 +1,4 @@
-//! [`Machine`]: the values that result from the committed entries. They are in memory. After a
+//! [`StateMachine`]: the values that result from the committed entries. They are in memory. After a
 //! start, they are restored from the last snapshot and the log after it.
 
 use std::collections::BTreeMap;
@@ -9,27 +9,27 @@ use openraft::{AnyError, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder,
 use openraft::{EmptyNode, SnapshotMeta, StorageError, StorageIOError, StoredMembership};
 use serde::{Deserialize, Serialize};
 
-use crate::store::Store;
-use crate::{Entry, Id, TypeConfig};
+use crate::store::LogStore;
+use crate::{Entry, RaftNodeId, TypeConfig};
 
 /// The values. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Machine {
-    store: Store,
-    state: Arc<RwLock<State>>,
+pub(crate) struct StateMachine {
+    store: LogStore,
+    state: Arc<RwLock<KvState>>,
 }
 
 /// The state, which is also the content of a snapshot.
 #[derive(Clone, Default, Deserialize, Serialize)]
-struct State {
-    applied: Option<LogId<Id>>,
-    membership: StoredMembership<Id, EmptyNode>,
+struct KvState {
+    applied: Option<LogId<RaftNodeId>>,
+    membership: StoredMembership<RaftNodeId, EmptyNode>,
     values: BTreeMap<String, String>,
 }
 
-impl Machine {
+impl StateMachine {
     /// Returns the machine with the state of the last snapshot.
-    pub(crate) fn open(store: Store) -> Result<Self, StorageError<Id>> {
+    pub(crate) fn open(store: LogStore) -> Result<Self, StorageError<RaftNodeId>> {
         let state = store.snapshot()?.unwrap_or_default();
         let state = Arc::new(RwLock::new(state));
         Ok(Self { store, state })
@@ -41,16 +41,16 @@ impl Machine {
         self.read().values.get(key).cloned()
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+    fn read(&self) -> RwLockReadGuard<'_, KvState> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    fn write(&self) -> RwLockWriteGuard<'_, KvState> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl KvState {
     fn apply(&mut self, entry: Entry) {
         self.applied = Some(entry.log_id);
         match entry.payload {
@@ -64,7 +64,7 @@ impl State {
         }
     }
 
-    fn into_snapshot(self) -> Result<Snapshot<TypeConfig>, StorageError<Id>> {
+    fn into_snapshot(self) -> Result<Snapshot<TypeConfig>, StorageError<RaftNodeId>> {
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
@@ -81,17 +81,23 @@ impl State {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(
         &mut self,
-    ) -> Result<(Option<LogId<Id>>, StoredMembership<Id, EmptyNode>), StorageError<Id>> {
+    ) -> Result<
+        (
+            Option<LogId<RaftNodeId>>,
+            StoredMembership<RaftNodeId, EmptyNode>,
+        ),
+        StorageError<RaftNodeId>,
+    > {
         let state = self.read();
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError<Id>>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError<RaftNodeId>>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -107,16 +113,16 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError<Id>> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError<RaftNodeId>> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<Id, EmptyNode>,
+        meta: &SnapshotMeta<RaftNodeId, EmptyNode>,
         snapshot: Box<Vec<u8>>,
-    ) -> Result<(), StorageError<Id>> {
-        let state: State = serde_json::from_slice(&snapshot).map_err(|error| {
+    ) -> Result<(), StorageError<RaftNodeId>> {
+        let state: KvState = serde_json::from_slice(&snapshot).map_err(|error| {
             StorageIOError::read_snapshot(Some(meta.signature()), AnyError::new(&error))
         })?;
         self.store.save_snapshot(&state)?;
@@ -126,13 +132,16 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<Id>> {
-        self.store.snapshot()?.map(State::into_snapshot).transpose()
+    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<RaftNodeId>> {
+        self.store
+            .snapshot()?
+            .map(KvState::into_snapshot)
+            .transpose()
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Machine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<Id>> {
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<RaftNodeId>> {
         let state = self.read().clone();
         self.store.save_snapshot(&state)?;
         state.into_snapshot()

@@ -30,19 +30,19 @@ use std::time::Duration;
 
 use openraft::{Config, EmptyNode, SnapshotPolicy};
 use phalanx::options::Transport;
-use phalanx::{Node, TrustOptions};
+use phalanx::{Node, TlsConfig};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 
-use machine::Machine;
-use network::Network;
-use service::Service;
-use store::Store;
+use machine::StateMachine;
+use network::NetworkFactory;
+use service::KvService;
+use store::LogStore;
 
 /// A member id of Phalanx. It is a number here, because openraft needs ids that can be copied.
-type Id = u64;
+type RaftNodeId = u64;
 type Entry = openraft::Entry<TypeConfig>;
 type Raft = openraft::Raft<TypeConfig>;
 
@@ -50,7 +50,7 @@ openraft::declare_raft_types!(
     TypeConfig:
         D = Put,
         R = (),
-        NodeId = Id,
+        NodeId = RaftNodeId,
         Node = EmptyNode,
         SnapshotData = Vec<u8>,
 );
@@ -76,22 +76,22 @@ replicated_kv serve --id ID --bind ADDR --client ADDR --data DIR --chain FILE --
     [--transport tcp|quic]
 replicated_kv ask ADDR put KEY VALUE | get KEY | status";
 
-type Failure = Box<dyn Error + Send + Sync>;
+type BoxError = Box<dyn Error + Send + Sync>;
 
 #[tokio::main]
-async fn main() -> Result<(), Failure> {
+async fn main() -> Result<(), BoxError> {
     let args = Vec::from_iter(std::env::args().skip(1));
     let args = Vec::from_iter(args.iter().map(String::as_str));
     match &args[..] {
-        ["serve", options @ ..] => serve(&options_of(options)?).await,
-        ["ask", addr, words @ ..] => ask(addr, &words.join(" ")).await,
+        ["serve", options @ ..] => serve(&parse_options(options)?).await,
+        ["ask", addr, words @ ..] => send_command(addr, &words.join(" ")).await,
         _ => Err(USAGE.into()),
     }
 }
 
-type Options<'a> = BTreeMap<&'a str, &'a str>;
+type CliOptions<'a> = BTreeMap<&'a str, &'a str>;
 
-fn options_of<'a>(args: &[&'a str]) -> Result<Options<'a>, Failure> {
+fn parse_options<'a>(args: &[&'a str]) -> Result<CliOptions<'a>, BoxError> {
     let mut options = BTreeMap::from([("--contacts", ""), ("--transport", "tcp")]);
     let mut args = args.iter();
     while let Some(&name) = args.next() {
@@ -109,8 +109,8 @@ fn options_of<'a>(args: &[&'a str]) -> Result<Options<'a>, Failure> {
     Ok(options)
 }
 
-async fn serve(options: &Options<'_>) -> Result<(), Failure> {
-    let id: Id = options["--id"].parse()?;
+async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
+    let id: RaftNodeId = options["--id"].parse()?;
     let transport = match options["--transport"] {
         "tcp" => Transport::Tcp,
         "quic" => Transport::Quic,
@@ -120,10 +120,10 @@ async fn serve(options: &Options<'_>) -> Result<(), Failure> {
         .member_id(id)
         .bind(options["--bind"])
         .transport(transport)
-        .tls(TrustOptions {
+        .tls(TlsConfig {
             certificate_chain: options["--chain"].into(),
             private_key: options["--key"].into(),
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         });
     for contact in options["--contacts"].split_terminator(',') {
         node = node.contact_point(contact);
@@ -133,40 +133,40 @@ async fn serve(options: &Options<'_>) -> Result<(), Failure> {
 
     let data = Path::new(options["--data"]);
     std::fs::create_dir_all(data)?;
-    let store = Store::open(&data.join("raft.redb"))?;
-    let machine = Machine::open(store.clone())?;
+    let store = LogStore::open(&data.join("raft.redb"))?;
+    let machine = StateMachine::open(store.clone())?;
     let config = Arc::new(config().validate()?);
-    let network = Network(node.messenger());
+    let network = NetworkFactory(node.messenger());
     let raft = Raft::new(id, config, network, store, machine.clone()).await?;
-    let _answering = network::serve(&node.messenger(), &raft);
+    let _raft_handlers = network::serve(&node.messenger(), &raft);
     if options.contains_key("--found") && !raft.is_initialized().await? {
         let alone = BTreeMap::from([(id, EmptyNode {})]);
         raft.initialize(alone).await?;
     }
-    let service = Service {
+    let service = KvService {
         id,
         messenger: node.messenger(),
         raft: raft.clone(),
         machine,
     };
-    let _leading = service.serve_members();
+    let _forward_handler = service.serve_members();
     let clients = TcpListener::bind(options["--client"]).await?;
     eprintln!("{id} serves clients at {}", clients.local_addr()?);
 
     let mut terminated = signal(SignalKind::terminate())?;
     let mut interrupted = signal(SignalKind::interrupt())?;
     tokio::select! {
-        () = voters::follow(node.clone(), raft.clone(), id) => {}
+        () = voters::reconcile_loop(node.clone(), raft.clone(), id) => {}
         () = job::run(raft.clone(), id) => {}
         failed = service.serve_clients(clients) => failed?,
         _ = terminated.recv() => {}
         _ = interrupted.recv() => {}
     }
     // The others learn that this node does not come back by itself, and continue without its vote.
-    let ended = node.leave(Duration::from_secs(5)).await;
+    let stop_reason = node.leave(Duration::from_secs(5)).await;
     raft.shutdown().await?;
     let fallbacks = node.quic_fallbacks();
-    eprintln!("{ended}; {transport} was given up for TCP {fallbacks} times");
+    eprintln!("{stop_reason}; {transport} was given up for TCP {fallbacks} times");
     Ok(())
 }
 
@@ -183,12 +183,12 @@ fn config() -> Config {
     }
 }
 
-async fn ask(addr: &str, line: &str) -> Result<(), Failure> {
+async fn send_command(addr: &str, line: &str) -> Result<(), BoxError> {
     let mut stream = TcpStream::connect(addr).await?;
     stream.write_all(format!("{line}\n").as_bytes()).await?;
     stream.shutdown().await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    print!("{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    print!("{response}");
     Ok(())
 }

@@ -14,28 +14,30 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{EmptyNode, OptionalSend, Snapshot, SnapshotMeta, Vote};
-use phalanx::{Delivery, HandlerError, IncomingStream, MemberId, Messenger, Registration, Request};
+use phalanx::{
+    DeliveryStatus, HandlerError, HandlerGuard, IncomingStream, MemberId, Messenger, Request,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::{Id, Raft, TypeConfig};
+use crate::{Raft, RaftNodeId, TypeConfig};
 
 const APPEND: &str = "raft.append";
 const SNAPSHOT: &str = "raft.snapshot";
 const VOTE: &str = "raft.vote";
 
-/// Makes a [`Peer`] for each member to which Raft sends messages.
-pub(crate) struct Network(pub(crate) Messenger);
+/// Makes a [`PeerClient`] for each member to which Raft sends messages.
+pub(crate) struct NetworkFactory(pub(crate) Messenger);
 
 /// One other member.
-pub(crate) struct Peer {
+pub(crate) struct PeerClient {
     messenger: Messenger,
-    id: Id,
+    id: RaftNodeId,
 }
 
 /// Answers the other members, as long as the registrations are kept.
-pub(crate) fn serve(messenger: &Messenger, raft: &Raft) -> [Registration; 3] {
+pub(crate) fn serve(messenger: &Messenger, raft: &Raft) -> [HandlerGuard; 3] {
     [
         messenger.handle_with(APPEND, raft.clone(), async |raft, request| {
             encode(&raft.append_entries(decode(&request)?).await)
@@ -55,18 +57,18 @@ fn decode<T: DeserializeOwned>(request: &Request) -> Result<T, HandlerError> {
     Ok(serde_json::from_slice(request.payload())?)
 }
 
-fn encode(answer: &impl Serialize) -> Result<Vec<u8>, HandlerError> {
-    Ok(serde_json::to_vec(answer)?)
+fn encode(reply: &impl Serialize) -> Result<Vec<u8>, HandlerError> {
+    Ok(serde_json::to_vec(reply)?)
 }
 
 /// The line before a snapshot.
-type Head = (Vote<Id>, SnapshotMeta<Id, EmptyNode>);
+type SnapshotHeader = (Vote<RaftNodeId>, SnapshotMeta<RaftNodeId, EmptyNode>);
 
 async fn install(raft: &Raft, stream: IncomingStream) -> Result<(), HandlerError> {
     let mut stream = BufReader::new(stream.accept());
-    let mut head = Vec::new();
-    stream.read_until(b'\n', &mut head).await?;
-    let (vote, meta): Head = serde_json::from_slice(&head)?;
+    let mut header = Vec::new();
+    stream.read_until(b'\n', &mut header).await?;
+    let (vote, meta): SnapshotHeader = serde_json::from_slice(&header)?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).await?;
     let snapshot = Box::new(bytes);
@@ -78,90 +80,100 @@ async fn install(raft: &Raft, stream: IncomingStream) -> Result<(), HandlerError
     Ok(())
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Peer;
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: Id, _: &EmptyNode) -> Peer {
-        Peer {
+    async fn new_client(&mut self, target: RaftNodeId, _: &EmptyNode) -> PeerClient {
+        PeerClient {
             messenger: self.0.clone(),
             id: target,
         }
     }
 }
 
-type CallError = RPCError<Id, EmptyNode, RaftError<Id>>;
+type CallError = RPCError<RaftNodeId, EmptyNode, RaftError<RaftNodeId>>;
 
-impl Peer {
+impl PeerClient {
     async fn call<T: DeserializeOwned>(
         &self,
         subject: &str,
         call: &impl Serialize,
         option: &RPCOption,
     ) -> Result<T, CallError> {
-        let to = MemberId::new(&self.id.to_string()).map_err(lost)?;
-        let call = serde_json::to_vec(call).map_err(lost)?;
+        let to = MemberId::new(&self.id.to_string()).map_err(network_error)?;
+        let call = serde_json::to_vec(call).map_err(network_error)?;
         let timeout = option.hard_ttl();
-        let answer = self.messenger.request_within(timeout, &to, subject, call);
-        let answer = answer.await.map_err(|error| match error.delivery() {
+        let reply = self
+            .messenger
+            .request_with_timeout(timeout, &to, subject, call);
+        let reply = reply.await.map_err(|error| match error.delivery() {
             // The request was not sent. Raft waits for a while before it tries again.
-            Delivery::NotSent => CallError::Unreachable(Unreachable::new(&error)),
-            Delivery::Unknown => CallError::Network(lost(error)),
+            DeliveryStatus::NotSent => CallError::Unreachable(Unreachable::new(&error)),
+            DeliveryStatus::Unknown => CallError::Network(network_error(error)),
         })?;
-        let answer: Result<T, RaftError<Id>> = serde_json::from_slice(&answer).map_err(lost)?;
-        Ok(answer.map_err(|error| RemoteError::new(self.id, error))?)
+        let reply: Result<T, RaftError<RaftNodeId>> =
+            serde_json::from_slice(&reply).map_err(network_error)?;
+        Ok(reply.map_err(|error| RemoteError::new(self.id, error))?)
     }
 
-    async fn send(&self, head: &Head, snapshot: &[u8]) -> Result<Vec<u8>, NetworkError> {
-        let to = MemberId::new(&self.id.to_string()).map_err(lost)?;
-        let mut head = serde_json::to_vec(head).map_err(lost)?;
-        head.push(b'\n');
+    async fn send(
+        &self,
+        header: &SnapshotHeader,
+        snapshot: &[u8],
+    ) -> Result<Vec<u8>, NetworkError> {
+        let to = MemberId::new(&self.id.to_string()).map_err(network_error)?;
+        let mut header = serde_json::to_vec(header).map_err(network_error)?;
+        header.push(b'\n');
         let stream = self.messenger.open_stream(&to, SNAPSHOT).await;
-        let mut stream = stream.map_err(lost)?;
-        stream.write_all(&head).await.map_err(lost)?;
-        stream.write_all(snapshot).await.map_err(lost)?;
-        stream.shutdown().await.map_err(lost)?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.map_err(lost)?;
-        Ok(answer)
+        let mut stream = stream.map_err(network_error)?;
+        stream.write_all(&header).await.map_err(network_error)?;
+        stream.write_all(snapshot).await.map_err(network_error)?;
+        stream.shutdown().await.map_err(network_error)?;
+        let mut reply = Vec::new();
+        stream
+            .read_to_end(&mut reply)
+            .await
+            .map_err(network_error)?;
+        Ok(reply)
     }
 }
 
-fn lost<E: Error + 'static>(error: E) -> NetworkError {
+fn network_error<E: Error + 'static>(error: E) -> NetworkError {
     NetworkError::new(&error)
 }
 
-impl RaftNetwork<TypeConfig> for Peer {
+impl RaftNetwork<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
         call: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Id>, CallError> {
+    ) -> Result<AppendEntriesResponse<RaftNodeId>, CallError> {
         self.call(APPEND, &call, &option).await
     }
 
     async fn vote(
         &mut self,
-        call: VoteRequest<Id>,
+        call: VoteRequest<RaftNodeId>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Id>, CallError> {
+    ) -> Result<VoteResponse<RaftNodeId>, CallError> {
         self.call(VOTE, &call, &option).await
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<Id>,
+        vote: Vote<RaftNodeId>,
         snapshot: Snapshot<TypeConfig>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<Id>, StreamingError<TypeConfig, Fatal<Id>>> {
-        let head = (vote, snapshot.meta);
-        let answer = tokio::select! {
+    ) -> Result<SnapshotResponse<RaftNodeId>, StreamingError<TypeConfig, Fatal<RaftNodeId>>> {
+        let header = (vote, snapshot.meta);
+        let reply = tokio::select! {
             closed = cancel => return Err(closed.into()),
-            answer = self.send(&head, &snapshot.snapshot) => answer?,
+            reply = self.send(&header, &snapshot.snapshot) => reply?,
         };
-        let answer: Result<_, RaftError<Id, Infallible>> =
-            serde_json::from_slice(&answer).map_err(lost)?;
-        answer.map_err(|error| match error {
+        let reply: Result<_, RaftError<RaftNodeId, Infallible>> =
+            serde_json::from_slice(&reply).map_err(network_error)?;
+        reply.map_err(|error| match error {
             RaftError::Fatal(error) => RemoteError::new(self.id, error).into(),
             RaftError::APIError(never) => match never {},
         })

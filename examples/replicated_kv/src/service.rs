@@ -15,45 +15,45 @@
 use std::io;
 use std::time::Duration;
 
-use phalanx::{Delivery, MemberId, Messenger, Registration};
+use phalanx::{DeliveryStatus, HandlerGuard, MemberId, Messenger};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::voters::voters;
-use crate::{Id, Put, Raft};
+use crate::{Put, Raft, RaftNodeId};
 
 const SUBJECT: &str = "kv";
 /// The longest line. A message with [`crate::ENTRIES_MAX`] such entries stays below Phalanx's limit
 /// of 4 MiB.
 const LINE_LEN_MAX: u64 = 16 << 10;
 /// The longest wait for the leader.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
-pub(crate) struct Service {
-    pub(crate) id: Id,
+pub(crate) struct KvService {
+    pub(crate) id: RaftNodeId,
     pub(crate) messenger: Messenger,
     pub(crate) raft: Raft,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
 }
 
 #[derive(Deserialize, Serialize)]
-enum Command {
+enum KvCommand {
     Get { key: String },
     Put(Put),
 }
 
-impl Service {
+impl KvService {
     /// Answers requests that other members forward to this one, as long as the registration is
     /// kept.
-    pub(crate) fn serve_members(&self) -> Registration {
+    pub(crate) fn serve_members(&self) -> HandlerGuard {
         let (messenger, service) = (&self.messenger, self.clone());
         messenger.handle_with(SUBJECT, service, async |service, request| {
             let command = serde_json::from_slice(request.payload())?;
-            Ok(service.lead(command).await)
+            Ok(service.execute_as_leader(command).await)
         })
     }
 
@@ -75,23 +75,23 @@ impl Service {
             if limited.read_line(&mut line).await? == 0 || !line.ends_with('\n') {
                 return Ok(());
             }
-            let mut answer = self.answer(line.trim_end()).await;
-            answer.push('\n');
-            client.write_all(answer.as_bytes()).await?;
+            let mut response = self.respond(line.trim_end()).await;
+            response.push('\n');
+            client.write_all(response.as_bytes()).await?;
         }
     }
 
-    async fn answer(&self, line: &str) -> String {
+    async fn respond(&self, line: &str) -> String {
         let mut words = line.splitn(3, ' ').map(str::to_owned);
         let command = match (words.next().as_deref(), words.next(), words.next()) {
-            (Some("put"), Some(key), Some(value)) => Command::Put(Put { key, value }),
-            (Some("get"), Some(key), None) => Command::Get { key },
+            (Some("put"), Some(key), Some(value)) => KvCommand::Put(Put { key, value }),
+            (Some("get"), Some(key), None) => KvCommand::Get { key },
             (Some("status"), None, None) => return self.status().await,
             _ => return "refused try: put KEY VALUE, get KEY, status".to_owned(),
         };
         match self.raft.current_leader().await {
-            Some(leader) if leader == self.id => self.lead(command).await,
-            Some(leader) => self.pass_on(leader, command).await,
+            Some(leader) if leader == self.id => self.execute_as_leader(command).await,
+            Some(leader) => self.forward(leader, command).await,
             None => "refused no leader yet".to_owned(),
         }
     }
@@ -99,40 +99,40 @@ impl Service {
     async fn status(&self) -> String {
         let leader = self.raft.current_leader().await;
         let leader = leader.map_or("none".to_owned(), |leader| leader.to_string());
-        let voters = Vec::from_iter(voters(&self.raft).iter().map(Id::to_string));
+        let voters = Vec::from_iter(voters(&self.raft).iter().map(RaftNodeId::to_string));
         format!("leader {leader} voters {}", voters.join(","))
     }
 
-    async fn pass_on(&self, leader: Id, command: Command) -> String {
+    async fn forward(&self, leader: RaftNodeId, command: KvCommand) -> String {
         let (Ok(leader), Ok(command)) = (
             MemberId::new(&leader.to_string()),
             serde_json::to_vec(&command),
         ) else {
             return "refused no such leader".to_owned();
         };
-        let passed = self
-            .messenger
-            .request_within(2 * PATIENCE, &leader, SUBJECT, command);
-        match passed.await {
-            Ok(answer) => String::from_utf8_lossy(&answer).into_owned(),
+        let forwarded =
+            self.messenger
+                .request_with_timeout(2 * LEADER_TIMEOUT, &leader, SUBJECT, command);
+        match forwarded.await {
+            Ok(response) => String::from_utf8_lossy(&response).into_owned(),
             Err(error) => match error.delivery() {
-                Delivery::NotSent => format!("refused {error}"),
-                Delivery::Unknown => format!("unknown {error}"),
+                DeliveryStatus::NotSent => format!("refused {error}"),
+                DeliveryStatus::Unknown => format!("unknown {error}"),
             },
         }
     }
 
-    async fn lead(&self, command: Command) -> String {
+    async fn execute_as_leader(&self, command: KvCommand) -> String {
         if self.raft.current_leader().await != Some(self.id) {
             return "refused not the leader any more".to_owned();
         }
         let work = async {
             match command {
-                Command::Get { key } => self.get(&key).await,
-                Command::Put(put) => self.put(put).await,
+                KvCommand::Get { key } => self.get(&key).await,
+                KvCommand::Put(put) => self.put(put).await,
             }
         };
-        timeout(PATIENCE, work)
+        timeout(LEADER_TIMEOUT, work)
             .await
             .unwrap_or_else(|_| "unknown no majority in time".to_owned())
     }

@@ -1,4 +1,4 @@
-//! [`Store`]: the Raft log, the vote, the id of the last committed entry, and the last snapshot, in
+//! [`LogStore`]: the Raft log, the vote, the id of the last committed entry, and the last snapshot, in
 //! one file. Raft learns of a change only when it is on the disk.
 
 use std::error::Error;
@@ -15,12 +15,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::block_in_place;
 
-use crate::{Entry, Id, TypeConfig};
+use crate::{Entry, RaftNodeId, TypeConfig};
 
 /// The entries, by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 /// The values that exist only once.
-const ONES: TableDefinition<&str, &[u8]> = TableDefinition::new("ones");
+const META: TableDefinition<&str, &[u8]> = TableDefinition::new("ones");
 
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
@@ -29,69 +29,82 @@ const VOTE: &str = "vote";
 
 /// One file. Clones share it. The values are JSON.
 #[derive(Clone)]
-pub(crate) struct Store(Arc<Database>);
+pub(crate) struct LogStore(Arc<Database>);
 
-type Stored<T> = Result<T, Box<dyn Error + Send + Sync>>;
+type StoreResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-impl Store {
+impl LogStore {
     /// Opens the file, or creates it.
-    pub(crate) fn open(path: &Path) -> Stored<Self> {
+    pub(crate) fn open(path: &Path) -> StoreResult<Self> {
         let database = Database::create(path)?;
-        let begun = database.begin_write()?;
-        begun.open_table(LOG)?;
-        begun.open_table(ONES)?;
-        begun.commit()?;
+        let transaction = database.begin_write()?;
+        transaction.open_table(LOG)?;
+        transaction.open_table(META)?;
+        transaction.commit()?;
         Ok(Self(Arc::new(database)))
     }
 
-    pub(crate) fn snapshot<T: DeserializeOwned>(&self) -> Result<Option<T>, StorageError<Id>> {
-        run(ErrorVerb::Read, || self.read_one(SNAPSHOT))
+    pub(crate) fn snapshot<T: DeserializeOwned>(
+        &self,
+    ) -> Result<Option<T>, StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Read, || self.read_meta(SNAPSHOT))
     }
 
-    pub(crate) fn save_snapshot(&self, snapshot: &impl Serialize) -> Result<(), StorageError<Id>> {
-        run(ErrorVerb::Write, || self.write_one(SNAPSHOT, snapshot))
+    pub(crate) fn save_snapshot(
+        &self,
+        snapshot: &impl Serialize,
+    ) -> Result<(), StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Write, || self.write_meta(SNAPSHOT, snapshot))
     }
 
-    fn read_one<T: DeserializeOwned>(&self, key: &str) -> Stored<Option<T>> {
-        let ones = self.0.begin_read()?.open_table(ONES)?;
-        let bytes = ones.get(key)?;
+    fn read_meta<T: DeserializeOwned>(&self, key: &str) -> StoreResult<Option<T>> {
+        let meta = self.0.begin_read()?.open_table(META)?;
+        let bytes = meta.get(key)?;
         Ok(match bytes {
             Some(bytes) => Some(serde_json::from_slice(bytes.value())?),
             None => None,
         })
     }
 
-    fn write_one(&self, key: &str, value: &impl Serialize) -> Stored<()> {
-        let begun = self.0.begin_write()?;
+    fn write_meta(&self, key: &str, value: &impl Serialize) -> StoreResult<()> {
+        let transaction = self.0.begin_write()?;
         let bytes = serde_json::to_vec(value)?;
-        begun.open_table(ONES)?.insert(key, bytes.as_slice())?;
+        transaction
+            .open_table(META)?
+            .insert(key, bytes.as_slice())?;
         // This returns only when the data is on the disk.
-        begun.commit()?;
+        transaction.commit()?;
         Ok(())
     }
 
-    fn change_log(&self, change: impl FnOnce(&mut Table<u64, &[u8]>) -> Stored<()>) -> Stored<()> {
-        let begun = self.0.begin_write()?;
-        change(&mut begun.open_table(LOG)?)?;
-        begun.commit()?;
+    fn change_log(
+        &self,
+        change: impl FnOnce(&mut Table<u64, &[u8]>) -> StoreResult<()>,
+    ) -> StoreResult<()> {
+        let transaction = self.0.begin_write()?;
+        change(&mut transaction.open_table(LOG)?)?;
+        transaction.commit()?;
         Ok(())
     }
 }
 
-/// Runs `what`, which may wait for the disk. Meanwhile, another thread runs the other tasks of this
+/// Runs `operation`, which may wait for the disk. Meanwhile, another thread runs the other tasks of this
 /// one.
-fn run<T>(verb: ErrorVerb, what: impl FnOnce() -> Stored<T>) -> Result<T, StorageError<Id>> {
-    block_in_place(what).map_err(|error| {
+fn run_blocking<T>(
+    verb: ErrorVerb,
+    operation: impl FnOnce() -> StoreResult<T>,
+) -> Result<T, StorageError<RaftNodeId>> {
+    block_in_place(operation).map_err(|error| {
         StorageIOError::new(ErrorSubject::Store, verb, AnyError::error(error)).into()
     })
 }
 
-impl RaftLogReader<TypeConfig> for Store {
+impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError<Id>> {
-        run(ErrorVerb::Read, || {
+    ) -> Result<Vec<Entry>, StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Read, || {
             let log = self.0.begin_read()?.open_table(LOG)?;
             let mut entries = Vec::new();
             for row in log.range(range)? {
@@ -102,12 +115,12 @@ impl RaftLogReader<TypeConfig> for Store {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Store {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<Id>> {
-        run(ErrorVerb::Read, || {
-            let purged: Option<LogId<Id>> = self.read_one(PURGED)?;
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Read, || {
+            let purged: Option<LogId<RaftNodeId>> = self.read_meta(PURGED)?;
             let log = self.0.begin_read()?.open_table(LOG)?;
             let last = match log.last()? {
                 Some((_, bytes)) => Some(serde_json::from_slice::<Entry>(bytes.value())?.log_id),
@@ -124,24 +137,29 @@ impl RaftLogStorage<TypeConfig> for Store {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<Id>) -> Result<(), StorageError<Id>> {
-        run(ErrorVerb::Write, || self.write_one(VOTE, vote))
+    async fn save_vote(&mut self, vote: &Vote<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Write, || self.write_meta(VOTE, vote))
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<Id>>, StorageError<Id>> {
-        run(ErrorVerb::Read, || self.read_one(VOTE))
+    async fn read_vote(&mut self) -> Result<Option<Vote<RaftNodeId>>, StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Read, || self.read_meta(VOTE))
     }
 
     // openraft works without this function, but this program needs it. A leader that starts again
     // continues to lead at once. If it had forgotten the last committed entry, it would answer
     // reads before it had applied all changes that its clients know. Raft saves this id before it
     // applies an entry, and applies the entry before it answers.
-    async fn save_committed(&mut self, up_to: Option<LogId<Id>>) -> Result<(), StorageError<Id>> {
-        run(ErrorVerb::Write, || self.write_one(COMMITTED, &up_to))
+    async fn save_committed(
+        &mut self,
+        up_to: Option<LogId<RaftNodeId>>,
+    ) -> Result<(), StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Write, || self.write_meta(COMMITTED, &up_to))
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<Id>>, StorageError<Id>> {
-        let committed = run(ErrorVerb::Read, || self.read_one(COMMITTED))?;
+    async fn read_committed(
+        &mut self,
+    ) -> Result<Option<LogId<RaftNodeId>>, StorageError<RaftNodeId>> {
+        let committed = run_blocking(ErrorVerb::Read, || self.read_meta(COMMITTED))?;
         Ok(committed.flatten())
     }
 
@@ -149,12 +167,12 @@ impl RaftLogStorage<TypeConfig> for Store {
         &mut self,
         entries: I,
         flushed: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<Id>>
+    ) -> Result<(), StorageError<RaftNodeId>>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        run(ErrorVerb::Write, || {
+        run_blocking(ErrorVerb::Write, || {
             self.change_log(|log| {
                 for entry in entries {
                     let bytes = serde_json::to_vec(&entry)?;
@@ -167,17 +185,17 @@ impl RaftLogStorage<TypeConfig> for Store {
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<Id>) -> Result<(), StorageError<Id>> {
-        run(ErrorVerb::Delete, || {
+    async fn truncate(&mut self, from: LogId<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Delete, || {
             self.change_log(|log| Ok(log.retain_in(from.index.., |_, _| false)?))
         })
     }
 
-    async fn purge(&mut self, up_to: LogId<Id>) -> Result<(), StorageError<Id>> {
-        run(ErrorVerb::Delete, || {
+    async fn purge(&mut self, up_to: LogId<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
+        run_blocking(ErrorVerb::Delete, || {
             // This order is necessary. Entries up to the saved id may still exist, but no entry
             // after it may be removed.
-            self.write_one(PURGED, &up_to)?;
+            self.write_meta(PURGED, &up_to)?;
             let range = (Bound::Unbounded, Bound::Included(up_to.index));
             self.change_log(|log| Ok(log.retain_in::<u64, _>(range, |_, _| false)?))
         })

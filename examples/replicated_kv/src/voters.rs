@@ -10,29 +10,29 @@ use openraft::{ChangeMembers, EmptyNode};
 use phalanx::{MemberId, MemberState, Node};
 use tokio::time::{sleep, timeout};
 
-use crate::{Id, Raft};
+use crate::{Raft, RaftNodeId};
 
 /// The longest time for a change. A new member also receives all data in this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause until the next comparison if there is no event, because the last change may have
 /// failed.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// While this node leads, adapts Raft's voters to Phalanx's members, until the node ends. An event
 /// only causes a comparison with the present members, so no harm is done if one is lost.
-pub(crate) async fn follow(node: Node, raft: Raft, id: Id) {
+pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
     let mut events = node.events();
     let mut metrics = raft.server_metrics();
     loop {
         tokio::select! {
             event = events.next() => if event.is_none() { return },
             changed = metrics.changed() => if changed.is_err() { return },
-            () = sleep(AGAIN) => {}
+            () = sleep(RETRY_INTERVAL) => {}
         }
         if metrics.borrow_and_update().current_leader != Some(id) {
             continue;
         }
-        match timeout(PATIENCE, adapt(&node, &raft)).await {
+        match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => eprintln!("the voters stay as they are for now: {error}"),
             Err(_) => eprintln!("the voters stay as they are for now: no answer in time"),
@@ -40,7 +40,7 @@ pub(crate) async fn follow(node: Node, raft: Raft, id: Id) {
     }
 }
 
-async fn adapt(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn reconcile(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send + Sync>> {
     for id in changes(node, raft)? {
         let change = match voters(raft).contains(&id) {
             true => ChangeMembers::RemoveVoters([id].into()),
@@ -58,13 +58,13 @@ async fn adapt(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send + Sy
 }
 
 /// Returns the live members that have no vote yet, and the voters that have left.
-fn changes(node: &Node, raft: &Raft) -> Result<Vec<Id>, Box<dyn Error + Send + Sync>> {
+fn changes(node: &Node, raft: &Raft) -> Result<Vec<RaftNodeId>, Box<dyn Error + Send + Sync>> {
     let voters = voters(raft);
     let live = node.live();
     let live = live
         .iter()
         .filter_map(|member| member.id().as_str().parse().ok());
-    let mut changes: Vec<Id> = live.filter(|id| !voters.contains(id)).collect();
+    let mut changes: Vec<RaftNodeId> = live.filter(|id| !voters.contains(id)).collect();
     for id in voters {
         let member = node.member(&MemberId::new(&id.to_string())?);
         if member.is_some_and(|member| member.state() == MemberState::Left) {
@@ -75,7 +75,7 @@ fn changes(node: &Node, raft: &Raft) -> Result<Vec<Id>, Box<dyn Error + Send + S
 }
 
 /// Returns the ids of the present voters.
-pub(crate) fn voters(raft: &Raft) -> BTreeSet<Id> {
+pub(crate) fn voters(raft: &Raft) -> BTreeSet<RaftNodeId> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow();
     metrics.membership_config.voter_ids().collect()

@@ -24,129 +24,131 @@ use futures_util::stream::unfold;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::answer::Failure;
-use crate::context::Context;
-use crate::timeline::Behind;
-use crate::view::{EventsView, MissedView};
+use super::answer::ApiError;
+use crate::context::AdminState;
+use crate::timeline::Backlog;
+use crate::view::{LaggedView, RecentEventsView};
 
 /// The interval at which an idle stream sends a comment.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The place at which a stream goes on. If it cannot be read, the stream starts with a snapshot.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct From {
+pub(super) struct ResumeParams {
     /// The id of the last event that the client has. The header `Last-Event-ID`, which browsers
     /// send, overrides it.
     after: Option<String>,
 }
 
-pub(super) async fn recent(State(context): State<Arc<Context>>) -> Json<EventsView> {
-    let timeline = &context.timeline;
-    let kept = timeline.all();
-    let last = kept
+pub(super) async fn recent(State(context): State<Arc<AdminState>>) -> Json<RecentEventsView> {
+    let event_log = &context.event_log;
+    let entries = event_log.all();
+    let last = entries
         .last()
-        .map_or_else(|| timeline.last(), |entry| entry.number);
-    Json(EventsView {
-        last: timeline.id(last),
-        events: kept.iter().map(|entry| entry.view.clone()).collect(),
+        .map_or_else(|| event_log.last(), |entry| entry.seq);
+    Json(RecentEventsView {
+        last: event_log.id(last),
+        events: entries.iter().map(|entry| entry.view.clone()).collect(),
     })
 }
 
 pub(super) async fn stream(
-    State(context): State<Arc<Context>>,
+    State(context): State<Arc<AdminState>>,
     headers: HeaderMap,
-    from: Result<Query<From>, QueryRejection>,
-) -> Result<Stream, Failure> {
-    let place = Arc::clone(&context.streams).try_acquire_owned();
-    let place = place.map_err(|_| {
+    params: Result<Query<ResumeParams>, QueryRejection>,
+) -> Result<SseResponse, ApiError> {
+    let permit = Arc::clone(&context.streams).try_acquire_owned();
+    let permit = permit.map_err(|_| {
         let text = "too many streams are open. Try again later";
-        Failure::new(StatusCode::TOO_MANY_REQUESTS, text)
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
     })?;
-    let Query(from) = from.unwrap_or_default();
-    let named = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let named = named.or(from.after.as_deref()).filter(|id| !id.is_empty());
-    let mut reader = Reader {
-        at: 0,
-        ready: VecDeque::new(),
+    let Query(params) = params.unwrap_or_default();
+    let resume_id = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let resume_id = resume_id
+        .or(params.after.as_deref())
+        .filter(|id| !id.is_empty());
+    let mut cursor = EventCursor {
+        last_seq: 0,
+        pending: VecDeque::new(),
         context: Arc::clone(&context),
-        _place: place,
+        _permit: permit,
     };
-    match named.map(|id| context.timeline.number(id)) {
-        Some(Some(number)) => reader.at = number,
-        Some(None) => reader.miss(0),
-        None => reader.show(),
+    match resume_id.map(|id| context.event_log.parse_id(id)) {
+        Some(Some(seq)) => cursor.last_seq = seq,
+        Some(None) => cursor.queue_lag_notice(0),
+        None => cursor.queue_snapshot(),
     }
-    Ok(Stream(reader))
+    Ok(SseResponse(cursor))
 }
 
 /// An open stream of events.
 #[derive(Debug)]
-pub(super) struct Stream(Reader);
+pub(super) struct SseResponse(EventCursor);
 
 /// The state of a reader.
 #[derive(Debug)]
-struct Reader {
-    context: Arc<Context>,
+struct EventCursor {
+    context: Arc<AdminState>,
     /// The number of the last event that was sent.
-    at: u64,
-    ready: VecDeque<Event>,
-    _place: OwnedSemaphorePermit,
+    last_seq: u64,
+    pending: VecDeque<Event>,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Reader {
+impl EventCursor {
     /// Returns the next event, or `None` after the node has ended and everything was sent.
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if let Some(event) = self.ready.pop_front() {
+            if let Some(event) = self.pending.pop_front() {
                 return Some(event);
             }
             let context = Arc::clone(&self.context);
-            match context.timeline.behind(self.at) {
-                Behind::Missed(count) => self.miss(count),
-                Behind::Entries(entries) if entries.is_empty() => tokio::select! {
+            match context.event_log.after(self.last_seq) {
+                Backlog::Lagged(count) => self.queue_lag_notice(count),
+                Backlog::Entries(entries) if entries.is_empty() => tokio::select! {
                     biased;
-                    () = context.timeline.more_than(self.at) => {}
+                    () = context.event_log.wait_after(self.last_seq) => {}
                     _ = context.node.stopped() => return None,
                 },
-                Behind::Entries(entries) => {
+                Backlog::Entries(entries) => {
                     for entry in entries {
-                        self.at = entry.number;
+                        self.last_seq = entry.seq;
                         let event = Event::default().event("happened");
-                        let event = event.id(context.timeline.id(entry.number));
-                        self.ready.push_back(event.data(&entry.json));
+                        let event = event.id(context.event_log.id(entry.seq));
+                        self.pending.push_back(event.data(&entry.json));
                     }
                 }
             }
         }
     }
 
-    fn miss(&mut self, count: u64) {
-        let view = MissedView { count };
+    fn queue_lag_notice(&mut self, count: u64) {
+        let view = LaggedView { count };
         let json = serde_json::to_string(&view).expect("a number");
         let event = Event::default().event("missed").data(json);
-        self.ready.push_back(event);
-        self.show();
+        self.pending.push_back(event);
+        self.queue_snapshot();
     }
 
-    fn show(&mut self) {
-        let (number, snapshot) = self.context.timeline.snapshot(&self.context.node);
-        self.at = number;
+    fn queue_snapshot(&mut self) {
+        let (seq, snapshot) = self.context.event_log.snapshot(&self.context.node);
+        self.last_seq = seq;
         let json = serde_json::to_string(&snapshot).expect("members have text keys");
         let event = Event::default()
             .event("snapshot")
             .id(&snapshot.id)
             .data(json);
-        self.ready.push_back(event);
+        self.pending.push_back(event);
     }
 }
 
-impl IntoResponse for Stream {
+impl IntoResponse for SseResponse {
     fn into_response(self) -> Response {
-        let events = unfold(self.0, async |mut reader: Reader| {
-            let event = reader.next().await?;
-            Some((Ok::<_, Infallible>(event), reader))
+        let events = unfold(self.0, async |mut cursor: EventCursor| {
+            let event = cursor.next().await?;
+            Some((Ok::<_, Infallible>(event), cursor))
         });
-        let heartbeat = KeepAlive::new().interval(HEARTBEAT);
+        let heartbeat = KeepAlive::new().interval(HEARTBEAT_INTERVAL);
         Sse::new(events).keep_alive(heartbeat).into_response()
     }
 }

@@ -9,49 +9,49 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 
-use super::answer::Failure;
-use crate::context::Context;
+use super::answer::ApiError;
+use crate::context::AdminState;
 use crate::view::{
-    ConnectionView, ExaminedView, LinkView, MemberView, PairView, RefusalView, SuspicionView,
-    TopologyView, UntrustedView, VotersView,
+    ConnectionView, LinkView, MemberView, PeerCheckView, ProbeStatsView, QuorumView, RefusalView,
+    SuspicionView, TopologyView, UntrustedMemberView,
 };
 use phalanx_gossip::member::MemberId;
-use phalanx_node::Operator;
+use phalanx_node::AdminHandle;
 use phalanx_protocol::membership::ForgetError;
 
-pub(super) async fn all(State(context): State<Arc<Context>>) -> Json<Vec<MemberView>> {
-    let operator = Operator::new(&context.node);
+pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<MemberView>> {
+    let admin = AdminHandle::new(&context.node);
     let mut members = MemberView::all(&context.node.members());
     if let Some(own) = members.first_mut() {
-        own.cluster = Some(operator.cluster().into());
-        own.voters = operator.tally().map(VotersView::from);
+        own.cluster = Some(admin.cluster().into());
+        own.voters = admin.quorum_count().map(QuorumView::from);
     }
     Json(members)
 }
 
 /// The parameters of a path with a member.
 #[derive(Deserialize)]
-pub(super) struct Named {
+pub(super) struct MemberPathParams {
     /// A member id.
     id: String,
 }
 
 pub(super) async fn forget(
-    State(context): State<Arc<Context>>,
-    named: Result<Path<Named>, PathRejection>,
-) -> Result<StatusCode, Failure> {
-    let Path(Named { id }) = named.map_err(|error| Failure::missing(&error))?;
-    let id = MemberId::new(&id).map_err(|error| Failure::missing(&error))?;
-    match Operator::new(&context.node).forget(&id).await {
+    State(context): State<Arc<AdminState>>,
+    params: Result<Path<MemberPathParams>, PathRejection>,
+) -> Result<StatusCode, ApiError> {
+    let Path(MemberPathParams { id }) = params.map_err(|error| ApiError::not_found(&error))?;
+    let id = MemberId::new(&id).map_err(|error| ApiError::not_found(&error))?;
+    match AdminHandle::new(&context.node).forget(&id).await {
         Ok(()) => Ok(StatusCode::ACCEPTED),
-        Err(error @ ForgetError::Unknown) => Err(Failure::missing(&error)),
-        Err(error) => Err(Failure::conflict(&error)),
+        Err(error @ ForgetError::Unknown) => Err(ApiError::not_found(&error)),
+        Err(error) => Err(ApiError::conflict(&error)),
     }
 }
 
-pub(super) async fn topology(State(context): State<Arc<Context>>) -> Json<TopologyView> {
+pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<TopologyView> {
     let node = &context.node;
-    let operator = Operator::new(node);
+    let admin = AdminHandle::new(node);
     let mut connections: BTreeMap<MemberId, Vec<ConnectionView>> = BTreeMap::new();
     for connection in node.connections() {
         let to = connections.entry(connection.member.clone()).or_default();
@@ -63,40 +63,44 @@ pub(super) async fn topology(State(context): State<Arc<Context>>) -> Json<Topolo
     let live = others.filter(|member| member.state().is_live());
     let links = live.map(|member| LinkView {
         member: member.id().to_string(),
-        probes: operator.pair_health(member.id()).map(PairView::from),
+        probes: admin.probe_stats(member.id()).map(ProbeStatsView::from),
         connections: connections.remove(member.id()).unwrap_or_default(),
     });
-    let suspicions = operator.suspicions().into_iter();
+    let suspicions = admin.suspicions().into_iter();
     Json(TopologyView {
         observer: node.local().id().to_string(),
-        cluster: operator.cluster().into(),
-        voters: operator.tally().map(VotersView::from),
-        cluster_size: context.configuration.settings().cluster_size(),
+        cluster: admin.cluster().into(),
+        voters: admin.quorum_count().map(QuorumView::from),
+        cluster_size: context.config.settings().cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),
         members: MemberView::all(&members),
     })
 }
 
-pub(super) async fn connections(State(context): State<Arc<Context>>) -> Json<Vec<ConnectionView>> {
+pub(super) async fn connections(
+    State(context): State<Arc<AdminState>>,
+) -> Json<Vec<ConnectionView>> {
     let connections = context.node.connections().into_iter();
     Json(connections.map(ConnectionView::from).collect())
 }
 
-pub(super) async fn refusals(State(context): State<Arc<Context>>) -> Json<Vec<RefusalView>> {
+pub(super) async fn refusals(State(context): State<Arc<AdminState>>) -> Json<Vec<RefusalView>> {
     let refusals = context.node.refusals().into_iter();
     Json(refusals.map(RefusalView::from).collect())
 }
 
-pub(super) async fn untrusted(State(context): State<Arc<Context>>) -> Json<Vec<UntrustedView>> {
-    let untrusted = Operator::new(&context.node).untrusted().into_iter();
-    Json(untrusted.map(UntrustedView::from).collect())
+pub(super) async fn untrusted(
+    State(context): State<Arc<AdminState>>,
+) -> Json<Vec<UntrustedMemberView>> {
+    let untrusted = AdminHandle::new(&context.node).untrusted().into_iter();
+    Json(untrusted.map(UntrustedMemberView::from).collect())
 }
 
-pub(super) async fn examine(
-    State(context): State<Arc<Context>>,
-) -> Result<Json<Vec<ExaminedView>>, Failure> {
-    let examined = Operator::new(&context.node).examine().await;
-    let examined = examined.map_err(|error| Failure::conflict(&error))?;
-    Ok(Json(examined.into_iter().map(ExaminedView::from).collect()))
+pub(super) async fn check_connectivity(
+    State(context): State<Arc<AdminState>>,
+) -> Result<Json<Vec<PeerCheckView>>, ApiError> {
+    let reports = AdminHandle::new(&context.node).check_connectivity().await;
+    let reports = reports.map_err(|error| ApiError::conflict(&error))?;
+    Ok(Json(reports.into_iter().map(PeerCheckView::from).collect()))
 }

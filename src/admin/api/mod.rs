@@ -23,58 +23,62 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 use tokio::time::timeout;
 
-use super::access::{Client, Denied, Guard};
-use super::context::Context;
+use super::access::{Authorizer, ClientInfo, DenyReason};
+use super::context::AdminState;
 use super::dashboard;
-use answer::Failure;
+use answer::ApiError;
 
 /// The longest time until an answer begins. It is longer than the node waits for members.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);
 /// The longest body, in bytes. The certificates of such a chain file fit into one frame.
 const BODY_LEN_MAX: usize = 256 * 1024;
 /// The OpenAPI document.
-pub(super) const DOCUMENT: &str = include_str!("../openapi.json");
+pub(super) const OPENAPI_DOCUMENT: &str = include_str!("../openapi.json");
 
-pub(super) fn router(context: Arc<Context>, guard: Arc<Guard>) -> Router {
-    let document = ([(CONTENT_TYPE, "application/json")], DOCUMENT);
+pub(super) fn router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> Router {
+    let document = ([(CONTENT_TYPE, "application/json")], OPENAPI_DOCUMENT);
     let router = Router::new()
         .route("/", get(dashboard::page))
         .route("/openapi.json", get(document));
     let add = |router: Router<_>, (path, methods)| router.route(path, methods);
-    guarded(routes().into_iter().fold(router, add), context, guard)
+    with_middleware(routes().into_iter().fold(router, add), context, authorizer)
 }
 
 /// Returns the paths of the port for metrics.
-pub(super) fn metrics_router(context: Arc<Context>, guard: Arc<Guard>) -> Router {
+pub(super) fn metrics_router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> Router {
     let router = Router::new()
         .route("/metrics", get(node::metrics))
         .route("/actuator/prometheus", get(node::metrics));
-    guarded(router, context, guard)
+    with_middleware(router, context, authorizer)
 }
 
 /// Answers only requests that the guard allows, within limits.
-fn guarded(router: Router<Arc<Context>>, context: Arc<Context>, guard: Arc<Guard>) -> Router {
-    let state = (guard, Arc::clone(&context));
+fn with_middleware(
+    router: Router<Arc<AdminState>>,
+    context: Arc<AdminState>,
+    authorizer: Arc<Authorizer>,
+) -> Router {
+    let state = (authorizer, Arc::clone(&context));
     router
-        .fallback(async || Failure::new(StatusCode::NOT_FOUND, "this path does not exist"))
+        .fallback(async || ApiError::new(StatusCode::NOT_FOUND, "this path does not exist"))
         .method_not_allowed_fallback(async || {
-            Failure::new(
+            ApiError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "this path has other methods",
             )
         })
         .with_state(context)
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
-        .layer(from_fn_with_state(state, judge))
-        .layer(from_fn(limit))
+        .layer(from_fn_with_state(state, authorize))
+        .layer(from_fn(limit_response))
 }
 
-/// The paths that [`DOCUMENT`] describes.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<Context>>); 27] {
+/// The paths that [`OPENAPI_DOCUMENT`] describes.
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AdminState>>); 27] {
     [
-        ("/members", get(members::all)),
+        ("/members", get(members::list)),
         ("/members/{id}/forget", post(members::forget)),
-        ("/metadata", get(metadata::all)),
+        ("/metadata", get(metadata::list)),
         (
             "/metadata/{key}",
             put(metadata::set).delete(metadata::remove),
@@ -87,10 +91,10 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<Context>>); 27] {
         ("/untrusted", get(members::untrusted)),
         ("/keys", get(certificates::keys)),
         ("/keys/rotate", post(certificates::rotate_keys)),
-        ("/certificates", get(certificates::all)),
+        ("/certificates", get(certificates::list)),
         ("/certificates/reload", post(certificates::reload)),
-        ("/certificates/rehearse", post(certificates::rehearse)),
-        ("/doctor", get(members::examine)),
+        ("/certificates/rehearse", post(certificates::check)),
+        ("/doctor", get(members::check_connectivity)),
         ("/config", get(node::config)),
         ("/leave", post(node::leave)),
         ("/metrics", get(node::metrics)),
@@ -106,21 +110,21 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<Context>>); 27] {
 }
 
 /// Refuses requests that the guard does not allow.
-async fn judge(
-    State((guard, context)): State<(Arc<Guard>, Arc<Context>)>,
+async fn authorize(
+    State((authorizer, context)): State<(Arc<Authorizer>, Arc<AdminState>)>,
     request: Request,
     next: Next,
 ) -> Response {
-    let client: Client = request.extensions().get().copied().unwrap_or_default();
-    let asked = (request.method(), request.uri());
-    match guard.judge(client, asked, request.headers()) {
+    let client: ClientInfo = request.extensions().get().copied().unwrap_or_default();
+    let request_line = (request.method(), request.uri());
+    match authorizer.authorize(client, request_line, request.headers()) {
         Ok(()) => next.run(request).await,
         Err(denied) => {
-            let (status, _, fault) = denied.explain();
-            let text = format!("{}: {}", fault.what, fault.remedy);
-            context.faults.complain(fault, client.addr);
-            let mut response = Failure::new(status, text).into_response();
-            if denied == Denied::NoToken {
+            let (status, _, fault) = denied.details();
+            let text = format!("{}: {}", fault.cause, fault.remedy);
+            context.rejections.log_rejection(fault, client.addr);
+            let mut response = ApiError::new(status, text).into_response();
+            if denied == DenyReason::NoToken {
                 let scheme = HeaderValue::from_static("Bearer");
                 response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
             }
@@ -130,11 +134,11 @@ async fn judge(
 }
 
 /// Ends a request that takes too long, and forbids clients to store answers.
-async fn limit(request: Request, next: Next) -> Response {
-    let answered = timeout(ANSWER_TIMEOUT, next.run(request)).await;
-    let mut response = answered.unwrap_or_else(|_| {
+async fn limit_response(request: Request, next: Next) -> Response {
+    let result = timeout(RESPONSE_TIMEOUT, next.run(request)).await;
+    let mut response = result.unwrap_or_else(|_| {
         let text = "the request took too long";
-        Failure::new(StatusCode::REQUEST_TIMEOUT, text).into_response()
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, text).into_response()
     });
     let headers = response.headers_mut();
     headers

@@ -9,21 +9,21 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
 use tokio::time::timeout;
 
-use crate::context::Context;
+use crate::context::AdminState;
 use crate::metrics;
 use crate::view::SettingView;
 
 /// The longest wait until other members acknowledge that this node leaves.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn alive(State(context): State<Arc<Context>>) -> StatusCode {
+pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {
     match is_done(context.node.stopped()).await {
         true => StatusCode::SERVICE_UNAVAILABLE,
         false => StatusCode::NO_CONTENT,
     }
 }
 
-pub(super) async fn ready(State(context): State<Arc<Context>>) -> StatusCode {
+pub(super) async fn ready(State(context): State<Arc<AdminState>>) -> StatusCode {
     match context.node.is_ready() {
         true => alive(State(context)).await,
         false => StatusCode::SERVICE_UNAVAILABLE,
@@ -35,20 +35,20 @@ async fn is_done(future: impl Future) -> bool {
     timeout(Duration::ZERO, future).await.is_ok()
 }
 
-pub(super) async fn config(State(context): State<Arc<Context>>) -> Json<Vec<SettingView>> {
-    let settings = context.configuration.settings();
+pub(super) async fn config(State(context): State<Arc<AdminState>>) -> Json<Vec<SettingView>> {
+    let settings = context.config.settings();
     Json(settings.entries().map(SettingView::from).collect())
 }
 
 /// Begins to leave. It does not wait for the end, because the process may end with the node.
-pub(super) async fn leave(State(context): State<Arc<Context>>) -> StatusCode {
+pub(super) async fn leave(State(context): State<Arc<AdminState>>) -> StatusCode {
     let node = context.node.clone();
-    tokio::spawn(async move { node.leave(PATIENCE).await });
+    tokio::spawn(async move { node.leave(LEAVE_TIMEOUT).await });
     StatusCode::ACCEPTED
 }
 
 pub(super) async fn metrics(
-    State(context): State<Arc<Context>>,
+    State(context): State<Arc<AdminState>>,
 ) -> ([(HeaderName, &'static str); 1], String) {
     let format = (CONTENT_TYPE, phalanx_node::metrics::CONTENT_TYPE);
     ([format], metrics::text(&context))

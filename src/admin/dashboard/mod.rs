@@ -23,12 +23,12 @@ const SCRIPT: &str = concat!(
     include_str!("page.js"),
 );
 
-static WHOLE: LazyLock<String> = LazyLock::new(|| {
+static ASSEMBLED_PAGE: LazyLock<String> = LazyLock::new(|| {
     PAGE.replace("/* style */", STYLE)
         .replace("/* script */", SCRIPT)
 });
 
-static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
+static CSP_HEADER: LazyLock<HeaderValue> = LazyLock::new(|| {
     let policy = format!(
         "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; img-src data:; connect-src 'self'; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
@@ -45,10 +45,10 @@ pub(super) async fn page() -> Response {
             CONTENT_TYPE,
             HeaderValue::from_static("text/html; charset=utf-8"),
         ),
-        (CONTENT_SECURITY_POLICY, POLICY.clone()),
+        (CONTENT_SECURITY_POLICY, CSP_HEADER.clone()),
         (REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
     ];
-    (headers, WHOLE.as_str()).into_response()
+    (headers, ASSEMBLED_PAGE.as_str()).into_response()
 }
 
 /// Returns the hash by which the policy allows a script or a style.
@@ -61,26 +61,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_whole_and_names_no_other_place() {
+    fn dashboard_page_loads_no_external_resources() {
         for (open, close, part) in [
             ("<style>", "</style>", STYLE),
             ("<script type=\"module\">", "</script>", SCRIPT),
         ] {
-            let (_, rest) = WHOLE.split_once(open).unwrap();
+            let (_, rest) = ASSEMBLED_PAGE.split_once(open).unwrap();
             let (inside, rest) = rest.split_once(close).unwrap();
             assert_eq!(inside, part);
             assert!(!rest.contains(open));
         }
         // The name of the SVG language is not an address.
-        let addresses = WHOLE.replace("http://www.w3.org/2000/svg", "");
+        let addresses = ASSEMBLED_PAGE.replace("http://www.w3.org/2000/svg", "");
         for outside in ["http:", "https:", "//www", "src=", "@import", "url(http"] {
             assert!(!addresses.contains(outside), "{outside}");
         }
     }
 
     #[test]
-    fn what_comes_from_peers_cannot_become_markup() {
-        for way in [
+    fn dashboard_script_has_no_html_injection_sinks() {
+        for sink in [
             "innerHTML",
             "outerHTML",
             "insertAdjacentHTML",
@@ -89,7 +89,7 @@ mod tests {
             "new Function",
             "DOMParser",
         ] {
-            assert!(!SCRIPT.contains(way), "{way}");
+            assert!(!SCRIPT.contains(sink), "{sink}");
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use phalanx_config::Reconfigured;
+use phalanx_config::ConfigReloadOutcome;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::Fault;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_node::Operator;
+use phalanx_gossip::wire::frame::PeerCheckFailure;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::AdminHandle;
 use phalanx_node::{CertificateStatus, Node};
-use phalanx_protocol::membership::{Examined, KeyStatus};
-use phalanx_time::{Timestamp, Utc};
-use phalanx_trust::{CertificateFacts, FormerAnchor};
+use phalanx_protocol::membership::{KeyStatus, PeerCheckReport};
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::{CertificateInfo, PreviousAnchor};
 
 /// The certificates of the answering node and of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct CertificatesView {
     /// The new certificate in the node's files, if the node does not use it yet.
     pub next: Option<NextCertificateView>,
     /// The certificates that the node still trusts, although its files no longer list them.
-    pub former: Vec<FormerView>,
+    pub former: Vec<PreviousAnchorView>,
     /// All certificates in use. The node's own comes first, then those of the other live members by
     /// id.
     pub members: Vec<MemberCertificateView>,
@@ -44,18 +44,18 @@ pub struct NextCertificateView {
     /// The latest time from which the node uses it, in UTC (RFC 3339).
     pub shown_at_latest: String,
     /// The members that did not trust it when they were last asked.
-    pub doubted_by: Vec<DoubtView>,
+    pub doubted_by: Vec<DistrustView>,
 }
 
 /// The reason why a member does not trust a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct DoubtView {
+pub struct DistrustView {
     /// The member id.
     pub member: String,
     /// The reason.
     #[cfg_attr(test, schemars(with = "String"))]
-    pub code: Code,
+    pub code: RefusalCode,
     /// An explanation.
     pub detail: String,
 }
@@ -63,7 +63,7 @@ pub struct DoubtView {
 /// A certificate that the node trusts for a while, although its files no longer list it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FormerView {
+pub struct PreviousAnchorView {
     /// Its subject.
     pub subject: String,
     /// SHA-256 of the certificate, in hexadecimal.
@@ -102,7 +102,7 @@ pub struct MemberCertificateView {
 /// The state of the gossip keys at the answering node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct KeysView {
+pub struct GossipKeysView {
     /// The epoch of the key that the node uses for datagrams.
     pub active_epoch: u64,
     /// The epoch of the newest key.
@@ -141,7 +141,7 @@ pub struct ReloadView {
 /// The test of a connection between two members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ExaminedView {
+pub struct PeerCheckView {
     /// The member that connects.
     pub from: String,
     /// The member to which it connects.
@@ -150,46 +150,52 @@ pub struct ExaminedView {
     pub ok: bool,
     /// The reason why not.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub code: Option<Code>,
+    pub code: Option<RefusalCode>,
     /// An explanation, if there is one.
     pub detail: Option<String>,
 }
 
 impl CertificatesView {
     pub(crate) fn new(status: CertificateStatus, members: Vec<MemberCertificateView>) -> Self {
-        let needed_by = status.former_needed_by.iter().map(ToString::to_string);
+        let needed_by = status.previous_needed_by.iter().map(ToString::to_string);
         let needed_by: Vec<_> = needed_by.collect();
-        let ends = status.former_ends.map(|ends| Utc(ends).to_string());
-        let view = |anchor: FormerAnchor| FormerView {
+        let ends = status
+            .overlap_deadline
+            .map(|ends| UtcDateTime(ends).to_string());
+        let view = |anchor: PreviousAnchor| PreviousAnchorView {
             subject: anchor.subject,
             sha256: anchor.fingerprint.to_string(),
             needed_by: needed_by.clone(),
             ends_at_latest: ends.clone().unwrap_or_default(),
         };
-        let former = status.former.into_iter();
+        let previous = status.previous_anchors.into_iter();
         Self {
             subject: status.subject,
-            not_after: Utc(status.not_after).to_string(),
+            not_after: UtcDateTime(status.not_after).to_string(),
             days_left: status.remaining.as_secs() / 86_400,
             next: status.next.map(|next| NextCertificateView {
                 subject: next.subject,
                 sha256: next.fingerprint.to_string(),
-                not_after: Utc(next.not_after).to_string(),
-                shown_at_latest: Utc(next.latest).to_string(),
-                doubted_by: next.doubted_by.into_iter().map(DoubtView::from).collect(),
+                not_after: UtcDateTime(next.not_after).to_string(),
+                shown_at_latest: UtcDateTime(next.deadline).to_string(),
+                doubted_by: next
+                    .distrusted_by
+                    .into_iter()
+                    .map(DistrustView::from)
+                    .collect(),
             }),
-            former: former.map(view).collect(),
+            former: previous.map(view).collect(),
             members,
         }
     }
 }
 
-impl From<(MemberId, Fault)> for DoubtView {
-    fn from((member, fault): (MemberId, Fault)) -> Self {
+impl From<(MemberId, PeerCheckFailure)> for DistrustView {
+    fn from((member, failure): (MemberId, PeerCheckFailure)) -> Self {
         Self {
             member: member.to_string(),
-            code: fault.code,
-            detail: fault.detail,
+            code: failure.code,
+            detail: failure.detail,
         }
     }
 }
@@ -198,18 +204,20 @@ impl MemberCertificateView {
     /// Returns all certificates in use. The node's own comes first, then those of the others by id.
     /// Without TLS, there are none.
     pub(crate) fn all(node: &Node, now: Timestamp) -> Vec<Self> {
-        let (introduced, own) = (
-            Operator::new(node).introduced(),
-            Operator::new(node).own_chain(),
+        let (identities, own) = (
+            AdminHandle::new(node).verified_identities(),
+            AdminHandle::new(node).own_chain(),
         );
-        let own = Operator::new(node).certificate_status().and_then(|status| {
-            let end = status.not_after;
-            Self::new(node, (node.local().id(), own.first()?, end), now)
-        });
-        let others = introduced.iter().filter_map(|introduced| {
-            let leaf = introduced.introduction().chain.first()?;
-            let end = introduced.not_after();
-            Self::new(node, (&introduced.fields().id, leaf, end), now)
+        let own = AdminHandle::new(node)
+            .certificate_status()
+            .and_then(|status| {
+                let end = status.not_after;
+                Self::new(node, (node.local().id(), own.first()?, end), now)
+            });
+        let others = identities.iter().filter_map(|identities| {
+            let leaf = identities.signed().chain.first()?;
+            let end = identities.not_after();
+            Self::new(node, (&identities.claims().id, leaf, end), now)
         });
         own.into_iter().chain(others).collect()
     }
@@ -221,56 +229,56 @@ impl MemberCertificateView {
         (id, leaf, not_after): (&MemberId, &[u8], Timestamp),
         now: Timestamp,
     ) -> Option<Self> {
-        let facts = CertificateFacts::of(leaf)?;
+        let info = CertificateInfo::of(leaf)?;
         Some(Self {
             member: id.to_string(),
-            rules: Operator::new(node).matching_rules(leaf, id),
-            subject: facts.subject,
-            issuer: facts.issuer,
-            hosts: facts.hosts,
-            sha256: facts.sha256.to_string(),
-            key_sha256: facts.key_sha256.to_string(),
-            not_after: Utc(not_after).to_string(),
+            rules: AdminHandle::new(node).matching_rules(leaf, id),
+            subject: info.subject,
+            issuer: info.issuer,
+            hosts: info.hosts,
+            sha256: info.sha256.to_string(),
+            key_sha256: info.key_sha256.to_string(),
+            not_after: UtcDateTime(not_after).to_string(),
             days_left: not_after.saturating_since(now).as_secs() / 86_400,
         })
     }
 }
 
-impl From<KeyStatus> for KeysView {
+impl From<KeyStatus> for GossipKeysView {
     fn from(keys: KeyStatus) -> Self {
         Self {
             active_epoch: keys.active_epoch,
             newest_epoch: keys.newest_epoch,
-            held: keys.held,
+            held: keys.key_count,
         }
     }
 }
 
-impl From<Reconfigured> for ReloadView {
-    fn from(reload: Reconfigured) -> Self {
+impl From<ConfigReloadOutcome> for ReloadView {
+    fn from(reload: ConfigReloadOutcome) -> Self {
         let trust = reload.trust;
         Self {
             renewed: trust.is_renewed,
             subject: trust.subject,
-            not_after: Utc(trust.not_after).to_string(),
+            not_after: UtcDateTime(trust.not_after).to_string(),
             anchors: trust.anchors,
-            former: trust.former,
+            former: trust.previous_anchors,
             waiting_for: trust.waiting_for.iter().map(ToString::to_string).collect(),
-            shown_at_latest: trust.latest.map(|latest| Utc(latest).to_string()),
+            shown_at_latest: trust.deadline.map(|latest| UtcDateTime(latest).to_string()),
             applied: reload.applied,
             needs_restart: reload.needs_restart,
         }
     }
 }
 
-impl From<Examined> for ExaminedView {
-    fn from(examined: Examined) -> Self {
-        let detail = examined.fault.as_ref().map(|fault| fault.detail.clone());
+impl From<PeerCheckReport> for PeerCheckView {
+    fn from(report: PeerCheckReport) -> Self {
+        let detail = report.fault.as_ref().map(|failure| failure.detail.clone());
         Self {
-            from: examined.from.to_string(),
-            to: examined.to.to_string(),
-            ok: examined.fault.is_none(),
-            code: examined.fault.map(|fault| fault.code),
+            from: report.from.to_string(),
+            to: report.to.to_string(),
+            ok: report.fault.is_none(),
+            code: report.fault.map(|failure| failure.code),
             detail: detail.filter(|detail| !detail.is_empty()),
         }
     }

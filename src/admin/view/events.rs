@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::MemberView;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{Generation, Incarnation};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The last events. There are about a thousand, and apart from them a few hundred refusals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct EventsView {
+pub struct RecentEventsView {
     /// The id of the last event. Use it to ask for later ones.
     pub last: String,
     /// The events, oldest first.
@@ -33,7 +33,7 @@ pub struct SnapshotView {
 /// The number of lost events, if a reader was too slow or came back too late. A snapshot follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct MissedView {
+pub struct LaggedView {
     /// The number, or 0 if the node has restarted.
     pub count: u64,
 }
@@ -63,10 +63,10 @@ pub struct EventView {
     pub incarnation: Option<u32>,
     /// The reason for a refusal, or for the end of the node.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub code: Option<Code>,
+    pub code: Option<RefusalCode>,
     /// The reason why a contact point could not connect back.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub cause: Option<Code>,
+    pub cause: Option<RefusalCode>,
     /// For a refusal: true if this node refused.
     pub by_us: Option<bool>,
     /// For a refusal: the id of the connection in the logs and events of both nodes, in 8
@@ -85,12 +85,12 @@ impl EventView {
     pub(crate) fn new(id: String, at: Timestamp, event: &Event) -> Self {
         let details = event.details();
         let text = match details.code {
-            Some(code) => format!("{}: {code}: {}", details.text, code.advice().meaning),
+            Some(code) => format!("{}: {code}: {}", details.text, code.help().meaning),
             None => details.text,
         };
         Self {
             id,
-            at: Utc(at).to_string(),
+            at: UtcDateTime(at).to_string(),
             kind: event.name().to_owned(),
             text,
             member: details.member.map(ToString::to_string),

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use phalanx_gossip::member::{Cluster, MemberId, MemberState, Role};
+use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
-use phalanx_node::Connection;
+use phalanx_node::ConnectionInfo;
 use phalanx_node::transport::session::TlsSession;
-use phalanx_protocol::membership::{PairHealth, Standing, Tally};
-use phalanx_time::Utc;
+use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
+use phalanx_time::UtcDateTime;
 
 /// A member, as the answering node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,16 +49,16 @@ pub struct MemberView {
     pub cluster: Option<ClusterView>,
     /// Only in `/members`: the standing of the answering node, if it asks the voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub voters: Option<VotersView>,
+    pub voters: Option<QuorumView>,
 }
 
 /// The standing of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct VotersView {
+pub struct QuorumView {
     /// `majority`, `minority`, or `unsure` if the node had no time to ask the voters.
     #[cfg_attr(test, schemars(with = "String"))]
-    pub standing: Standing,
+    pub standing: QuorumStatus,
     /// The number of voters that answer.
     pub answering: usize,
     /// The number of all voters.
@@ -88,7 +88,7 @@ pub struct TopologyView {
     pub cluster: ClusterView,
     /// The standing of the node, if it asks the voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub voters: Option<VotersView>,
+    pub voters: Option<QuorumView>,
     /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
     pub cluster_size: Option<u32>,
     /// The same as `/members`.
@@ -108,13 +108,13 @@ pub struct LinkView {
     /// The proven connections. Nodes open them when they need them.
     pub connections: Vec<ConnectionView>,
     /// The results of probes, or null before the first one has ended.
-    pub probes: Option<PairView>,
+    pub probes: Option<ProbeStatsView>,
 }
 
 /// The results of a node's probes of another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct PairView {
+pub struct ProbeStatsView {
     /// The number of probes that have ended.
     pub probes: u64,
     /// The number of them in which the member did not answer the ping itself in time.
@@ -145,7 +145,7 @@ pub struct ConnectionView {
     /// True if the answering node opened it.
     pub dialed: bool,
     /// Its encryption, or null without TLS.
-    pub tls: Option<TlsView>,
+    pub tls: Option<TlsSessionView>,
     /// `quic` or `tcp`.
     pub transport: String,
     /// True if it carries messages and byte streams.
@@ -155,7 +155,7 @@ pub struct ConnectionView {
 /// The encryption of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct TlsView {
+pub struct TlsSessionView {
     /// Always `TLS 1.3`.
     pub version: String,
     /// The cipher suite, such as `TLS13_AES_256_GCM_SHA384`.
@@ -174,8 +174,8 @@ impl MemberView {
             is_self,
             role: record.role,
             state: member.state(),
-            unstable: member.is_unstable(),
-            since: Utc(member.since()).to_string(),
+            unstable: member.is_flapping(),
+            since: UtcDateTime(member.since()).to_string(),
             address: record.addr,
             generation: record.generation.get(),
             incarnation: record.incarnation.get(),
@@ -188,39 +188,39 @@ impl MemberView {
 
     /// Returns the node itself, then the other members by id.
     pub(crate) fn all(members: &[Member]) -> Vec<Self> {
-        let view = |(place, member)| Self::new(member, place == 0);
+        let view = |(index, member)| Self::new(member, index == 0);
         members.iter().enumerate().map(view).collect()
     }
 }
 
-impl From<Tally> for VotersView {
-    fn from(tally: Tally) -> Self {
+impl From<QuorumCount> for QuorumView {
+    fn from(count: QuorumCount) -> Self {
         Self {
-            standing: tally.standing,
-            answering: tally.answering,
-            count: tally.voters,
+            standing: count.status,
+            answering: count.responding,
+            count: count.voters,
         }
     }
 }
 
-impl fmt::Display for VotersView {
+impl fmt::Display for QuorumView {
     /// Prints text like `with the majority: 3 of 3 voters answer`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let tally = Tally {
-            standing: self.standing,
-            answering: self.answering,
+        let count = QuorumCount {
+            status: self.standing,
+            responding: self.answering,
             voters: self.count,
         };
-        tally.fmt(f)
+        count.fmt(f)
     }
 }
 
-impl From<Cluster> for ClusterView {
-    fn from(Cluster { name, lineage }: Cluster) -> Self {
+impl From<ClusterInfo> for ClusterView {
+    fn from(ClusterInfo { name, origin }: ClusterInfo) -> Self {
         Self {
             name,
-            lineage: lineage.map(|lineage| lineage.to_string()),
-            formed: lineage.map(|lineage| Utc(lineage.formed()).to_string()),
+            lineage: origin.map(|origin| origin.to_string()),
+            formed: origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
         }
     }
 }
@@ -229,9 +229,9 @@ impl fmt::Display for ClusterView {
     /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (3f9c02a1)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.lineage, &self.formed) {
-            (Some(lineage), Some(formed)) => {
+            (Some(origin), Some(formed)) => {
                 let formed = formed.replace('T', " ");
-                write!(f, "{}, formed {formed} ({lineage})", self.name)
+                write!(f, "{}, formed {formed} ({origin})", self.name)
             }
             _ => write!(
                 f,
@@ -242,13 +242,13 @@ impl fmt::Display for ClusterView {
     }
 }
 
-impl From<PairHealth> for PairView {
-    fn from(health: PairHealth) -> Self {
+impl From<PeerProbeStats> for ProbeStatsView {
+    fn from(stats: PeerProbeStats) -> Self {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         Self {
-            probes: health.probes,
-            lost: health.lost,
-            round_trip_micros: health.round_trip.map(micros),
+            probes: stats.probes,
+            lost: stats.lost,
+            round_trip_micros: stats.round_trip.map(micros),
         }
     }
 }
@@ -262,20 +262,20 @@ impl From<(MemberId, Vec<MemberId>)> for SuspicionView {
     }
 }
 
-impl From<Connection> for ConnectionView {
-    fn from(connection: Connection) -> Self {
+impl From<ConnectionInfo> for ConnectionView {
+    fn from(connection: ConnectionInfo) -> Self {
         Self {
             member: connection.member.to_string(),
             peer: connection.peer,
             dialed: connection.is_dialed,
-            tls: connection.session.as_ref().map(TlsView::from),
+            tls: connection.session.as_ref().map(TlsSessionView::from),
             transport: connection.transport.to_string(),
             has_messages: connection.has_messages,
         }
     }
 }
 
-impl From<&TlsSession> for TlsView {
+impl From<&TlsSession> for TlsSessionView {
     fn from(session: &TlsSession) -> Self {
         Self {
             version: session.version().to_owned(),

@@ -32,7 +32,7 @@ impl MetadataView {
         };
         let entries = metadata.iter().flat_map(|metadata| metadata.entries.iter());
         for (key, value) in entries {
-            match text(value) {
+            match printable_text(value) {
                 Some(text) => view.values.insert(key.to_owned(), text.to_owned()),
                 None => view
                     .binary
@@ -44,7 +44,7 @@ impl MetadataView {
 }
 
 /// Returns the value if people can read it.
-fn text(value: &[u8]) -> Option<&str> {
+fn printable_text(value: &[u8]) -> Option<&str> {
     let text = str::from_utf8(value).ok()?;
     let is_plain = |letter: char| !letter.is_control() || letter.is_whitespace();
     text.chars().all(is_plain).then_some(text)
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_people_can_read_is_text() {
+    fn binary_metadata_has_no_text() {
         for (value, expected) in [
             (&b"zone-a"[..], Some("zone-a")),
             (b"", Some("")),
@@ -63,7 +63,7 @@ mod tests {
             (b"\x1b[2J", None),
             (&[0xff, 0], None),
         ] {
-            assert_eq!(text(value), expected, "{value:?}");
+            assert_eq!(printable_text(value), expected, "{value:?}");
         }
     }
 }

@@ -18,17 +18,17 @@ mod refusals;
 mod settings;
 
 pub use certificates::{
-    CertificatesView, DoubtView, ExaminedView, FormerView, KeysView, MemberCertificateView,
-    NextCertificateView, ReloadView,
+    CertificatesView, DistrustView, GossipKeysView, MemberCertificateView, NextCertificateView,
+    PeerCheckView, PreviousAnchorView, ReloadView,
 };
-pub use events::{EventView, EventsView, MissedView, SnapshotView};
+pub use events::{EventView, LaggedView, RecentEventsView, SnapshotView};
 pub use members::{
-    ClusterView, ConnectionView, LinkView, MemberView, PairView, SuspicionView, TlsView,
-    TopologyView, VotersView,
+    ClusterView, ConnectionView, LinkView, MemberView, ProbeStatsView, QuorumView, SuspicionView,
+    TlsSessionView, TopologyView,
 };
 pub use metadata::MetadataView;
-pub use refusals::{RefusalView, UntrustedView};
-pub use settings::{SettingView, SourceView};
+pub use refusals::{RefusalView, UntrustedMemberView};
+pub use settings::{SettingSourceView, SettingView};
 
 use serde::{Deserialize, Serialize};
 

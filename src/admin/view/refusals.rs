@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use phalanx_gossip::wire::advice::Advice;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::membership::{Refusal, UntrustedMember};
-use phalanx_time::Utc;
+use phalanx_gossip::wire::advice::RefusalHelp;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::{RefusalStats, UntrustedMember};
+use phalanx_time::UtcDateTime;
 
 /// All refusals with the same code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ use phalanx_time::Utc;
 pub struct RefusalView {
     /// The code.
     #[cfg_attr(test, schemars(with = "String"))]
-    pub code: Code,
+    pub code: RefusalCode,
     /// The meaning of the code.
     pub meaning: String,
     /// The remedy.
@@ -34,7 +34,7 @@ pub struct RefusalView {
 /// A member that others see, but that the answering node does not trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct UntrustedView {
+pub struct UntrustedMemberView {
     /// The member id.
     pub id: String,
     /// Its advertised address.
@@ -42,27 +42,27 @@ pub struct UntrustedView {
     pub address: SocketAddr,
     /// The reason.
     #[cfg_attr(test, schemars(with = "String"))]
-    pub code: Code,
+    pub code: RefusalCode,
 }
 
-impl From<Refusal> for RefusalView {
-    fn from(refusal: Refusal) -> Self {
-        let Advice {
+impl From<RefusalStats> for RefusalView {
+    fn from(refusal: RefusalStats) -> Self {
+        let RefusalHelp {
             meaning, remedy, ..
-        } = refusal.code.advice();
+        } = refusal.code.help();
         Self {
             code: refusal.code,
             meaning: meaning.to_owned(),
             remedy: remedy.to_owned(),
             count: refusal.count,
             last_peer: refusal.last_peer,
-            last_at: Utc(refusal.last_at).to_string(),
+            last_at: UtcDateTime(refusal.last_at).to_string(),
             last_correlation: refusal.last_correlation.map(|id| id.to_string()),
         }
     }
 }
 
-impl From<UntrustedMember> for UntrustedView {
+impl From<UntrustedMember> for UntrustedMemberView {
     fn from(untrusted: UntrustedMember) -> Self {
         Self {
             id: untrusted.record.id.to_string(),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use phalanx_config::Entry;
+use phalanx_config::SettingEntry;
 
 /// A setting, or an element of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,13 +14,13 @@ pub struct SettingView {
     /// The value. It is null if there is none. Secrets are masked.
     pub value: Value,
     /// The source of the value.
-    pub source: SourceView,
+    pub source: SettingSourceView,
 }
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct SourceView {
+pub struct SettingSourceView {
     /// `default`, `file` or `environment`.
     pub kind: String,
     /// The file, or null.
@@ -31,9 +31,9 @@ pub struct SourceView {
     pub variable: Option<String>,
 }
 
-impl From<Entry> for SettingView {
+impl From<SettingEntry> for SettingView {
     /// Converts a setting into the form that `phalanx config show` prints.
-    fn from(entry: Entry) -> Self {
+    fn from(entry: SettingEntry) -> Self {
         let entry = serde_json::to_value(entry).expect("a setting has text keys");
         serde_json::from_value(entry).expect("the two have the same fields")
     }

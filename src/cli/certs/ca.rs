@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
-use super::{CertsError, DAY, fail};
-use crate::cli::Exit;
+use super::{CertsError, DAY, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
 use crate::cli::output::print;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
-use phalanx_trust::issue::{Authority, AuthorityRequest, KeyKind, NewFiles};
+use phalanx_trust::issue::{Ca, CaRequest, KeyKind, NewFiles};
 
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct CaArgs {
     /// The directory for ca.pem and ca.key. It is made if it does not exist. No file is overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
@@ -31,14 +31,14 @@ pub(super) struct Args {
 }
 
 /// Runs `phalanx certs ca`.
-pub(super) fn run(args: &Args) -> Exit {
-    match make(args, now()) {
+pub(super) fn run(args: &CaArgs) -> ExitStatus {
+    match create_ca(args, now()) {
         Ok(text) => print(&text),
-        Err(error) => fail(error),
+        Err(error) => report_failure(error),
     }
 }
 
-fn make(args: &Args, now: Timestamp) -> Result<String, CertsError> {
+fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
     let passphrase = args.key_password_file.clone().map(Passphrase::File);
     let secret = passphrase.as_ref().map(Passphrase::secret).transpose()?;
     if secret
@@ -48,18 +48,18 @@ fn make(args: &Args, now: Timestamp) -> Result<String, CertsError> {
         let text = "the first line of the file in --key-password-file is empty";
         return Err(CertsError::Usage(text.to_owned()));
     }
-    let dated = || format!("Phalanx authority {:.10}", Utc(now).to_string());
-    let request = AuthorityRequest {
+    let dated = || format!("Phalanx authority {:.10}", UtcDateTime(now).to_string());
+    let request = CaRequest {
         common_name: args.name.clone().unwrap_or_else(dated),
         organization: None,
-        life: DAY * args.days,
+        lifetime: DAY * args.days,
         key: args.key_algorithm,
     };
-    let authority = Authority::create(&request, now)?;
+    let ca = Ca::create(&request, now)?;
     let (certificate, key) = (args.directory.join("ca.pem"), args.directory.join("ca.key"));
     let mut files = NewFiles::default();
-    files.add_secret(key.clone(), authority.key_pem(secret.as_ref())?);
-    files.add(certificate.clone(), authority.certificates_pem());
+    files.add_secret(key.clone(), ca.key_pem(secret.as_ref())?);
+    files.add(certificate.clone(), ca.certificates_pem());
     files.write()?;
     let (certificate, key) = (certificate.display(), key.display());
     if secret.is_none() {
@@ -75,8 +75,8 @@ fn make(args: &Args, now: Timestamp) -> Result<String, CertsError> {
          {key}   The private key. Anybody who has this key can add members. Keep it off the nodes\n\n\
          Back both files up, apart from this machine. Without the key, you can neither renew certificates nor add nodes.\n\
          Next: phalanx certs node --ca {certificate}{} --id 0,1,2 --contact HOST:26502 nodes",
-        authority.subject(),
-        Utc(authority.not_after()),
+        ca.subject(),
+        UtcDateTime(ca.not_after()),
         password.unwrap_or_default()
     ))
 }

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use super::{DAY, fail};
-use crate::cli::Exit;
+use super::{DAY, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
 use crate::cli::output::print;
 use phalanx_trust::issue::IssueError;
-use phalanx_trust::{DEVELOPMENT, DevCertificates, DevNode, write_shared};
+use phalanx_trust::{DEV_ORGANIZATION, DevCertificates, DevNodeFiles, write_shared};
 
 /// Arguments of `phalanx certs dev`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct DevArgs {
     /// The directory for the files. It is made if it does not exist. No file is overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
@@ -25,10 +25,10 @@ pub(super) struct Args {
 }
 
 /// Runs `phalanx certs dev`.
-pub(super) fn run(args: &Args) -> Exit {
-    let nodes = match make(args) {
+pub(super) fn run(args: &DevArgs) -> ExitStatus {
+    let nodes = match create_certificates(args) {
         Ok(nodes) => nodes,
-        Err(error) => return fail(error),
+        Err(error) => return report_failure(error),
     };
     let files = nodes.iter().map(|node| {
         let (chain, key) = (&node.certificate_chain, &node.private_key);
@@ -38,16 +38,16 @@ pub(super) fn run(args: &Args) -> Exit {
         "{}\n\
          Set ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true on every node, ..._SECURITY_CERTIFICATECHAINPATH to its .pem file, and\n\
          ..._SECURITY_PRIVATEKEYPATH to its .key file. Nodes accept the certificates at every address, unless you set\n\
-         hostnameVerification. They warn of them, because the organization is `{DEVELOPMENT}`.",
+         hostnameVerification. They warn of them, because the organization is `{DEV_ORGANIZATION}`.",
         files.collect::<String>()
     ))
 }
 
-fn make(args: &Args) -> Result<Vec<DevNode>, IssueError> {
-    let (directory, life, now) = (&args.directory, DAY * args.days, now());
+fn create_certificates(args: &DevArgs) -> Result<Vec<DevNodeFiles>, IssueError> {
+    let (directory, validity, now) = (&args.directory, DAY * args.days, now());
     let Some(count) = args.nodes else {
-        return Ok(vec![write_shared(directory, "dev", life, now)?]);
+        return Ok(vec![write_shared(directory, "dev", validity, now)?]);
     };
     let names: Vec<String> = (0..count).map(|id| format!("node{id}")).collect();
-    DevCertificates::lasting(life, now)?.write_nodes(directory, &names)
+    DevCertificates::with_lifetime(validity, now)?.write_nodes(directory, &names)
 }

@@ -6,23 +6,23 @@ use std::path::PathBuf;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{CertsError, fail};
-use crate::cli::Exit;
+use super::{CertsError, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
-use crate::cli::config::Section;
-use crate::cli::output::{Format, print, print_json};
+use crate::cli::config::ConfigSection;
+use crate::cli::output::{OutputFormat, print, print_json};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::certificate_code;
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{
-    CertificateFacts, Claim, HostnameVerification, Inspected, LoadError, Passphrase, PeerRole,
-    Trust, TrustOptions, VerifiedPeer, VerifyError,
+    CertFileInspection, CertLoadError, CertificateInfo, HostnameVerification, Passphrase,
+    PeerClaims, PeerRole, TlsConfig, TlsContext, VerifiedPeer, VerifyError,
 };
 
 /// Arguments of `phalanx certs inspect`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct InspectArgs {
     /// The certificate file: PEM or PKCS#12. The node's own certificate comes first.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -47,7 +47,7 @@ pub(super) struct Args {
     config: Option<PathBuf>,
     /// The section of the configuration.
     #[arg(long, default_value = "broker")]
-    section: Section,
+    section: ConfigSection,
     /// A host name at which others reach the node. Its certificate must have this name.
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
@@ -56,72 +56,72 @@ pub(super) struct Args {
     id: Option<MemberId>,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// The answer whether a node accepts the certificate.
 #[derive(Serialize)]
-struct Verdict {
+struct InspectVerdict {
     ok: bool,
     /// The code with which nodes refuse it, and the cause as in their logs.
-    code: Option<Code>,
+    code: Option<RefusalCode>,
     reason: Option<&'static str>,
     detail: String,
     remedy: Option<String>,
 }
 
 /// Runs `phalanx certs inspect`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &InspectArgs) -> ExitStatus {
     let now = now();
-    let (inspected, verdict) = match args.judge(now) {
-        Ok(judged) => judged,
-        Err(error) => return fail(error),
+    let (inspection, verdict) = match args.verify(now) {
+        Ok(result) => result,
+        Err(error) => return report_failure(error),
     };
-    let certificates = inspected.facts.iter();
+    let certificates = inspection.infos.iter();
     let certificates: Vec<_> = certificates.map(|facts| describe(facts, now)).collect();
     let printed = match args.format {
-        Format::Human => print(&human(&certificates, &verdict)),
-        Format::Json => print_json(&json!({
+        OutputFormat::Human => print(&human(&certificates, &verdict)),
+        OutputFormat::Json => print_json(&json!({
             "certificates": certificates.into_iter().map(|facts| facts.into_iter().collect()).collect::<Vec<Value>>(),
             "verdict": verdict,
         })),
     };
     match verdict.ok {
         true => printed,
-        false => Exit::CheckFailed,
+        false => ExitStatus::CheckFailed,
     }
 }
 
-impl Args {
-    fn judge(&self, now: Timestamp) -> Result<(Inspected, Verdict), CertsError> {
+impl InspectArgs {
+    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, InspectVerdict), CertsError> {
         let password = self.password_file.clone().map(Passphrase::File);
-        let judge = self.judging_node(password.as_ref())?;
-        let key = self.key.as_deref().filter(|_| judge.is_none());
-        let inspected = Inspected::read(&self.file, key, password.as_ref(), now)?;
-        let Some(mut options) = judge else {
-            let verdict = match &inspected.fault {
-                Some(error) => Verdict::refused(error),
-                None => Verdict::sound(&inspected, key.is_some()),
+        let verifier = self.verifier_config(password.as_ref())?;
+        let key = self.key.as_deref().filter(|_| verifier.is_none());
+        let inspection = CertFileInspection::read(&self.file, key, password.as_ref(), now)?;
+        let Some(mut options) = verifier else {
+            let verdict = match &inspection.error {
+                Some(error) => InspectVerdict::refused(error),
+                None => InspectVerdict::valid(&inspection, key.is_some()),
             };
-            return Ok((inspected, verdict));
+            return Ok((inspection, verdict));
         };
-        let claim = Claim {
+        let claim = PeerClaims {
             member_id: self.id.as_ref().map(MemberId::as_str),
             hosts: &self.host,
         };
-        let ask = |options: &TrustOptions| -> Result<_, LoadError> {
-            let (trust, _) = Trust::load(options, now)?;
-            Ok(trust.verify_claim(&inspected.presented, PeerRole::Server, &claim, now))
+        let verify = |options: &TlsConfig| -> Result<_, CertLoadError> {
+            let (trust, _) = TlsContext::load(options, now)?;
+            Ok(trust.verify_claims(&inspection.presented, PeerRole::Server, &claim, now))
         };
-        let mut verdict = Verdict::new(ask(&options)?);
+        let mut verdict = InspectVerdict::new(verify(&options)?);
         let has_hosts = self.config.is_some() || !self.host.is_empty();
         if !verdict.ok && !has_hosts {
             // For a certificate of a public CA, the host must be a contact point. Those are unknown
             // here.
-            let hosts = &inspected.facts[0].hosts;
+            let hosts = &inspection.infos[0].hosts;
             options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
-            if let Ok(peer) = ask(&options)? {
-                verdict = Verdict::new(Ok(peer));
+            if let Ok(peer) = verify(&options)? {
+                verdict = InspectVerdict::new(Ok(peer));
                 verdict.detail += &format!(
                     ", if {} is a contact point of the node that judges it. \
                      To check this, use --host or --config",
@@ -129,33 +129,33 @@ impl Args {
                 );
             }
         }
-        Ok((inspected, verdict))
+        Ok((inspection, verdict))
     }
 
     /// Returns the files and rules of the node that judges, if it is not a node with the same file.
-    fn judging_node(
+    fn verifier_config(
         &self,
         password: Option<&Passphrase>,
-    ) -> Result<Option<TrustOptions>, CertsError> {
+    ) -> Result<Option<TlsConfig>, CertsError> {
         let mut options = match (&self.config, &self.chain) {
             (Some(file), _) => {
-                let loaded = phalanx_config::load_alone(self.section.into(), file)?;
+                let loaded = phalanx_config::load_file_only(self.section.into(), file)?;
                 let plaintext = || {
                     let file = file.display();
                     CertsError::Usage(format!(
                         "{file}: a node with this file accepts no certificate, because TLS is off"
                     ))
                 };
-                loaded.node.trust_options().cloned().ok_or_else(plaintext)?
+                loaded.node.tls_config().cloned().ok_or_else(plaintext)?
             }
-            (None, Some(chain)) => TrustOptions {
+            (None, Some(chain)) => TlsConfig {
                 certificate_chain: chain.clone(),
                 private_key: self.key.clone().unwrap_or_default(),
                 passphrase: password.cloned(),
                 trusted_certificates: self.trust.clone(),
                 revoked_certificates: self.revoked.clone(),
                 contact_hosts: self.host.clone(),
-                ..TrustOptions::default()
+                ..TlsConfig::default()
             },
             (None, None) => return Ok(None),
         };
@@ -166,28 +166,28 @@ impl Args {
     }
 }
 
-impl Verdict {
-    fn new(judged: Result<VerifiedPeer, VerifyError>) -> Self {
-        let peer = match judged {
+impl InspectVerdict {
+    fn new(result: Result<VerifiedPeer, VerifyError>) -> Self {
+        let peer = match result {
             Ok(peer) => peer,
             Err(error) => return Self::refused(&error),
         };
         let anchor = peer.anchor();
-        let by = match anchor.is_peer_itself {
+        let by = match anchor.is_pinned {
             true => format!("it is in the {}", anchor.origin),
             false => format!(
                 "signed by {}, which is in the {}",
                 anchor.subject, anchor.origin
             ),
         };
-        let until = Utc(peer.path_not_after());
+        let until = UtcDateTime(peer.path_not_after());
         Self::accepted(format!("{}: {by}; valid until {until}", peer.subject()))
     }
 
     /// Returns the verdict of other nodes with the same file.
-    fn sound(inspected: &Inspected, has_key: bool) -> Self {
-        let own = &inspected.facts[0];
-        let mut detail = match inspected.facts.len() {
+    fn valid(inspection: &CertFileInspection, has_key: bool) -> Self {
+        let own = &inspection.infos[0];
+        let mut detail = match inspection.infos.len() {
             1 if own.issuer != own.subject => format!(
                 "{}: the file does not have its CA, {}, so nodes need the CA in trustedCertificatesPath or systemRoots",
                 own.subject, own.issuer
@@ -217,37 +217,43 @@ impl Verdict {
             code: Some(code),
             reason: Some(error.reason()),
             detail: error.to_string(),
-            remedy: Some(code.advice().remedy.to_owned()),
+            remedy: Some(code.help().remedy.to_owned()),
         }
     }
 }
 
 /// Returns all facts of a certificate with their names.
-fn describe(facts: &CertificateFacts, now: Timestamp) -> Vec<(String, Value)> {
+fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
     // The names may have any characters, because the maker of the certificate chose them.
-    let names = facts.hosts.iter().chain(&facts.uris);
+    let names = info.hosts.iter().chain(&info.uris);
     let names: Vec<_> = names.map(|name| name.escape_debug().to_string()).collect();
-    let days = facts.not_after.saturating_since(now).as_secs() / 86_400;
-    let facts = [
-        ("subject", json!(facts.subject)),
-        ("issuer", json!(facts.issuer)),
-        ("authority", json!(facts.is_authority)),
+    let days = info.not_after.saturating_since(now).as_secs() / 86_400;
+    let info = [
+        ("subject", json!(info.subject)),
+        ("issuer", json!(info.issuer)),
+        ("authority", json!(info.is_ca)),
         ("names", json!(names)),
-        ("valid from", json!(Utc(facts.not_before).to_string())),
-        ("valid until", json!(Utc(facts.not_after).to_string())),
+        (
+            "valid from",
+            json!(UtcDateTime(info.not_before).to_string()),
+        ),
+        (
+            "valid until",
+            json!(UtcDateTime(info.not_after).to_string()),
+        ),
         ("days left", json!(days)),
-        ("key", json!(facts.key)),
-        ("usages", json!(facts.usages)),
-        ("signature", json!(facts.signature)),
-        ("serial", json!(facts.serial)),
-        ("SHA-256", json!(facts.sha256.to_string())),
-        ("key's SHA-256", json!(facts.key_sha256.to_string())),
+        ("key", json!(info.key)),
+        ("usages", json!(info.usages)),
+        ("signature", json!(info.signature)),
+        ("serial", json!(info.serial)),
+        ("SHA-256", json!(info.sha256.to_string())),
+        ("key's SHA-256", json!(info.key_sha256.to_string())),
     ];
-    facts.map(|(name, value)| (name.to_owned(), value)).into()
+    info.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
 /// Returns the facts of each certificate, and the verdict.
-fn human(certificates: &[Vec<(String, Value)>], verdict: &Verdict) -> String {
+fn human(certificates: &[Vec<(String, Value)>], verdict: &InspectVerdict) -> String {
     let mut text = String::new();
     let show = |value: &Value| match value {
         Value::String(text) => text.clone(),

@@ -14,38 +14,38 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use super::Exit;
+use super::ExitStatus;
 use super::output::report_error;
 use phalanx_config::ConfigError;
-use phalanx_trust::LoadError;
+use phalanx_trust::CertLoadError;
 use phalanx_trust::issue::IssueError;
 
 /// Arguments of `phalanx certs`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct CertsArgs {
     #[command(subcommand)]
-    command: Command,
+    command: CertsCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum CertsCommand {
     /// Make a certificate authority (CA) for a cluster.
-    Ca(ca::Args),
+    Ca(ca::CaArgs),
     /// Make certificates for a development cluster.
-    Dev(dev::Args),
+    Dev(dev::DevArgs),
     /// Show the certificates of a file, and whether nodes accept them. Exit with 1 if they do not.
     #[command(visible_alias = "verify")]
-    Inspect(Box<inspect::Args>),
+    Inspect(Box<inspect::InspectArgs>),
     /// Issue certificates for nodes, and write their settings.
-    Node(Box<node::Args>),
+    Node(Box<node::NodeCertArgs>),
     /// Ask the members of a running cluster whether they would accept a new chain file.
-    Rehearse(rehearse::Args),
+    Rehearse(rehearse::CertCheckArgs),
     /// Make a running node load its certificate files and their settings at once.
-    Reload(reload::Args),
+    Reload(reload::ReloadArgs),
     /// Make a private key and a certificate signing request. The key never leaves its node.
-    Request(request::Args),
+    Request(request::CsrArgs),
     /// Print the line for a revocation file that makes all nodes refuse a certificate.
-    Revoke(revoke::Args),
+    Revoke(revoke::RevokeArgs),
 }
 
 /// The reason why a command did nothing. It has left no file behind.
@@ -56,44 +56,44 @@ enum CertsError {
     #[error(transparent)]
     Issue(#[from] IssueError),
     #[error(transparent)]
-    Load(#[from] LoadError),
+    Load(#[from] CertLoadError),
     #[error("{0}")]
     Usage(String),
 }
 
 /// Runs `phalanx certs`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &CertsArgs) -> ExitStatus {
     match &args.command {
-        Command::Ca(args) => ca::run(args),
-        Command::Dev(args) => dev::run(args),
-        Command::Inspect(args) => inspect::run(args),
-        Command::Node(args) => node::run(args),
-        Command::Rehearse(args) => rehearse::run(args),
-        Command::Reload(args) => reload::run(args),
-        Command::Request(args) => request::run(args),
-        Command::Revoke(args) => revoke::run(args),
+        CertsCommand::Ca(args) => ca::run(args),
+        CertsCommand::Dev(args) => dev::run(args),
+        CertsCommand::Inspect(args) => inspect::run(args),
+        CertsCommand::Node(args) => node::run(args),
+        CertsCommand::Rehearse(args) => rehearse::run(args),
+        CertsCommand::Reload(args) => reload::run(args),
+        CertsCommand::Request(args) => request::run(args),
+        CertsCommand::Revoke(args) => revoke::run(args),
     }
 }
 
 /// Prints an error with its causes and the remedy. If the files could be read but no node would
 /// start with them, this counts as a failed check.
-fn fail(error: impl Into<CertsError>) -> Exit {
+fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     match error.into() {
         CertsError::Config(error) => report_error(&error),
         CertsError::Issue(error) => {
             eprintln!("error: {error:?}");
-            Exit::Usage
+            ExitStatus::Usage
         }
         CertsError::Load(error) => {
             eprintln!("error: {error:?}");
             match error.is_unusable() {
-                true => Exit::CheckFailed,
-                false => Exit::Usage,
+                true => ExitStatus::CheckFailed,
+                false => ExitStatus::Usage,
             }
         }
         CertsError::Usage(error) => {
             eprintln!("error: {error}");
-            Exit::Usage
+            ExitStatus::Usage
         }
     }
 }

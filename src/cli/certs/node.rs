@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::{CertsError, DAY, absolute, fail};
-use crate::cli::Exit;
+use super::{CertsError, DAY, absolute, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
 use crate::cli::output::print;
 use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
-use phalanx_time::{Timestamp, Utc};
-use phalanx_trust::issue::{Authority, KeyKind, NewFiles, NodeKey, NodeRequest, SigningRequest};
-use phalanx_trust::{LoadError, Passphrase};
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::issue::{Ca, KeyKind, NewFiles, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::{CertLoadError, Passphrase};
 
 /// Arguments of `phalanx certs node`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct NodeCertArgs {
     /// The directory for the files. It is made if it does not exist. No file is overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
@@ -37,7 +37,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
     id: Vec<MemberId>,
     #[command(flatten)]
-    subject: Subject,
+    subject: SubjectArgs,
     /// The number of days for which they are valid. They end with the CA at the latest.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -46,7 +46,7 @@ pub(super) struct Args {
     request: Option<PathBuf>,
     /// The form of the settings that are written for each node.
     #[arg(long, value_name = "FORM", default_value = "yaml")]
-    settings: Form,
+    settings: SettingsFormat,
     /// A contact point. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     contact: Vec<ContactPoint>,
@@ -57,7 +57,7 @@ pub(super) struct Args {
 
 /// The names in the certificate of a node, and its key.
 #[derive(Debug, clap::Args)]
-pub(super) struct Subject {
+pub(super) struct SubjectArgs {
     /// The common name. {memberId} stands for the member id.
     #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
     cn: String,
@@ -78,7 +78,7 @@ pub(super) struct Subject {
 
 /// The form of settings.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Form {
+enum SettingsFormat {
     /// An environment file.
     Env,
     /// No settings.
@@ -88,14 +88,14 @@ enum Form {
 }
 
 /// Runs `phalanx certs node`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
     match args.issue(now()) {
         Ok(text) => print(&text),
-        Err(error) => fail(error),
+        Err(error) => report_failure(error),
     }
 }
 
-impl Args {
+impl NodeCertArgs {
     /// Issues all certificates before it writes a file.
     fn issue(&self, now: Timestamp) -> Result<String, CertsError> {
         if self.id.len() > 1 && (self.request.is_some() || self.subject.key.is_some()) {
@@ -108,21 +108,21 @@ impl Args {
                 "--id has {id} twice. Give each id once"
             )));
         }
-        let beside = self.ca.with_extension("key");
-        let ca_key = self.ca_key.as_ref().unwrap_or(&beside);
+        let default_key = self.ca.with_extension("key");
+        let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
         let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
-        let authority = Authority::load(&self.ca, ca_key, passphrase.as_ref())?;
+        let ca = Ca::load(&self.ca, ca_key, passphrase.as_ref())?;
         let mut files = NewFiles::default();
-        let mut text = format!("signed by {}\n", authority.subject());
+        let mut text = format!("signed by {}\n", ca.subject());
         for id in &self.id {
-            text += &self.issue_one(id, &authority, &mut files, now)?;
+            text += &self.issue_one(id, &ca, &mut files, now)?;
         }
         files.write()?;
         if self.request.is_some() {
             text += "\nThe private key is on the machine that made the request. Move it to the path in the settings.";
         }
         text += "\nCopy to each node its own files only. Keep the key of the CA off the nodes.";
-        if self.contact.is_empty() && !matches!(self.settings, Form::None) {
+        if self.contact.is_empty() && !matches!(self.settings, SettingsFormat::None) {
             eprintln!(
                 "warning: the settings have no contact point, so each node forms its own cluster. Use --contact, or set \
              initialContactPoints in each file"
@@ -135,23 +135,23 @@ impl Args {
     fn issue_one(
         &self,
         id: &MemberId,
-        authority: &Authority,
+        ca: &Ca,
         files: &mut NewFiles,
         now: Timestamp,
     ) -> Result<String, CertsError> {
         let stem = file_stem(id)?;
-        let file = |ending: &str| self.directory.join(format!("{stem}.{ending}"));
+        let file = |note: &str| self.directory.join(format!("{stem}.{note}"));
         let mut request = self.subject.request(id);
-        request.life = DAY * self.days;
+        request.lifetime = DAY * self.days;
         let key = match &self.request {
             Some(file) => {
-                let asked = SigningRequest::load(file)?;
-                request.grant(&asked)?;
-                NodeKey::Requested(Box::new(asked))
+                let csr = SigningRequest::load(file)?;
+                request.merge_csr(&csr)?;
+                NodeKey::Requested(Box::new(csr))
             }
             None => self.subject.key()?,
         };
-        let issued = authority.issue(&request, key, now)?;
+        let issued = ca.issue(&request, key, now)?;
         files.add(file("pem"), issued.chain_pem);
         if let Some(pem) = issued.key_pem {
             files.add_secret(file("key"), pem);
@@ -159,21 +159,21 @@ impl Args {
         let key = self.subject.key.clone().unwrap_or_else(|| file("key"));
         let settings = self.settings_of(id, &file("pem"), &key);
         match self.settings {
-            Form::Env => files.add(file("env"), as_variables(&settings)),
-            Form::None => {}
-            Form::Yaml => files.add(file("yaml"), as_yaml(&settings)),
+            SettingsFormat::Env => files.add(file("env"), as_variables(&settings)),
+            SettingsFormat::None => {}
+            SettingsFormat::Yaml => files.add(file("yaml"), as_yaml(&settings)),
         }
         let hosts = match &request.hosts[..] {
             [] => String::new(),
             hosts => format!(", for {}", hosts.join(", ")),
         };
-        let ending = match issued.is_cut_short {
+        let note = match issued.is_capped_by_ca {
             true => ", because the CA ends then",
             false => "",
         };
-        let (name, until) = (&request.common_name, Utc(issued.not_after));
+        let (name, until) = (&request.common_name, UtcDateTime(issued.not_after));
         Ok(format!(
-            "{id}: CN={name}{hosts}, valid until {until}{ending}\n"
+            "{id}: CN={name}{hosts}, valid until {until}{note}\n"
         ))
     }
 
@@ -201,11 +201,11 @@ impl Args {
         }
         settings.push((format!("{security}.enabled"), json!(true)));
         for (name, file) in [("certificateChainPath", chain), ("privateKeyPath", key)] {
-            let place = match (&self.installed_in, file.file_name()) {
+            let installed = match (&self.installed_in, file.file_name()) {
                 (Some(directory), Some(name)) => directory.join(name),
                 _ => absolute(file),
             };
-            settings.push((format!("{security}.{name}"), json!(place)));
+            settings.push((format!("{security}.{name}"), json!(installed)));
         }
         if let Some(rule) = self.subject.identity_rule() {
             settings.push((format!("{security}.peerIdentity.commonName"), json!([rule])));
@@ -214,20 +214,20 @@ impl Args {
     }
 }
 
-impl Subject {
+impl SubjectArgs {
     /// Returns the contents of this member's certificate.
-    pub(super) fn request(&self, id: &MemberId) -> NodeRequest {
+    pub(super) fn request(&self, id: &MemberId) -> NodeCertRequest {
         let with_id = |text: &String| text.replace("{memberId}", id.as_str());
-        NodeRequest {
+        NodeCertRequest {
             common_name: with_id(&self.cn),
             hosts: self.host.iter().map(with_id).collect(),
             uri: self.spiffe.as_ref().map(with_id),
-            ..NodeRequest::default()
+            ..NodeCertRequest::default()
         }
     }
 
     /// Returns the key in `--key`, or asks for a new one.
-    pub(super) fn key(&self) -> Result<NodeKey, LoadError> {
+    pub(super) fn key(&self) -> Result<NodeKey, CertLoadError> {
         match &self.key {
             Some(file) => NodeKey::load(file, None),
             None => Ok(NodeKey::New(self.key_algorithm)),

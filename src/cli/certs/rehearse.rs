@@ -3,17 +3,17 @@
 
 use std::path::PathBuf;
 
-use super::super::Exit;
-use super::super::client::{self, Place};
+use super::super::ExitStatus;
+use super::super::client::{self, ClientArgs};
 use super::super::clock::now;
-use super::super::doctor::show;
-use super::fail;
-use phalanx_admin::ExaminedView;
-use phalanx_trust::{Inspected, Passphrase, certificates_to_pem};
+use super::super::doctor::print_peer_checks;
+use super::report_failure;
+use phalanx_admin::PeerCheckView;
+use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
 
 /// Arguments of `phalanx certs rehearse`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct CertCheckArgs {
     /// The new chain file. A private key in it is not sent.
     #[arg(value_name = "NEW.pem")]
     chain: PathBuf,
@@ -24,29 +24,30 @@ pub(super) struct Args {
     #[arg(long, value_name = "FILE", requires = "key")]
     key_password_file: Option<PathBuf>,
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
 }
 
 /// Runs `phalanx certs rehearse`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     let password = args.key_password_file.clone().map(Passphrase::File);
-    let inspected = Inspected::read(&args.chain, args.key.as_deref(), password.as_ref(), now());
-    let pem = match inspected {
-        Ok(inspected) => certificates_to_pem(&inspected.certificates),
-        Err(error) => return fail(error),
+    let inspection =
+        CertFileInspection::read(&args.chain, args.key.as_deref(), password.as_ref(), now());
+    let pem = match inspection {
+        Ok(inspection) => certificates_to_pem(&inspection.certificates),
+        Err(error) => return report_failure(error),
     };
-    let asked = client::ask_all(
-        &args.place.admin,
+    let request = client::request_cluster_wide(
+        &args.target.admin,
         "/certificates/rehearse",
         Some(pem.into()),
-        args.place.format,
+        args.target.format,
     );
-    let examined: Vec<ExaminedView> = match client::block_on(asked) {
-        Ok(examined) => examined,
+    let reports: Vec<PeerCheckView> = match client::block_on(request) {
+        Ok(reports) => reports,
         Err(error) => {
             eprintln!("error: {error}");
-            return Exit::CheckFailed;
+            return ExitStatus::CheckFailed;
         }
     };
-    show(&examined, args.place.format, "would accept")
+    print_peer_checks(&reports, args.target.format, "would accept")
 }

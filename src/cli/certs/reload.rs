@@ -2,41 +2,48 @@
 
 use hyper::body::Bytes;
 
-use super::super::Exit;
-use super::super::client::{self, ClientError, Place};
-use super::super::doctor::former_needed;
-use super::super::output::{Format, print, print_json};
+use super::super::ExitStatus;
+use super::super::client::{self, ClientArgs, ClientError};
+use super::super::doctor::previous_anchor_warning;
+use super::super::output::{OutputFormat, print, print_json};
 use phalanx_admin::{CertificatesView, ReloadView};
 
 /// Arguments of `phalanx certs reload`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct ReloadArgs {
     #[command(flatten)]
-    place: Place,
+    target: ClientArgs,
     /// Trust only what the new files list, at once. Use this if the key of a CA has leaked.
     #[arg(long)]
     files_alone: bool,
 }
 
 /// Runs `phalanx certs reload`.
-pub(super) fn run(args: &Args) -> Exit {
-    client::run(ask(args))
+pub(super) fn run(args: &ReloadArgs) -> ExitStatus {
+    client::run(request_reload(args))
 }
 
-async fn ask(Args { place, files_alone }: &Args) -> Result<Exit, ClientError> {
+async fn request_reload(
+    ReloadArgs {
+        target,
+        files_alone,
+    }: &ReloadArgs,
+) -> Result<ExitStatus, ClientError> {
     let path = match files_alone {
         true => "/certificates/reload?overlap=false",
         false => "/certificates/reload",
     };
     // The node asks its members about a new certificate before it replies.
-    let reload = client::ask_all(&place.admin, path, Some(Bytes::new()), place.format).await?;
-    let certificates = client::get::<CertificatesView>(&place.admin, "/certificates").await?;
-    if let Some(text) = former_needed(&certificates) {
+    let reload =
+        client::request_cluster_wide(&target.admin, path, Some(Bytes::new()), target.format)
+            .await?;
+    let certificates = client::get::<CertificatesView>(&target.admin, "/certificates").await?;
+    if let Some(text) = previous_anchor_warning(&certificates) {
         eprintln!("warning: {text}");
     }
-    Ok(match place.format {
-        Format::Human => print(&human(&reload)),
-        Format::Json => print_json(&reload),
+    Ok(match target.format {
+        OutputFormat::Human => print(&human(&reload)),
+        OutputFormat::Json => print_json(&reload),
     })
 }
 

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use super::node::{Subject, file_stem};
-use super::{CertsError, fail};
-use crate::cli::Exit;
+use super::node::{SubjectArgs, file_stem};
+use super::{CertsError, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::output::print;
 use phalanx_gossip::member::MemberId;
 use phalanx_trust::issue::{NewFiles, NewSigningRequest};
 
 /// Arguments of `phalanx certs request`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct CsrArgs {
     /// The directory for the files. It is made if it does not exist. No file is overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
@@ -19,21 +19,21 @@ pub(super) struct Args {
     #[arg(long, value_name = "ID")]
     id: MemberId,
     #[command(flatten)]
-    subject: Subject,
+    subject: SubjectArgs,
 }
 
 /// Runs `phalanx certs request`.
-pub(super) fn run(args: &Args) -> Exit {
-    match make(args) {
+pub(super) fn run(args: &CsrArgs) -> ExitStatus {
+    match create_request(args) {
         Ok(text) => print(&text),
-        Err(error) => fail(error),
+        Err(error) => report_failure(error),
     }
 }
 
-fn make(args: &Args) -> Result<String, CertsError> {
-    let Args { id, subject, .. } = args;
+fn create_request(args: &CsrArgs) -> Result<String, CertsError> {
+    let CsrArgs { id, subject, .. } = args;
     let stem = file_stem(id)?;
-    let file = |ending| args.directory.join(format!("{stem}.{ending}"));
+    let file = |extension| args.directory.join(format!("{stem}.{extension}"));
     let new = NewSigningRequest::create(&subject.request(id), subject.key()?)?;
     let mut files = NewFiles::default();
     if let Some(pem) = new.key_pem {

@@ -5,16 +5,16 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-use super::{CertsError, fail};
-use crate::cli::Exit;
+use super::{CertsError, report_failure};
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
 use crate::cli::output::print;
-use phalanx_time::Utc;
-use phalanx_trust::{Inspected, Passphrase};
+use phalanx_time::UtcDateTime;
+use phalanx_trust::{CertFileInspection, Passphrase};
 
 /// Arguments of `phalanx certs revoke`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct RevokeArgs {
     /// The certificate file: PEM or PKCS#12. Its first certificate is revoked.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -27,24 +27,28 @@ pub(super) struct Args {
 }
 
 /// Runs `phalanx certs revoke`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &RevokeArgs) -> ExitStatus {
     match revoke(args) {
         Ok(entry) => print(&entry),
-        Err(error) => fail(error),
+        Err(error) => report_failure(error),
     }
 }
 
-fn revoke(args: &Args) -> Result<String, CertsError> {
+fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     let password = args.password_file.clone().map(Passphrase::File);
-    let inspected = Inspected::read(&args.file, None, password.as_ref(), now())?;
-    let first = &inspected.facts[0];
-    if first.is_authority {
+    let inspection = CertFileInspection::read(&args.file, None, password.as_ref(), now())?;
+    let first = &inspection.infos[0];
+    if first.is_ca {
         eprintln!(
             "warning: {} is a CA, so nodes will refuse all certificates that it has signed",
             first.subject
         );
     }
-    let (key, subject, until) = (first.key_sha256, &first.subject, Utc(first.not_after));
+    let (key, subject, until) = (
+        first.key_sha256,
+        &first.subject,
+        UtcDateTime(first.not_after),
+    );
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
         // The last line of the file may lack its end.

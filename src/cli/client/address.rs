@@ -4,7 +4,7 @@ use hyper::Uri;
 use hyper::http::uri::Scheme;
 
 /// Reads `http://host:port`, `https://host:port`, or `host:port`, which means the first form.
-pub(in crate::cli) fn address(text: &str) -> Result<Uri, String> {
+pub(in crate::cli) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let text = text.trim();
     let url = match text.contains("://") {
         true => text.to_owned(),
@@ -15,11 +15,11 @@ pub(in crate::cli) fn address(text: &str) -> Result<Uri, String> {
     let is_known = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
     let is_root = matches!(uri.path(), "" | "/") && uri.query().is_none();
     // The parser accepts a port that is not a number, but `port_u16` does not.
-    let is_place = uri.authority().is_some_and(|place| {
-        let has_port = place.port_u16().is_some() || place.as_str() == place.host();
-        has_port && !place.host().is_empty()
+    let has_host = uri.authority().is_some_and(|authority| {
+        let has_port = authority.port_u16().is_some() || authority.as_str() == authority.host();
+        has_port && !authority.host().is_empty()
     });
-    match is_known && is_root && is_place {
+    match is_known && is_root && has_host {
         true => Ok(uri),
         false => Err(form.to_owned()),
     }
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scheme_may_be_left_out() {
+    fn admin_url_scheme_defaults_to_http() {
         for (text, expected) in [
             ("127.0.0.1:9600", "http://127.0.0.1:9600/"),
             ("[::1]:9600", "http://[::1]:9600/"),
@@ -38,7 +38,11 @@ mod tests {
             ("http://127.0.0.1:9600/", "http://127.0.0.1:9600/"),
             ("https://broker-0", "https://broker-0/"),
         ] {
-            assert_eq!(address(text).unwrap().to_string(), expected, "{text}");
+            assert_eq!(
+                parse_admin_url(text).unwrap().to_string(),
+                expected,
+                "{text}"
+            );
         }
         for wrong in [
             "",
@@ -49,7 +53,7 @@ mod tests {
             "a:1/members",
             "a b",
         ] {
-            assert!(address(wrong).is_err(), "{wrong}");
+            assert!(parse_admin_url(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -18,55 +18,59 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use super::Cause;
-use phalanx_trust::certificates_of;
+use super::ClientErrorKind;
+use phalanx_trust::read_certificates;
 
-const TOKEN: &str = "PHALANX_ADMIN_TOKEN";
-const TOKEN_FILE: &str = "PHALANX_ADMIN_TOKEN_FILE";
-const CA: &str = "PHALANX_ADMIN_CA";
+const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
+const TOKEN_FILE_VAR: &str = "PHALANX_ADMIN_TOKEN_FILE";
+const CA_VAR: &str = "PHALANX_ADMIN_CA";
 
 /// Connects to a management port, with TLS if its address begins with `https`.
-pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, Cause> {
+pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
     let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
-    let config = (base.scheme() == Some(&Scheme::HTTPS)).then(trusting);
+    let config = (base.scheme() == Some(&Scheme::HTTPS)).then(tls_config);
     let config = config.transpose()?;
     let default_port = if config.is_some() { 443 } else { 80 };
     let port = base.port_u16().unwrap_or(default_port);
     let stream = TcpStream::connect((host, port)).await.map_err(|error| {
-        Cause::Silence(format!(
+        ClientErrorKind::NoResponse(format!(
             "{error}. Is the node running, and is this its management port (management.server.port, MANAGEMENT_SERVER_PORT)?"
         ))
     })?;
     let Some(config) = config else {
-        return speak(stream).await;
+        return http_handshake(stream).await;
     };
     let name = ServerName::try_from(host.to_owned());
-    let name = name.map_err(|error| Cause::Question(error.to_string()))?;
+    let name = name.map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
-    speak(secured.map_err(|error| {
-        Cause::Silence(format!(
-            "{error}. Does {CA} name the file of the CA that signed its certificate?"
+    http_handshake(secured.map_err(|error| {
+        ClientErrorKind::NoResponse(format!(
+            "{error}. Does {CA_VAR} name the file of the CA that signed its certificate?"
         ))
     })?)
     .await
 }
 
-async fn speak(
+async fn http_handshake(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<SendRequest<Full<Bytes>>, Cause> {
+) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)
 }
 
 /// Returns the header with the token and the variable of the token, if one is set.
-pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, Cause> {
-    let (variable, text) = match (env::var(TOKEN), env::var_os(TOKEN_FILE)) {
-        (Ok(token), _) => (TOKEN, token),
+pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientErrorKind> {
+    let (variable, text) = match (env::var(TOKEN_VAR), env::var_os(TOKEN_FILE_VAR)) {
+        (Ok(token), _) => (TOKEN_VAR, token),
         (Err(_), Some(file)) => {
-            let failed =
-                |error| Cause::Question(format!("{TOKEN_FILE}: {}: {error}", file.display()));
-            (TOKEN_FILE, fs::read_to_string(&file).map_err(failed)?)
+            let failed = |error| {
+                ClientErrorKind::InvalidRequest(format!(
+                    "{TOKEN_FILE_VAR}: {}: {error}",
+                    file.display()
+                ))
+            };
+            (TOKEN_FILE_VAR, fs::read_to_string(&file).map_err(failed)?)
         }
         (Err(_), None) => return Ok(None),
     };
@@ -74,7 +78,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, Cause> {
     let token = text.trim().lines().next().unwrap_or_default().trim_end();
     let header = HeaderValue::from_str(&format!("Bearer {token}"));
     let mut header = header.map_err(|_| {
-        Cause::Question(format!(
+        ClientErrorKind::InvalidRequest(format!(
             "the token in {variable} has characters that are not allowed in a header"
         ))
     })?;
@@ -83,10 +87,10 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, Cause> {
 }
 
 /// Trusts the CA in the file that the variable names, or else the CAs of the system.
-fn trusting() -> Result<Arc<ClientConfig>, Cause> {
-    let certificates = match env::var_os(CA) {
-        Some(file) => certificates_of(file.as_ref())
-            .map_err(|error| Cause::Question(format!("{CA}: {error}")))?,
+fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
+    let certificates = match env::var_os(CA_VAR) {
+        Some(file) => read_certificates(file.as_ref())
+            .map_err(|error| ClientErrorKind::InvalidRequest(format!("{CA_VAR}: {error}")))?,
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut roots = RootCertStore::empty();

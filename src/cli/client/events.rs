@@ -1,4 +1,4 @@
-//! [`Follower`]: reads the events of a node, and connects again if the connection breaks.
+//! [`SseClient`]: reads the events of a node, and connects again if the connection breaks.
 
 use std::time::Duration;
 
@@ -8,75 +8,78 @@ use hyper::{Method, Uri};
 use tokio::time::{sleep, timeout};
 
 use super::super::escape;
-use super::super::output::Format;
-use super::parser::{Message, Parser};
-use super::{ANSWER_LEN_MAX, ClientError, PATIENCE, send, within};
+use super::super::output::OutputFormat;
+use super::parser::{SseMessage, SseParser};
+use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, send, with_timeout};
 
 /// The pause before it connects again.
-const PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// The longest silence of a working stream, because the server sends something more often.
-const SILENCE: Duration = Duration::from_secs(45);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The state of a reader.
 #[derive(Debug)]
-pub(in crate::cli) struct Follower<'a> {
+pub(in crate::cli) struct SseClient<'a> {
     base: &'a Uri,
-    format: Format,
+    format: OutputFormat,
     body: Option<Incoming>,
-    parser: Parser,
+    parser: SseParser,
 }
 
-impl<'a> Follower<'a> {
+impl<'a> SseClient<'a> {
     /// Begins to read messages for printing in `format`.
     ///
     /// # Errors
     ///
     /// [`ClientError`] if the node does not answer at once.
-    pub(in crate::cli) async fn begin(base: &'a Uri, format: Format) -> Result<Self, ClientError> {
-        let mut follower = Self {
+    pub(in crate::cli) async fn open(
+        base: &'a Uri,
+        format: OutputFormat,
+    ) -> Result<Self, ClientError> {
+        let mut client = Self {
             base,
             format,
             body: None,
-            parser: Parser::default(),
+            parser: SseParser::default(),
         };
-        follower.connect().await?;
-        Ok(follower)
+        client.connect().await?;
+        Ok(client)
     }
 
     /// Returns the next message. If the connection breaks, it connects again and goes on after the
     /// last message.
-    pub(in crate::cli) async fn next(&mut self) -> Message {
+    pub(in crate::cli) async fn next(&mut self) -> SseMessage {
         loop {
             if let Some(mut message) = self.parser.messages.pop_front() {
-                if self.format == Format::Human {
+                if self.format == OutputFormat::Human {
                     escape::strings(&mut message.data);
                 }
                 return message;
             }
             let Some(body) = &mut self.body else {
-                sleep(PAUSE).await;
+                sleep(RECONNECT_DELAY).await;
                 let _ = self.connect().await;
                 continue;
             };
-            match timeout(SILENCE, body.frame()).await {
-                Ok(Some(Ok(frame))) if self.parser.waiting_len() <= ANSWER_LEN_MAX => {
+            match timeout(IDLE_TIMEOUT, body.frame()).await {
+                Ok(Some(Ok(frame))) if self.parser.partial_len() <= RESPONSE_LEN_MAX => {
                     let data = frame.into_data().unwrap_or_default();
                     self.parser.feed(&data);
                 }
                 _ => {
                     eprintln!("the connection to {} is lost; connecting again", self.base);
                     self.body = None;
-                    self.parser.cut();
+                    self.parser.discard_partial();
                 }
             }
         }
     }
 
     async fn connect(&mut self) -> Result<(), ClientError> {
-        let after = self.parser.last.as_deref().unwrap_or_default();
+        let after = self.parser.last_id.as_deref().unwrap_or_default();
         let path = format!("/events?after={after}");
-        let answer = send(self.base, Method::GET, &path, Bytes::new());
-        let response = within(self.base, PATIENCE, answer).await?;
+        let request = send(self.base, Method::GET, &path, Bytes::new());
+        let response = with_timeout(self.base, REQUEST_TIMEOUT, request).await?;
         self.body = Some(response.into_body());
         Ok(())
     }

@@ -5,16 +5,16 @@
 //! PEM file with the CA of its certificate. The default is the CAs of the system.
 //!
 //! The other end may be hostile, so this module escapes control characters in errors and answers.
-//! Only an answer for [`Format::Json`] is unchanged, because it is escaped when it is printed.
+//! Only an answer for [`OutputFormat::Json`] is unchanged, because it is escaped when it is printed.
 
 mod address;
 mod connection;
 mod events;
 mod parser;
 
-pub(super) use address::address;
-pub(super) use events::Follower;
-pub(super) use parser::Message;
+pub(super) use address::parse_admin_url;
+pub(super) use events::SseClient;
+pub(super) use parser::SseMessage;
 
 use std::fmt;
 use std::time::Duration;
@@ -29,27 +29,27 @@ use serde_json::Value;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use super::output::{Format, answer};
-use super::terminal::Progress;
-use super::{Exit, escape};
+use super::output::{OutputFormat, print_result};
+use super::terminal::ProgressLine;
+use super::{ExitStatus, escape};
 use phalanx_admin::ErrorView;
 
 /// The longest time for a connection and an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time for an answer that needs all members. The node itself waits for a shorter time.
-const MEMBERS_PATIENCE: Duration = Duration::from_secs(30);
+const CLUSTER_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest answer, in bytes. It is enough for some hundred thousand members.
-const ANSWER_LEN_MAX: usize = 64 << 20;
+const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// The node to ask, and the form of the answer.
 #[derive(Debug, clap::Args)]
-pub(super) struct Place {
+pub(super) struct ClientArgs {
     /// The management port of the node.
-    #[arg(long, value_name = "URL", env = "PHALANX_ADMIN", hide_env_values = true, default_value = "http://127.0.0.1:9600", value_parser = address)]
+    #[arg(long, value_name = "URL", env = "PHALANX_ADMIN", hide_env_values = true, default_value = "http://127.0.0.1:9600", value_parser = parse_admin_url)]
     pub(super) admin: Uri,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    pub(super) format: Format,
+    pub(super) format: OutputFormat,
 }
 
 /// The node did not answer, or its answer was an error.
@@ -57,37 +57,38 @@ pub(super) struct Place {
 #[error("{} {uri}: {cause}", if .cause.is_answer() { "answer from" } else { "no answer from" })]
 pub(super) struct ClientError {
     uri: Uri,
-    cause: Cause,
+    cause: ClientErrorKind,
 }
 
 /// The cause, with the remedy.
 #[derive(Debug)]
-enum Cause {
+enum ClientErrorKind {
     /// The node answered with an error.
-    Answer(StatusCode, String),
+    ErrorResponse(StatusCode, String),
     /// The request is wrong, so it is useless to repeat it.
-    Question(String),
+    InvalidRequest(String),
     /// There was no answer, or none in HTTP.
-    Silence(String),
+    NoResponse(String),
 }
 
-impl Cause {
+impl ClientErrorKind {
     const fn is_answer(&self) -> bool {
-        matches!(self, Self::Answer(..))
+        matches!(self, Self::ErrorResponse(..))
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for ClientErrorKind {
     /// Indents further lines, so that the other end cannot make them look like our own.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Answer(_, text) | Self::Question(text) | Self::Silence(text)) = self;
+        let (Self::ErrorResponse(_, text) | Self::InvalidRequest(text) | Self::NoResponse(text)) =
+            self;
         f.write_str(&escape::lines(text, "\n    "))
     }
 }
 
-impl From<hyper::Error> for Cause {
+impl From<hyper::Error> for ClientErrorKind {
     fn from(error: hyper::Error) -> Self {
-        Self::Silence(format!(
+        Self::NoResponse(format!(
             "{error}. Is this the management port of a node? Does the address need https:// or http://?"
         ))
     }
@@ -95,15 +96,16 @@ impl From<hyper::Error> for Cause {
 
 impl ClientError {
     /// Returns the cause without the address of the node.
-    pub(super) fn why(&self) -> String {
+    pub(super) fn reason(&self) -> String {
         self.cause.to_string()
     }
 
     /// Returns whether it is useless to repeat the request.
-    pub(super) fn is_final(&self) -> bool {
+    pub(super) fn is_permanent(&self) -> bool {
         matches!(
             self.cause,
-            Cause::Question(_) | Cause::Answer(StatusCode::UNAUTHORIZED, _)
+            ClientErrorKind::InvalidRequest(_)
+                | ClientErrorKind::ErrorResponse(StatusCode::UNAUTHORIZED, _)
         )
     }
 
@@ -111,106 +113,133 @@ impl ClientError {
     pub(super) fn is_unavailable(&self) -> bool {
         matches!(
             self.cause,
-            Cause::Answer(StatusCode::SERVICE_UNAVAILABLE, _)
+            ClientErrorKind::ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, _)
         )
     }
 }
 
 /// Waits for answers, on its own thread.
-pub(super) fn block_on<T>(asking: impl Future<Output = T>) -> T {
+pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a thread of its own needs nothing but an event queue");
-    let answer = runtime.block_on(asking);
+    let output = runtime.block_on(future);
     // A thread may still resolve a name, but the result is not needed.
     runtime.shutdown_background();
-    answer
+    output
 }
 
 /// Runs a command that asks a node, and prints errors.
-pub(super) fn run(asking: impl Future<Output = Result<Exit, ClientError>>) -> Exit {
-    block_on(asking).unwrap_or_else(|error| {
+pub(super) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>) -> ExitStatus {
+    block_on(future).unwrap_or_else(|error| {
         eprintln!("error: {error}");
-        Exit::CheckFailed
+        ExitStatus::CheckFailed
     })
 }
 
 /// Prints the answer to a request for `path`.
 pub(super) async fn show<T: DeserializeOwned + Serialize>(
-    place: &Place,
+    target: &ClientArgs,
     path: &str,
     human: impl FnOnce(&T) -> String,
-) -> Result<Exit, ClientError> {
-    let view = get_for_output(place, path).await?;
-    Ok(answer(place.format, &view, human))
+) -> Result<ExitStatus, ClientError> {
+    let view = get_for_output(target, path).await?;
+    Ok(print_result(target.format, &view, human))
 }
 
 /// Returns the answer to a request for `path` at the management port `base`. Its texts are
 /// escaped.
 pub(super) async fn get<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
-    ask(base, Method::GET, path, Bytes::new(), Format::Human).await
+    request(base, Method::GET, path, Bytes::new(), OutputFormat::Human).await
 }
 
-/// Like [`get`], for an answer that is only printed in the format of `place`.
+/// Like [`get`], for an answer that is only printed in the format of `target`.
 pub(super) async fn get_for_output<T: DeserializeOwned>(
-    place: &Place,
+    target: &ClientArgs,
     path: &str,
 ) -> Result<T, ClientError> {
-    ask(&place.admin, Method::GET, path, Bytes::new(), place.format).await
+    request(
+        &target.admin,
+        Method::GET,
+        path,
+        Bytes::new(),
+        target.format,
+    )
+    .await
 }
 
-/// Returns the answer to a command, for printing in the format of `place`.
-pub(super) async fn post<T: DeserializeOwned>(place: &Place, path: &str) -> Result<T, ClientError> {
-    ask(&place.admin, Method::POST, path, Bytes::new(), place.format).await
+/// Returns the answer to a command, for printing in the format of `target`.
+pub(super) async fn post<T: DeserializeOwned>(
+    target: &ClientArgs,
+    path: &str,
+) -> Result<T, ClientError> {
+    request(
+        &target.admin,
+        Method::POST,
+        path,
+        Bytes::new(),
+        target.format,
+    )
+    .await
 }
 
 /// Sends a request that has only a status as its answer. Every status except success is an error.
 pub(super) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), ClientError> {
-    let answer = send(base, method, path, Bytes::new());
-    within(base, PATIENCE, answer).await.map(drop)
+    let response = send(base, method, path, Bytes::new());
+    with_timeout(base, REQUEST_TIMEOUT, response)
+        .await
+        .map(drop)
 }
 
 /// Sends a request that needs all members, and shows that it waits. If there is a `body`, the
 /// request is a POST.
-pub(super) async fn ask_all<T: DeserializeOwned>(
+pub(super) async fn request_cluster_wide<T: DeserializeOwned>(
     base: &Uri,
     path: &str,
     body: Option<Bytes>,
-    format: Format,
+    format: OutputFormat,
 ) -> Result<T, ClientError> {
     let method = if body.is_some() {
         Method::POST
     } else {
         Method::GET
     };
-    let mut progress = Progress::default();
-    progress.say(&format!(
+    let mut progress = ProgressLine::default();
+    progress.update(&format!(
         "asking all members, for at most {} s",
-        MEMBERS_PATIENCE.as_secs()
+        CLUSTER_REQUEST_TIMEOUT.as_secs()
     ));
-    let answer = fetch(base, method, path, body.unwrap_or_default(), format);
-    within(base, MEMBERS_PATIENCE, answer).await
+    let response = fetch(base, method, path, body.unwrap_or_default(), format);
+    with_timeout(base, CLUSTER_REQUEST_TIMEOUT, response).await
 }
 
 /// Returns the answer to a request.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(super) async fn request<T: DeserializeOwned>(
     base: &Uri,
     method: Method,
     path: &str,
     body: Bytes,
-    format: Format,
+    format: OutputFormat,
 ) -> Result<T, ClientError> {
-    within(base, PATIENCE, fetch(base, method, path, body, format)).await
+    with_timeout(
+        base,
+        REQUEST_TIMEOUT,
+        fetch(base, method, path, body, format),
+    )
+    .await
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     base: &Uri,
-    patience: Duration,
-    answer: impl Future<Output = Result<T, Cause>>,
+    limit: Duration,
+    response: impl Future<Output = Result<T, ClientErrorKind>>,
 ) -> Result<T, ClientError> {
-    let answer = timeout(patience, answer).await;
-    let answer =
-        answer.unwrap_or_else(|_| Err(Cause::Silence(format!("no answer within {patience:?}"))));
-    answer.map_err(|cause| ClientError {
+    let response = timeout(limit, response).await;
+    let response = response.unwrap_or_else(|_| {
+        Err(ClientErrorKind::NoResponse(format!(
+            "no answer within {limit:?}"
+        )))
+    });
+    response.map_err(|cause| ClientError {
         uri: base.clone(),
         cause,
     })
@@ -221,21 +250,21 @@ async fn fetch<T: DeserializeOwned>(
     method: Method,
     path: &str,
     body: Bytes,
-    format: Format,
-) -> Result<T, Cause> {
+    format: OutputFormat,
+) -> Result<T, ClientErrorKind> {
     let response = send(base, method, path, body).await?;
     let status = response.status();
-    let body = read(response).await?;
+    let body = read_body(response).await?;
     decode(&body, format).map_err(|error| {
         let text = format!(
             "the answer is not the expected JSON ({error}). Is this the management port of a node?"
         );
-        Cause::Answer(status, text)
+        ClientErrorKind::ErrorResponse(status, text)
     })
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8], format: Format) -> serde_json::Result<T> {
-    if format == Format::Json {
+fn decode<T: DeserializeOwned>(body: &[u8], format: OutputFormat) -> serde_json::Result<T> {
+    if format == OutputFormat::Json {
         return serde_json::from_slice(body);
     }
     let mut value: Value = serde_json::from_slice(body)?;
@@ -249,23 +278,23 @@ async fn send(
     method: Method,
     path: &str,
     body: Bytes,
-) -> Result<Response<Incoming>, Cause> {
+) -> Result<Response<Incoming>, ClientErrorKind> {
     let token = connection::token()?;
     let authority = base.authority().map_or("", |authority| authority.as_str());
     let mut request = Request::builder().method(method).uri(path);
     request = request.header(HOST, authority);
-    if let Some((_, shown)) = &token {
-        request = request.header(AUTHORIZATION, shown);
+    if let Some((_, header)) = &token {
+        request = request.header(AUTHORIZATION, header);
     }
     let request = request.body(Full::new(body));
-    let request = request.map_err(|error| Cause::Question(error.to_string()))?;
+    let request = request.map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
     let response = connection::open(base).await?.send_request(request).await?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
-    let said = serde_json::from_slice::<ErrorView>(&read(response).await?);
-    let text = match (status, token, said) {
+    let error_body = serde_json::from_slice::<ErrorView>(&read_body(response).await?);
+    let text = match (status, token, error_body) {
         (StatusCode::UNAUTHORIZED, Some((variable, _)), _) => format!(
             "the token in {variable} is wrong. Set it to the node's management.server.token"
         ),
@@ -275,13 +304,13 @@ async fn send(
         (_, _, Ok(view)) => view.error,
         (_, _, Err(_)) => format!("status {status}. Is this the management port of a node?"),
     };
-    Err(Cause::Answer(status, text))
+    Err(ClientErrorKind::ErrorResponse(status, text))
 }
 
-async fn read(response: Response<Incoming>) -> Result<Bytes, Cause> {
-    let body = Limited::new(response.into_body(), ANSWER_LEN_MAX);
+async fn read_body(response: Response<Incoming>) -> Result<Bytes, ClientErrorKind> {
+    let body = Limited::new(response.into_body(), RESPONSE_LEN_MAX);
     let body = body.collect().await.map_err(|error| {
-        Cause::Silence(format!("{error}. Is this the management port of a node?"))
+        ClientErrorKind::NoResponse(format!("{error}. Is this the management port of a node?"))
     })?;
     Ok(body.to_bytes())
 }

@@ -1,4 +1,4 @@
-//! [`Parser`]: reads the messages of an event stream (HTML standard, section 9.2) from pieces of
+//! [`SseParser`]: reads the messages of an event stream (HTML standard, section 9.2) from pieces of
 //! any length.
 //!
 //! The fuzz target `answers` compiles this file too, so it imports nothing of this package.
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// One message of the stream.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Message {
+pub(crate) struct SseMessage {
     /// `snapshot`, `happened` or `missed`.
     pub(crate) event: String,
     /// Its data.
@@ -18,55 +18,55 @@ pub(crate) struct Message {
 
 /// Reads messages from the bytes of a stream.
 #[derive(Debug, Default)]
-pub(crate) struct Parser {
+pub(crate) struct SseParser {
     /// The beginning of an incomplete message.
-    rest: Vec<u8>,
+    partial: Vec<u8>,
     /// The id of the last message that had one.
-    pub(crate) last: Option<String>,
+    pub(crate) last_id: Option<String>,
     /// The complete messages, in order.
-    pub(crate) messages: VecDeque<Message>,
+    pub(crate) messages: VecDeque<SseMessage>,
 }
 
-impl Parser {
+impl SseParser {
     /// Reads the next bytes of the stream.
     pub(crate) fn feed(&mut self, bytes: &[u8]) {
         // The end of a message may begin with the last byte of the earlier piece. The bytes before
         // that one were searched already.
-        let mut searched = self.rest.len().saturating_sub(1);
+        let mut searched = self.partial.len().saturating_sub(1);
         let mut begin = 0;
-        self.rest.extend_from_slice(bytes);
-        while let Some(at) = find_end(&self.rest[searched..]) {
+        self.partial.extend_from_slice(bytes);
+        while let Some(at) = find_end(&self.partial[searched..]) {
             let end = searched + at + END.len();
-            let message = String::from_utf8_lossy(&self.rest[begin..end]).into_owned();
-            self.take(&message);
+            let message = String::from_utf8_lossy(&self.partial[begin..end]).into_owned();
+            self.handle_message(&message);
             (begin, searched) = (end, end);
         }
-        self.rest.drain(..begin);
+        self.partial.drain(..begin);
     }
 
     /// Drops the incomplete message, because its stream has ended.
-    pub(crate) fn cut(&mut self) {
-        self.rest = Vec::new();
+    pub(crate) fn discard_partial(&mut self) {
+        self.partial = Vec::new();
     }
 
     /// Returns the number of bytes of the incomplete message.
-    pub(crate) const fn waiting_len(&self) -> usize {
-        self.rest.len()
+    pub(crate) const fn partial_len(&self) -> usize {
+        self.partial.len()
     }
 
-    fn take(&mut self, message: &str) {
+    fn handle_message(&mut self, message: &str) {
         let (mut event, mut data) = (String::new(), String::new());
         for line in message.lines() {
             match line.split_once(": ") {
                 Some(("event", value)) => event = value.to_owned(),
-                Some(("id", value)) => self.last = Some(value.to_owned()),
+                Some(("id", value)) => self.last_id = Some(value.to_owned()),
                 Some(("data", value)) => data += value,
                 // A comment, which keeps the connection alive.
                 _ => {}
             }
         }
         if let Ok(data) = serde_json::from_str(&data) {
-            self.messages.push_back(Message { event, data });
+            self.messages.push_back(SseMessage { event, data });
         }
     }
 }
@@ -85,10 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_read_wherever_the_bytes_are_cut() {
+    fn sse_parser_handles_any_chunk_boundary() {
         let text = "event: snapshot\nid: 7-1\ndata: {\"members\":[]}\n\n:\n\nevent: happened\nid: 7-2\ndata: {\"kind\":\"Ready\"}\n\n";
         for cut in 0..text.len() {
-            let mut parser = Parser::default();
+            let mut parser = SseParser::default();
             parser.feed(&text.as_bytes()[..cut]);
             parser.feed(&text.as_bytes()[cut..]);
             let read: Vec<_> = parser
@@ -101,7 +101,7 @@ mod tests {
                 ("happened".to_owned(), json!({ "kind": "Ready" })),
             ];
             assert_eq!(read, expected, "cut at {cut}");
-            assert_eq!(parser.last.as_deref(), Some("7-2"));
+            assert_eq!(parser.last_id.as_deref(), Some("7-2"));
         }
     }
 }

@@ -4,42 +4,44 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::super::output::{Format, print, print_json, report_error, report_warnings};
+use super::super::output::{OutputFormat, print, print_json, report_error, report_warnings};
 use super::super::start_failure;
-use super::super::terminal::Progress;
-use super::super::{Exit, escape};
-use super::shared_key;
+use super::super::terminal::ProgressLine;
+use super::super::{ExitStatus, escape};
+use super::shared_key_warning;
 use phalanx_gossip::member::Role;
-use phalanx_node::rehearsal::{Attempt, Failure, JoinReport, Skew, rehearse_joins};
+use phalanx_node::rehearsal::{
+    ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,
+};
 use phalanx_node::transport::session::TlsSession;
-use phalanx_time::Utc;
-use phalanx_trust::authority_keys_beside;
+use phalanx_time::UtcDateTime;
+use phalanx_trust::find_exposed_ca_keys;
 
 const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
 
 /// Loads the configuration, rehearses the joins, and prints the results.
-pub(super) async fn run(role: Role, file: Option<&Path>, format: Format) -> Exit {
+pub(super) async fn run(role: Role, file: Option<&Path>, format: OutputFormat) -> ExitStatus {
     let loaded = match phalanx_config::load(role, file, phalanx_config::environment()) {
         Ok(loaded) => loaded,
         Err(error) => return report_error(&error),
     };
     report_warnings(&loaded.warnings);
-    let files = loaded.node.trust_options();
-    for key in files.map_or_else(Vec::new, authority_keys_beside) {
+    let files = loaded.node.tls_config();
+    for key in files.map_or_else(Vec::new, find_exposed_ca_keys) {
         eprintln!(
             "warning: {} has the private key of the CA {}. Anybody who has this key can add members. Keep it off the nodes",
             key.file.display(),
             key.subject
         );
     }
-    let mut progress = Progress::default();
-    progress.say("asking the contact points");
-    let rehearsed = rehearse_joins(loaded.node).await;
+    let mut progress = ProgressLine::default();
+    progress.update("asking the contact points");
+    let result = dry_run_joins(loaded.node).await;
     drop(progress);
-    let report = match rehearsed {
+    let report = match result {
         Ok(report) => report,
         Err(error) => {
-            let failure = start_failure::of_node(&error, role, &loaded.settings);
+            let failure = start_failure::from_start_error(&error, role, &loaded.settings);
             eprintln!("error: {}", failure.text);
             return failure.exit;
         }
@@ -49,21 +51,21 @@ pub(super) async fn run(role: Role, file: Option<&Path>, format: Format) -> Exit
     shared.dedup();
     for id in shared {
         let members = [report.id.as_str(), id.as_str()];
-        eprintln!("warning: {}", shared_key(&members));
+        eprintln!("warning: {}", shared_key_warning(&members));
     }
     let printed = match format {
         // The report has texts of the contact points and of their certificates.
-        Format::Human => print(&escape::lines(&human(&report), "\n")),
-        Format::Json => print_json(&entries(&report)),
+        OutputFormat::Human => print(&escape::lines(&human(&report), "\n")),
+        OutputFormat::Json => print_json(&entries(&report)),
     };
     match printed {
-        Exit::Done if !report.is_good() => Exit::CheckFailed,
+        ExitStatus::Success if !report.is_success() => ExitStatus::CheckFailed,
         printed => printed,
     }
 }
 
 /// Returns one object for each address of each contact point.
-fn entries(report: &JoinReport) -> Vec<Value> {
+fn entries(report: &DryRunReport) -> Vec<Value> {
     let mut entries = Vec::new();
     for (contact, attempts) in &report.contacts {
         for attempt in attempts {
@@ -90,8 +92,8 @@ fn entries(report: &JoinReport) -> Vec<Value> {
                 // it is the smallest possible one.
                 "clock_ahead_secs": attempt.skew.map(ahead_secs),
                 "tls": attempt.session.map(tls),
-                "lineage": attempt.lineage.map(|lineage| lineage.to_string()),
-                "formed": attempt.lineage.map(|lineage| Utc(lineage.formed()).to_string()),
+                "lineage": attempt.origin.map(|origin| origin.to_string()),
+                "formed": attempt.origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
                 "mend": failure.map(remedy),
             }));
         }
@@ -108,19 +110,19 @@ fn tls(session: TlsSession) -> String {
     )
 }
 
-fn ahead_secs(skew: Skew) -> i64 {
-    let secs = skew.by.as_secs().cast_signed();
+fn ahead_secs(skew: ClockSkew) -> i64 {
+    let secs = skew.amount.as_secs().cast_signed();
     if skew.ours_is_ahead { secs } else { -secs }
 }
 
-fn remedy(failure: &Failure) -> String {
+fn remedy(failure: &DryRunFailure) -> String {
     match failure.step {
         "resolve" => NO_ADDRESS.to_owned(),
-        _ => failure.code.to_mend(failure.cause).advice().line(),
+        _ => failure.code.root_cause(failure.cause).help().line(),
     }
 }
 
-fn human(report: &JoinReport) -> String {
+fn human(report: &DryRunReport) -> String {
     let mut lines = vec![format!(
         "member {}, bound to {}, advertises {}",
         report.id, report.bound, report.advertised
@@ -129,13 +131,13 @@ fn human(report: &JoinReport) -> String {
         Some(own) => format!(
             "certificate of {}, valid from {} to {}",
             own.subject,
-            Utc(own.not_before),
-            Utc(own.not_after)
+            UtcDateTime(own.not_before),
+            UtcDateTime(own.not_after)
         ),
         None => "plaintext, as TLS is off".to_owned(),
     });
     let ports = match report.udp {
-        _ if report.runs => {
+        _ if report.is_running => {
             "the node is running and uses its ports, so this test uses another port. Nodes that connect back reach the running node"
         }
         true => {
@@ -151,10 +153,12 @@ fn human(report: &JoinReport) -> String {
     }
     for (contact, attempts) in &report.contacts {
         lines.push(format!("contact point {contact}"));
-        attempts.iter().for_each(|attempt| say(&mut lines, attempt));
+        attempts
+            .iter()
+            .for_each(|attempt| describe_attempt(&mut lines, attempt));
     }
-    if report.is_divided() {
-        let text = match report.ready_apart {
+    if report.is_tls_mode_mismatch() {
+        let text = match report.ready_on_tls_mismatch {
             true => {
                 "until the other nodes have the same security.enabled, the node would be ready in its own cluster"
             }
@@ -169,7 +173,7 @@ fn human(report: &JoinReport) -> String {
 }
 
 /// Adds the verdict of one address, and all details below it.
-fn say(lines: &mut Vec<String>, attempt: &Attempt) {
+fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
     let addr = attempt.addr.map(|addr| addr.to_string());
     let member = attempt.member.as_ref().map(|id| format!("member {id}"));
     let whom = addr
@@ -182,48 +186,52 @@ fn say(lines: &mut Vec<String>, attempt: &Attempt) {
         None => "ok, the node can join".to_owned(),
         Some(failure) => {
             let code = failure.code;
-            format!("FAILS {}: {code}{}", place(failure.step), by(failure))
+            format!(
+                "FAILS {}: {code}{}",
+                describe_step(failure.step),
+                describe_cause(failure)
+            )
         }
     };
     lines.push(match whom.is_empty() {
         true => format!("  {verdict}"),
         false => format!("  {whom}: {verdict}"),
     });
-    let is_let_in = attempt.failure.is_none() && !attempt.is_itself;
-    let cluster = match attempt.lineage {
-        Some(lineage) => Some(format!("its cluster: {}", lineage.describe())),
-        None => is_let_in.then(|| "it is the only node of its cluster".to_owned()),
+    let is_accepted = attempt.failure.is_none() && !attempt.is_itself;
+    let cluster = match attempt.origin {
+        Some(origin) => Some(format!("its cluster: {}", origin.describe())),
+        None => is_accepted.then(|| "it is the only node of its cluster".to_owned()),
     };
     let certificate = attempt.certificate.as_ref().map(|peer| {
         format!(
             "certificate of {}, valid until {}, trusted because of {} in the {}",
             peer.subject(),
-            Utc(peer.not_after()),
+            UtcDateTime(peer.not_after()),
             peer.anchor().subject,
             peer.anchor().origin
         )
     });
     let failure = attempt.failure.as_ref();
-    let facts = [
+    let details = [
         cluster,
         attempt.session.map(tls),
         certificate,
         attempt
             .skew
-            .map(|skew| format!("CLOCK: {}", of_clocks(skew))),
+            .map(|skew| format!("CLOCK: {}", describe_skew(skew))),
         failure.and_then(|failure| failure.detail.clone()),
         failure.map(remedy),
     ];
-    let facts = facts.into_iter().flatten();
-    lines.extend(facts.map(|fact| format!("    {fact}")));
+    let details = details.into_iter().flatten();
+    lines.extend(details.map(|detail| format!("    {detail}")));
 }
 
-fn of_clocks(skew: Skew) -> String {
+fn describe_skew(skew: ClockSkew) -> String {
     let whose = match skew.ours_is_ahead {
         true => "the clock of this machine is ahead of that node's",
         false => "the clock of this machine is behind that node's",
     };
-    let by = skew.by.as_secs();
+    let by = skew.amount.as_secs();
     match skew.is_exact {
         true => format!("{whose} by {by} s. Correct it (`timedatectl`)"),
         false => format!(
@@ -233,7 +241,7 @@ fn of_clocks(skew: Skew) -> String {
 }
 
 /// Returns the text for the step at which a join failed. It follows the word "FAILS".
-fn place(step: &str) -> &str {
+fn describe_step(step: &str) -> &str {
     match step {
         "resolve" => "to find an address",
         "connect" => "to connect",
@@ -244,7 +252,7 @@ fn place(step: &str) -> &str {
     }
 }
 
-fn by(failure: &Failure) -> String {
+fn describe_cause(failure: &DryRunFailure) -> String {
     let who = match failure.by_us {
         _ if matches!(failure.step, "resolve" | "connect") => "",
         true => ". This node refuses the other one",

@@ -10,33 +10,33 @@ mod matrix;
 use std::path::PathBuf;
 
 use hyper::Uri;
-pub(super) use matrix::{former_needed, show};
+pub(super) use matrix::{previous_anchor_warning, print_peer_checks};
 
-use super::Exit;
-use super::client::{self, address};
-use super::config::Section;
-use super::output::Format;
+use super::ExitStatus;
+use super::client::{self, parse_admin_url};
+use super::config::ConfigSection;
+use super::output::OutputFormat;
 
 /// Arguments of `phalanx doctor`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct DoctorArgs {
     /// The configuration file of the node that cannot join (default: only defaults and environment
     /// variables).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The section of the configuration.
     #[arg(long, default_value = "broker")]
-    section: Section,
+    section: ConfigSection,
     /// Ask the running node at this management port to test the connections between all members.
-    #[arg(long, value_name = "URL", value_parser = address, conflicts_with_all = ["config", "section"])]
+    #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["config", "section"])]
     admin: Option<Uri>,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// Runs `phalanx doctor`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &DoctorArgs) -> ExitStatus {
     match &args.admin {
         Some(admin) => client::run(matrix::run(admin, args.format)),
         None => {
@@ -47,7 +47,7 @@ pub(super) fn run(args: &Args) -> Exit {
 }
 
 /// Warns that several members have the same key.
-fn shared_key(members: &[&str]) -> String {
+fn shared_key_warning(members: &[&str]) -> String {
     format!(
         "members {} have the same key, so each of them can act as the others. Make a CA with `phalanx certs ca new-ca`, and a key for each node with \
          `phalanx certs node nodes --ca new-ca/ca.pem --id 0,1,2`",

@@ -19,20 +19,20 @@ use serde_json::{Value, json};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Exit;
-use super::exit::Failure;
+use super::ExitStatus;
+use super::exit::CommandError;
 use super::node::runtime;
-use super::outlet::Outlet;
-use super::output::{Format, closed, columns};
-use super::signals::Signals;
-use plan::Plan;
-use sight::Sight;
+use super::outlet::NonBlockingWriter;
+use super::output::{OutputFormat, columns, stdout_closed};
+use super::signals::SignalListener;
+use plan::ClusterPlan;
+use sight::ViewMatrix;
 
 /// The longest wait of `--check` until all nodes see each other.
-const FORM_PATIENCE: Duration = Duration::from_secs(15);
+const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest wait for nodes that leave. Each of them may need five seconds until it stops waiting
 /// for the others.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(8);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The interval at which `--check` asks the nodes. Its results are not more exact than this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval at which the table is drawn.
@@ -43,7 +43,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct LocalArgs {
     /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
@@ -61,15 +61,18 @@ pub(super) struct Args {
     keep: bool,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// Runs `phalanx local`.
-pub(super) fn run(args: &Args) -> Exit {
-    let (out, err) = (Outlet::new(io::stdout()), Outlet::new(io::stderr()));
-    let outcome = runtime().and_then(|runtime| runtime.block_on(live(args, &out, &err)));
-    let exit = outcome.unwrap_or_else(|Failure { exit, text }| {
-        err.say(format_args!("error: {text}"));
+pub(super) fn run(args: &LocalArgs) -> ExitStatus {
+    let (out, err) = (
+        NonBlockingWriter::new(io::stdout()),
+        NonBlockingWriter::new(io::stderr()),
+    );
+    let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
+    let exit = outcome.unwrap_or_else(|CommandError { exit, text }| {
+        err.write_line(format_args!("error: {text}"));
         exit
     });
     out.finish();
@@ -77,11 +80,15 @@ pub(super) fn run(args: &Args) -> Exit {
     exit
 }
 
-async fn live(args: &Args, out: &Outlet, err: &Outlet) -> Result<Exit, Failure> {
-    let signals = Signals::new()?;
-    let plan = Plan::new(args.nodes, args.base_port, args.tls)?;
+async fn run_cluster(
+    args: &LocalArgs,
+    out: &NonBlockingWriter,
+    err: &NonBlockingWriter,
+) -> Result<ExitStatus, CommandError> {
+    let signals = SignalListener::new()?;
+    let plan = ClusterPlan::new(args.nodes, args.base_port, args.tls)?;
     let nodes = plan.nodes.iter();
-    let mut cluster = Cluster {
+    let mut cluster = LocalCluster {
         children: nodes.map(|node| node.start()).collect::<Result<_, _>>()?,
         plan,
         last_start: Instant::now(),
@@ -90,7 +97,7 @@ async fn live(args: &Args, out: &Outlet, err: &Outlet) -> Result<Exit, Failure> 
         out,
         err,
     };
-    cluster.tell(&cluster.describe(), cluster.list());
+    cluster.print(&cluster.describe(), cluster.to_json());
     let exit = match args.check {
         true => cluster.check().await?,
         false => cluster.show().await?,
@@ -98,53 +105,53 @@ async fn live(args: &Args, out: &Outlet, err: &Outlet) -> Result<Exit, Failure> 
     if !args.keep
         && let Err(error) = cluster.plan.remove_logs()
     {
-        err.say(format_args!("warning: {error}"));
+        err.write_line(format_args!("warning: {error}"));
     }
     Ok(exit)
 }
 
 /// The running nodes. They are killed when this is dropped. A blocked output does not delay them.
-struct Cluster<'a> {
-    plan: Plan,
+struct LocalCluster<'a> {
+    plan: ClusterPlan,
     /// The processes, in the order of the plan.
     children: Vec<Child>,
     last_start: Instant,
-    signals: Signals,
-    format: Format,
-    out: &'a Outlet,
-    err: &'a Outlet,
+    signals: SignalListener,
+    format: OutputFormat,
+    out: &'a NonBlockingWriter,
+    err: &'a NonBlockingWriter,
 }
 
-impl Cluster<'_> {
+impl LocalCluster<'_> {
     /// Waits until all nodes see each other, and then until all have left. Prints the times.
-    async fn check(&mut self) -> Result<Exit, Failure> {
+    async fn check(&mut self) -> Result<ExitStatus, CommandError> {
         let formed = loop {
-            let sight = Sight::take(&self.plan).await;
+            let views = ViewMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
-            let Some(blind) = sight.first_blind() else {
-                self.tell(&sight.draw(), sight.list());
+            let Some(unconverged) = views.first_unconverged() else {
+                self.print(&views.to_table(), views.to_json());
                 break took.as_secs_f64();
             };
-            if let Some(ended) = self.ended().pop() {
-                return Err(ended);
+            if let Some(exited) = self.exit_errors().pop() {
+                return Err(exited);
             }
-            if took > FORM_PATIENCE {
+            if took > FORM_TIMEOUT {
                 let text = format!(
-                    "did not see all nodes as alive within {FORM_PATIENCE:?} after the last start:\n{}",
-                    sight.draw()
+                    "did not see all nodes as alive within {FORM_TIMEOUT:?} after the last start:\n{}",
+                    views.to_table()
                 );
-                return Err(self.plan.nodes[blind].failure(&text));
+                return Err(self.plan.nodes[unconverged].error(&text));
             }
             tokio::select! {
                 () = sleep(CHECK_INTERVAL) => {}
-                signal = self.signals.end() => {
+                signal = self.signals.next_shutdown() => {
                     self.leave(true).await?;
                     return Err(interrupted(signal));
                 }
             }
         };
         let left = self.leave(false).await?.as_secs_f64();
-        Ok(self.tell(
+        Ok(self.print(
             &format!("formed in {formed:.3} s after the last start, left in {left:.3} s"),
             json!({ "formed_secs": formed, "left_secs": left }),
         ))
@@ -152,46 +159,46 @@ impl Cluster<'_> {
 
     /// Draws how the nodes see each other, until a signal comes, the output has no reader any more,
     /// or no node is left.
-    async fn show(&mut self) -> Result<Exit, Failure> {
-        let is_live = self.format == Format::Human && io::stdout().is_terminal();
+    async fn show(&mut self) -> Result<ExitStatus, CommandError> {
+        let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut drawn = String::new();
         loop {
-            let sight = Sight::take(&self.plan).await;
-            let picture = sight.draw();
-            if picture != drawn {
+            let views = ViewMatrix::fetch(&self.plan).await;
+            let table = views.to_table();
+            if table != drawn {
                 let nodes = self.describe();
                 let human = match is_live {
                     true => {
-                        format!("{CLEAR}{nodes}\n\n{picture}\n\nPress Ctrl-C to stop all nodes")
+                        format!("{CLEAR}{nodes}\n\n{table}\n\nPress Ctrl-C to stop all nodes")
                     }
-                    false => format!("{picture}\n"),
+                    false => format!("{table}\n"),
                 };
-                self.tell(&human, sight.list());
-                drawn = picture;
+                self.print(&human, views.to_json());
+                drawn = table;
             }
-            let mut ended = self.ended();
-            if ended.len() == self.children.len() {
-                return Err(ended.swap_remove(0));
+            let mut exited = self.exit_errors();
+            if exited.len() == self.children.len() {
+                return Err(exited.swap_remove(0));
             }
             tokio::select! {
                 () = sleep(DRAW_INTERVAL) => {}
-                _ = self.signals.end() => break,
-                () = closed() => break,
+                _ = self.signals.next_shutdown() => break,
+                () = stdout_closed() => break,
             }
         }
         let left = self.leave(true).await?.as_secs_f64();
-        Ok(self.tell(
+        Ok(self.print(
             &format!("all nodes left in {left:.3} s"),
             json!({ "left_secs": left }),
         ))
     }
 
     /// Makes all running nodes leave, and waits for them. Returns the time that it took. A second
-    /// signal kills them. `is_told` is true if the first signal has already come.
-    async fn leave(&mut self, mut is_told: bool) -> Result<Duration, Failure> {
-        let asked = Instant::now();
-        if is_told {
-            self.err.say(LEAVING);
+    /// signal kills them. `is_signaled` is true if the first signal has already come.
+    async fn leave(&mut self, mut is_signaled: bool) -> Result<Duration, CommandError> {
+        let start = Instant::now();
+        if is_signaled {
+            self.err.write_line(LEAVING);
         }
         let nodes = self.plan.nodes.iter().zip(&mut self.children);
         let running = nodes.filter_map(|(node, child)| {
@@ -201,42 +208,42 @@ impl Cluster<'_> {
         for (node, child) in running.collect::<Vec<_>>() {
             let left = loop {
                 tokio::select! {
-                    left = timeout_at(asked + LEAVE_PATIENCE, child.wait()) => break left,
-                    signal = self.signals.end() => match is_told {
+                    left = timeout_at(start + LEAVE_TIMEOUT, child.wait()) => break left,
+                    signal = self.signals.next_shutdown() => match is_signaled {
                         true => return Err(interrupted(signal)),
-                        false => self.err.say(LEAVING),
+                        false => self.err.write_line(LEAVING),
                     },
                 }
-                is_told = true;
+                is_signaled = true;
             };
             let problem = match left {
                 Ok(Ok(status)) if status.success() => continue,
                 Ok(Ok(status)) => format!("ended with an error ({status}) instead of leaving"),
                 Ok(Err(error)) => format!("cannot be waited for: {error}"),
-                Err(_) => format!("has not left within {LEAVE_PATIENCE:?}"),
+                Err(_) => format!("has not left within {LEAVE_TIMEOUT:?}"),
             };
-            return Err(node.failure(&problem));
+            return Err(node.error(&problem));
         }
-        Ok(asked.elapsed())
+        Ok(start.elapsed())
     }
 
     /// Returns an error for each node that has ended by itself.
-    fn ended(&mut self) -> Vec<Failure> {
+    fn exit_errors(&mut self) -> Vec<CommandError> {
         let nodes = self.plan.nodes.iter().zip(&mut self.children);
-        let ended = nodes.filter_map(|(node, child)| {
+        let exited = nodes.filter_map(|(node, child)| {
             let status = child.try_wait().ok()??;
-            Some(node.failure(&format!("ended by itself ({status})")))
+            Some(node.error(&format!("ended by itself ({status})")))
         });
-        ended.collect()
+        exited.collect()
     }
 
     /// Prints the text or the JSON, as `--format` says.
-    fn tell(&self, human: &str, json: Value) -> Exit {
+    fn print(&self, human: &str, json: Value) -> ExitStatus {
         match self.format {
-            Format::Human => self.out.say(human),
-            Format::Json => self.out.say(json),
+            OutputFormat::Human => self.out.write_line(human),
+            OutputFormat::Json => self.out.write_line(json),
         }
-        Exit::Done
+        ExitStatus::Success
     }
 
     /// Returns a table of the nodes, with process, addresses and log.
@@ -258,7 +265,7 @@ impl Cluster<'_> {
     }
 
     /// Returns the same as JSON.
-    fn list(&self) -> Value {
+    fn to_json(&self) -> Value {
         let nodes = self.plan.nodes.iter().zip(&self.children);
         let nodes = nodes.map(|(node, child)| {
             json!({
@@ -273,7 +280,7 @@ impl Cluster<'_> {
     }
 }
 
-fn interrupted(signal: &str) -> Failure {
+fn interrupted(signal: &str) -> CommandError {
     let text = format!("stopped by {signal} before the end");
-    Failure::new(Exit::Interrupted, text)
+    CommandError::new(ExitStatus::Interrupted, text)
 }

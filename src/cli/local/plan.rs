@@ -1,4 +1,4 @@
-//! [`Plan`]: the files and settings of all nodes, which are made before the first one starts.
+//! [`ClusterPlan`]: the files and settings of all nodes, which are made before the first one starts.
 
 use std::fs::File;
 use std::io;
@@ -10,9 +10,9 @@ use std::{env, fs, process};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-use crate::cli::Exit;
+use crate::cli::ExitStatus;
 use crate::cli::clock::now;
-use crate::cli::exit::Failure;
+use crate::cli::exit::CommandError;
 use crate::cli::output::one_line;
 use phalanx_trust::DevCertificates;
 
@@ -20,12 +20,12 @@ use phalanx_trust::DevCertificates;
 const TAIL_LINES_MAX: usize = 20;
 
 /// The settings of all nodes, and the directory of their files.
-pub(super) struct Plan {
+pub(super) struct ClusterPlan {
     pub(super) nodes: Vec<NodePlan>,
     directory: PathBuf,
     /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
     /// port of one that has not started yet.
-    _held: Vec<TcpSocket>,
+    _reserved_ports: Vec<TcpSocket>,
 }
 
 /// The settings of one node.
@@ -39,14 +39,15 @@ pub(super) struct NodePlan {
     variables: Vec<(&'static str, String)>,
 }
 
-impl Plan {
+impl ClusterPlan {
     /// Chooses ports, and makes the directory and, with TLS, the certificates.
-    pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, Failure> {
-        let mut held = Vec::new();
+    pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, CommandError> {
+        let mut reserved = Vec::new();
         let ports = match base_port {
-            Some(base) => numbered(base, size)?,
+            Some(base) => numbered_ports(base, size)?,
             None => {
-                let pairs = (0..size).map(|_| Ok((free_port(&mut held)?, free_port(&mut held)?)));
+                let pairs =
+                    (0..size).map(|_| Ok((free_port(&mut reserved)?, free_port(&mut reserved)?)));
                 pairs.collect::<io::Result<_>>().map_err(|error| {
                     cannot_start(format!(
                         "there is no free port on 127.0.0.1: {error}. Choose ports with --base-port"
@@ -85,7 +86,7 @@ impl Plan {
         Ok(Self {
             nodes: nodes.collect(),
             directory,
-            _held: held,
+            _reserved_ports: reserved,
         })
     }
 
@@ -96,7 +97,7 @@ impl Plan {
     }
 }
 
-impl Drop for Plan {
+impl Drop for ClusterPlan {
     /// Removes the certificates and keys, because they are not needed any more.
     fn drop(&mut self) {
         // Without TLS, there is nothing to remove.
@@ -107,7 +108,7 @@ impl Drop for Plan {
 impl NodePlan {
     /// Starts the node as a process that reads only its environment. It leaves when its standard
     /// input is closed, and is killed when the value is dropped.
-    pub(super) fn start(&self) -> Result<Child, Failure> {
+    pub(super) fn start(&self) -> Result<Child, CommandError> {
         let log = File::create_new(&self.log).and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|error| {
             cannot_start(format!(
@@ -134,14 +135,14 @@ impl NodePlan {
     }
 
     /// Returns an error of this node, with the end of its log.
-    pub(super) fn failure(&self, problem: &str) -> Failure {
+    pub(super) fn error(&self, problem: &str) -> CommandError {
         let mut text = format!("node {} {problem}", self.id);
         if let Ok(log) = fs::read_to_string(&self.log) {
             let lines: Vec<&str> = log.lines().collect();
             let tail = &lines[lines.len().saturating_sub(TAIL_LINES_MAX)..];
             text += &format!("\nthe end of {}:\n{}", self.log.display(), tail.join("\n"));
         }
-        Failure::new(Exit::CheckFailed, text)
+        CommandError::new(ExitStatus::CheckFailed, text)
     }
 }
 
@@ -159,18 +160,18 @@ fn is_setting(name: &str) -> bool {
     name.starts_with("ZEEBE_") || name.starts_with("MANAGEMENT_")
 }
 
-fn cannot_start(text: String) -> Failure {
-    Failure::new(Exit::CannotStart, text)
+fn cannot_start(text: String) -> CommandError {
+    CommandError::new(ExitStatus::CannotStart, text)
 }
 
 /// Returns the ports of the nodes and their management ports, counted up from `base`.
-fn numbered(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, Failure> {
+fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError> {
     let last = u32::from(base) + 10 * u32::from(nodes - 1) + 5;
     if last > u32::from(u16::MAX) {
         let text = format!(
             "--base-port {base}: the last of {nodes} nodes would need port {last}, but 65535 is the highest. Choose a lower number"
         );
-        return Err(Failure::new(Exit::Usage, text));
+        return Err(CommandError::new(ExitStatus::Usage, text));
     }
     let ports = (0..nodes).map(|node| base + 10 * node);
     Ok(ports.map(|port| (port, port + 5)).collect())
@@ -178,14 +179,14 @@ fn numbered(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, Failure> {
 
 /// Returns a port that is free for TCP and UDP. On Linux, it stays bound, so that no other process
 /// gets it before the node listens. On other systems, the node could not use a bound port.
-fn free_port(held: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
+fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
     loop {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
         socket.bind(loopback(0))?;
         let addr = socket.local_addr()?;
         match UdpSocket::bind(addr) {
-            Ok(_) if cfg!(target_os = "linux") => held.push(socket),
+            Ok(_) if cfg!(target_os = "linux") => reserved.push(socket),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => continue,
             Err(error) => return Err(error),
@@ -195,7 +196,7 @@ fn free_port(held: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
 }
 
 /// Makes a directory that only this user can read, because it will have keys.
-fn make_directory() -> Result<PathBuf, Failure> {
+fn make_directory() -> Result<PathBuf, CommandError> {
     let prefix = format!("phalanx-local-{}-", process::id());
     let made = tempfile::Builder::new().prefix(&prefix).tempdir();
     let made = made.map_err(|error| {
@@ -211,14 +212,14 @@ fn make_directory() -> Result<PathBuf, Failure> {
 fn make_certificates(
     directory: &Path,
     size: u16,
-) -> Result<Vec<[(&'static str, String); 3]>, Failure> {
+) -> Result<Vec<[(&'static str, String); 3]>, CommandError> {
     let failed = |error| {
         let error = one_line(&error);
         cannot_start(format!("cannot make development certificates: {error}"))
     };
-    let authority = DevCertificates::new(now()).map_err(failed)?;
+    let ca = DevCertificates::new(now()).map_err(failed)?;
     let make = |id| {
-        let made = authority.write_node(&certificates(directory), &format!("node{id}"));
+        let made = ca.write_node(&certificates(directory), &format!("node{id}"));
         let made = made.map_err(failed)?;
         let text = |path: &Path| path.display().to_string();
         Ok([
@@ -241,17 +242,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbered_ports_leave_room_for_the_management_server() {
-        assert_eq!(numbered(100, 2).unwrap(), [(100, 105), (110, 115)]);
-        assert_eq!(numbered(65_520, 2).unwrap()[1], (65_530, 65_535));
-        assert_eq!(numbered(65_521, 2).unwrap_err().exit, Exit::Usage);
+    fn base_port_assigns_node_and_admin_ports() {
+        assert_eq!(numbered_ports(100, 2).unwrap(), [(100, 105), (110, 115)]);
+        assert_eq!(numbered_ports(65_520, 2).unwrap()[1], (65_530, 65_535));
+        assert_eq!(
+            numbered_ports(65_521, 2).unwrap_err().exit,
+            ExitStatus::Usage
+        );
     }
 
     #[tokio::test]
-    async fn free_ports_differ_and_can_be_listened_on_while_held() {
-        let mut held = Vec::new();
-        let one = free_port(&mut held).unwrap();
-        assert_ne!(one, free_port(&mut held).unwrap());
+    async fn reserved_ports_are_distinct_and_bindable() {
+        let mut reserved = Vec::new();
+        let one = free_port(&mut reserved).unwrap();
+        assert_ne!(one, free_port(&mut reserved).unwrap());
         tokio::net::TcpListener::bind(loopback(one)).await.unwrap();
     }
 }

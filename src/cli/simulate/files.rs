@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::super::output::one_line;
-use phalanx_simulation::scenario::Loaded;
+use phalanx_simulation::scenario::LoadedScenario;
 
 /// Reads all scenarios in `paths`, or returns a line for each problem.
-pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<Loaded>>, Vec<String>> {
+pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<String>> {
     let mut scenarios = Vec::new();
     let mut problems = Vec::new();
     for path in paths {
         match files_below(path) {
-            Ok(files) if files.is_empty() => problems.push(nothing_below(path)),
+            Ok(files) if files.is_empty() => problems.push(no_scenarios_message(path)),
             Ok(files) => {
                 for file in files {
-                    match Loaded::load(&file) {
+                    match LoadedScenario::load(&file) {
                         Ok(loaded) => scenarios.push(Arc::new(loaded)),
                         Err(error) => problems.extend(one_line(&error).lines().map(str::to_owned)),
                     }
@@ -33,7 +33,7 @@ pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<Loaded>>, Vec<String>> {
 }
 
 /// Explains why a directory has no scenarios.
-fn nothing_below(path: &Path) -> String {
+fn no_scenarios_message(path: &Path) -> String {
     let path_shown = path.display();
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let mut files = entries.map(|entry| entry.path());

@@ -16,20 +16,20 @@ use std::str::FromStr;
 
 use serde_json::json;
 
-use super::Exit;
-use super::output::{Format, print, print_json};
+use super::ExitStatus;
+use super::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
-use report::Reporter;
+use report::SweepReporter;
 
 /// Arguments of `phalanx simulate`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Args {
+pub(super) struct SimulateArgs {
     /// Scenario files, or directories that have some.
     #[arg(required_unless_present = "schema", value_name = "FILE|DIR")]
     files: Vec<PathBuf>,
     /// The seeds, such as 1..5 or 7.
     #[arg(long, value_name = "A..B", default_value = "1")]
-    seeds: Seeds,
+    seeds: SeedRange,
     /// The number of threads (default: the number of processors).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
@@ -56,17 +56,17 @@ pub(super) struct Args {
     report: Option<PathBuf>,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// A range of seeds, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seeds {
+struct SeedRange {
     first: u64,
     last: u64,
 }
 
-impl FromStr for Seeds {
+impl FromStr for SeedRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -86,39 +86,39 @@ impl FromStr for Seeds {
 }
 
 /// Runs `phalanx simulate`.
-pub(super) fn run(args: &Args) -> Exit {
+pub(super) fn run(args: &SimulateArgs) -> ExitStatus {
     if args.schema {
         return print(scenario::SCHEMA.trim_end());
     }
     let scenarios = match files::load(&args.files) {
         Ok(scenarios) => scenarios,
-        Err(problems) => return refuse(&problems),
+        Err(problems) => return report_usage_errors(&problems),
     };
     if args.check {
         let list = scenarios
             .iter()
             .map(|loaded| json!({ "scenario": loaded.scenario.name, "file": loaded.file }));
         return match args.format {
-            Format::Human => print(&format!("{} scenarios are valid", scenarios.len())),
-            Format::Json => print_json(&list.collect::<Vec<_>>()),
+            OutputFormat::Human => print(&format!("{} scenarios are valid", scenarios.len())),
+            OutputFormat::Json => print_json(&list.collect::<Vec<_>>()),
         };
     }
     if let Some(dir) = &args.report
         && let Err(error) = fs::create_dir_all(dir)
     {
-        return refuse(&[format!("--report {}: {error}", dir.display())]);
+        return report_usage_errors(&[format!("--report {}: {error}", dir.display())]);
     }
-    let units = sweep::units(&scenarios, args);
-    let mut reporter = Reporter::new(args);
-    sweep::run_all(&units, args, |unit, result| reporter.take(unit, &result));
-    reporter.finish(&units)
+    let jobs = sweep::plan_jobs(&scenarios, args);
+    let mut reporter = SweepReporter::new(args);
+    sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
+    reporter.finish(&jobs)
 }
 
-fn refuse(problems: &[String]) -> Exit {
+fn report_usage_errors(problems: &[String]) -> ExitStatus {
     for problem in problems {
         eprintln!("error: {problem}");
     }
-    Exit::Usage
+    ExitStatus::Usage
 }
 
 #[cfg(test)]
@@ -129,45 +129,45 @@ mod tests {
 
     use clap::Parser;
 
-    use super::super::{Cli, Command};
-    use super::sweep::UnitResult;
+    use super::super::{Cli, CliCommand};
+    use super::sweep::SweepJobResult;
     use super::*;
-    use phalanx_simulation::scenario::Loaded;
+    use phalanx_simulation::scenario::LoadedScenario;
 
     /// No scenario has two different runs for one seed, so the test sets the hash of the second
     /// run.
     #[test]
-    fn a_seed_that_gives_two_runs_is_exit_code_3() {
+    fn nondeterministic_simulation_exits_with_code_3() {
         let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";
-        let loaded = Loaded::parse(text, Path::new("a.yaml")).unwrap();
+        let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
         let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml", "--twice", "--no-shrink"]);
-        let Command::Simulate(args) = cli.command else {
+        let CliCommand::Simulate(args) = cli.command else {
             panic!("another command");
         };
-        for (planted, expected) in [(None, 0), (Some(7), 3)] {
-            let units = sweep::units(&[Arc::new(loaded.clone())], &args);
-            let mut reporter = Reporter::new(&args);
-            sweep::run_all(&units, &args, |unit, result| {
-                let other_hash = result.other_hash.or(planted);
-                reporter.take(
-                    unit,
-                    &UnitResult {
+        for (injected, expected) in [(None, 0), (Some(7), 3)] {
+            let jobs = sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
+            let mut reporter = SweepReporter::new(&args);
+            sweep::run_all(&jobs, &args, |job, result| {
+                let other_hash = result.other_hash.or(injected);
+                reporter.record(
+                    job,
+                    &SweepJobResult {
                         other_hash,
                         ..result
                     },
                 );
             });
-            let code = ExitCode::from(reporter.finish(&units));
+            let code = ExitCode::from(reporter.finish(&jobs));
             assert_eq!(code, ExitCode::from(expected));
         }
     }
 
     #[test]
-    fn seeds_include_both_ends() {
-        assert_eq!("1..5".parse(), Ok(Seeds { first: 1, last: 5 }));
-        assert_eq!("7".parse(), Ok(Seeds { first: 7, last: 7 }));
+    fn seed_range_includes_both_ends() {
+        assert_eq!("1..5".parse(), Ok(SeedRange { first: 1, last: 5 }));
+        assert_eq!("7".parse(), Ok(SeedRange { first: 7, last: 7 }));
         for text in ["5..1", "1..", "..", "a", "-1"] {
-            assert!(text.parse::<Seeds>().is_err(), "{text}");
+            assert!(text.parse::<SeedRange>().is_err(), "{text}");
         }
     }
 }

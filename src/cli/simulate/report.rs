@@ -7,20 +7,22 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::super::Exit;
-use super::super::output::{Format, print};
-use super::Args;
-use super::sweep::{Unit, UnitResult, replay, run_in_simulator};
+use super::super::ExitStatus;
+use super::super::output::{OutputFormat, print};
+use super::SimulateArgs;
+use super::sweep::{SweepJob, SweepJobResult, replay_command, run_in_simulator};
 use crate::cli::clock::now;
-use phalanx_simulation::scenario::{Case, Cost, Failure, Loaded, shrink};
+use phalanx_simulation::scenario::{
+    LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
+};
 
 /// The longest search for a smaller scenario. The last run is always finished.
-const SEARCH_MAX: Duration = Duration::from_secs(60);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints results as they come, and the totals at the end.
 #[derive(Debug)]
-pub(super) struct Reporter<'a> {
-    args: &'a Args,
+pub(super) struct SweepReporter<'a> {
+    args: &'a SimulateArgs,
     failures: usize,
     not_repeatable: usize,
     /// The number of pages that could not be written.
@@ -31,7 +33,7 @@ pub(super) struct Reporter<'a> {
 
 /// A line of JSON. It does not depend on the clock or the number of threads.
 #[derive(Serialize)]
-struct Line<'a> {
+struct JsonRunRecord<'a> {
     scenario: &'a str,
     seed: u64,
     result: &'static str,
@@ -44,8 +46,8 @@ struct Line<'a> {
     what: Option<String>,
 }
 
-impl<'a> Reporter<'a> {
-    pub(super) const fn new(args: &'a Args) -> Self {
+impl<'a> SweepReporter<'a> {
+    pub(super) const fn new(args: &'a SimulateArgs) -> Self {
         Self {
             args,
             failures: 0,
@@ -55,8 +57,8 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    pub(super) fn take(&mut self, unit: &Unit, result: &UnitResult) {
-        let (name, seed) = (&unit.loaded.scenario.name, unit.seed);
+    pub(super) fn record(&mut self, job: &SweepJob, result: &SweepJobResult) {
+        let (name, seed) = (&job.loaded.scenario.name, job.seed);
         let (failure, hash) = (&result.outcome.failure, result.outcome.trace_hash);
         self.failures += usize::from(failure.is_some());
         self.not_repeatable += usize::from(result.other_hash.is_some());
@@ -64,9 +66,9 @@ impl<'a> Reporter<'a> {
         self.seeds.1 += usize::from(failure.is_some() || result.other_hash.is_some());
         if let Some(failure) = failure {
             eprintln!("error: {name}: {failure}");
-            eprintln!("  repeat it: {}", replay(&unit.loaded.file, seed));
+            eprintln!("  repeat it: {}", replay_command(&job.loaded.file, seed));
             if self.seeds.1 == 1 && !self.args.no_shrink {
-                write_shrunk(&unit.loaded, failure, &self.args.shrink);
+                write_shrunk(&job.loaded, failure, &self.args.shrink);
             }
         }
         match &result.page {
@@ -82,8 +84,8 @@ impl<'a> Reporter<'a> {
                 "error: {name}: two runs of seed {seed} differ (trace hashes {hash:016x} and {other:016x})"
             );
         }
-        if self.args.format == Format::Json {
-            let line = Line {
+        if self.args.format == OutputFormat::Json {
+            let line = JsonRunRecord {
                 scenario: name,
                 seed,
                 result: match (failure, result.other_hash) {
@@ -98,13 +100,13 @@ impl<'a> Reporter<'a> {
             };
             print(&serde_json::to_string(&line).expect("texts and numbers"));
         }
-        if unit.is_last {
+        if job.is_last {
             let (seeds, failed) = std::mem::take(&mut self.seeds);
             let plural = if seeds == 1 { "" } else { "s" };
             match (self.args.format, failed) {
-                (Format::Json, _) => Exit::Done,
-                (Format::Human, 0) => print(&format!("pass  {name}, {seeds} seed{plural}")),
-                (Format::Human, _) => {
+                (OutputFormat::Json, _) => ExitStatus::Success,
+                (OutputFormat::Human, 0) => print(&format!("pass  {name}, {seeds} seed{plural}")),
+                (OutputFormat::Human, _) => {
                     print(&format!("FAIL  {name}, {failed} of {seeds} seed{plural}"))
                 }
             };
@@ -112,35 +114,35 @@ impl<'a> Reporter<'a> {
     }
 
     /// Prints the totals.
-    pub(super) fn finish(self, units: &[Unit]) -> Exit {
-        let scenarios = units.iter().filter(|unit| unit.is_last);
+    pub(super) fn finish(self, jobs: &[SweepJob]) -> ExitStatus {
+        let scenarios = jobs.iter().filter(|job| job.is_last);
         let count = scenarios.clone().count();
-        let large = scenarios.filter(|unit| unit.loaded.scenario.cost == Cost::Large);
+        let large = scenarios.filter(|job| job.loaded.scenario.cost == ScenarioCost::Large);
         let has_more_seeds = self.args.seeds.first < self.args.seeds.last;
-        let curtailed = match large.count() {
+        let note = match large.count() {
             large if large > 0 && has_more_seeds && !self.args.large => {
                 format!("; {large} large scenarios ran with the first seed only (see --large)")
             }
             _ => String::new(),
         };
-        let (runs, failures) = (units.len(), self.failures);
-        eprintln!("scenarios: {count}, runs: {runs}, failed: {failures}{curtailed}");
+        let (runs, failures) = (jobs.len(), self.failures);
+        eprintln!("scenarios: {count}, runs: {runs}, failed: {failures}{note}");
         match (self.not_repeatable, failures + self.unwritten) {
-            (0, 0) => Exit::Done,
-            (0, _) => Exit::CheckFailed,
-            _ => Exit::NotRepeatable,
+            (0, 0) => ExitStatus::Success,
+            (0, _) => ExitStatus::CheckFailed,
+            _ => ExitStatus::NotRepeatable,
         }
     }
 }
 
 /// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.
-fn write_shrunk(scenario: &Loaded, failure: &Failure, dir: &Path) {
+fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path) {
     let (start, is_terminal) = (now(), io::stderr().is_terminal());
     if is_terminal {
-        eprint!("  looking for a smaller scenario, for up to {SEARCH_MAX:?}");
+        eprint!("  looking for a smaller scenario, for up to {SHRINK_TIMEOUT:?}");
     }
-    let mut run = |case: &Case| {
-        let has_time = now().saturating_since(start) < SEARCH_MAX;
+    let mut run = |case: &ScenarioCase| {
+        let has_time = now().saturating_since(start) < SHRINK_TIMEOUT;
         has_time.then(|| run_in_simulator(case))
     };
     let shrunk = shrink(&scenario.case(failure.seed), failure, &mut run);
@@ -153,7 +155,7 @@ fn write_shrunk(scenario: &Loaded, failure: &Failure, dir: &Path) {
         );
     };
     let file = dir.join(&shrunk.loaded.file);
-    let text = format!("# {}\n{}", shrunk.failure, shrunk.loaded.scenario.to_text());
+    let text = format!("# {}\n{}", shrunk.failure, shrunk.loaded.scenario.to_yaml());
     match fs::write(&file, text) {
         Ok(()) => eprintln!(
             "  a smaller scenario, found in {} runs: phalanx simulate {} --seeds {}",

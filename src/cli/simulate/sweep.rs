@@ -10,18 +10,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use super::Args;
-use phalanx_simulation::Detail;
-use phalanx_simulation::report::{Story, page};
-use phalanx_simulation::scenario::{Case, Cost, Loaded, Outcome, SimRunner, run};
+use super::SimulateArgs;
+use phalanx_simulation::TranscriptDetail;
+use phalanx_simulation::report::{ReportMeta, page};
+use phalanx_simulation::scenario::{
+    LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
+};
 
 /// The most nodes of a run whose page shows every message.
 const NODES_WITH_MESSAGES_MAX: usize = 64;
 
 /// One scenario and one seed.
 #[derive(Debug)]
-pub(super) struct Unit {
-    pub(super) loaded: Arc<Loaded>,
+pub(super) struct SweepJob {
+    pub(super) loaded: Arc<LoadedScenario>,
     pub(super) seed: u64,
     /// True for the last seed of a scenario.
     pub(super) is_last: bool,
@@ -30,8 +32,8 @@ pub(super) struct Unit {
 
 /// The result of a unit.
 #[derive(Debug)]
-pub(super) struct UnitResult {
-    pub(super) outcome: Outcome,
+pub(super) struct SweepJobResult {
+    pub(super) outcome: RunOutcome,
     /// The trace hash of a second run, if it differs.
     pub(super) other_hash: Option<u64>,
     /// The page of the run, if one was wanted, or the reason why it could not be written.
@@ -39,39 +41,43 @@ pub(super) struct UnitResult {
 }
 
 /// Returns all units, in the order of the report.
-pub(super) fn units(scenarios: &[Arc<Loaded>], args: &Args) -> Vec<Unit> {
-    let mut units = Vec::new();
+pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SweepJob> {
+    let mut jobs = Vec::new();
     for loaded in scenarios {
-        let is_quick = loaded.scenario.cost == Cost::Quick;
+        let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
         let last = match args.large || is_quick {
             true => args.seeds.last,
             false => args.seeds.first,
         };
-        units.extend((args.seeds.first..=last).map(|seed| Unit {
+        jobs.extend((args.seeds.first..=last).map(|seed| SweepJob {
             loaded: Arc::clone(loaded),
             seed,
             is_last: seed == last,
             is_run_twice: args.twice || (is_quick && seed == args.seeds.first),
         }));
     }
-    units
+    jobs
 }
 
 /// Runs all units, and passes on each result in order.
-pub(super) fn run_all(units: &[Unit], args: &Args, mut take: impl FnMut(&Unit, UnitResult)) {
+pub(super) fn run_all(
+    jobs: &[SweepJob],
+    args: &SimulateArgs,
+    mut on_result: impl FnMut(&SweepJob, SweepJobResult),
+) {
     let processors = || thread::available_parallelism().map_or(1, NonZero::get);
-    let jobs = args.jobs.map_or_else(processors, usize::from);
-    let begun = AtomicUsize::new(0);
+    let threads = args.jobs.map_or_else(processors, usize::from);
+    let next_index = AtomicUsize::new(0);
     let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
-        for _ in 0..jobs.min(units.len()) {
-            let (sender, begun) = (sender.clone(), &begun);
+        for _ in 0..threads.min(jobs.len()) {
+            let (sender, next_index) = (sender.clone(), &next_index);
             scope.spawn(move || {
                 loop {
-                    let place = begun.fetch_add(1, Ordering::Relaxed);
-                    let Some(unit) = units.get(place) else { break };
-                    let result = run_unit(unit, args.report.as_deref());
-                    if sender.send((place, result)).is_err() {
+                    let index = next_index.fetch_add(1, Ordering::Relaxed);
+                    let Some(job) = jobs.get(index) else { break };
+                    let result = run_job(job, args.report.as_deref());
+                    if sender.send((index, result)).is_err() {
                         break;
                     }
                 }
@@ -80,30 +86,28 @@ pub(super) fn run_all(units: &[Unit], args: &Args, mut take: impl FnMut(&Unit, U
         drop(sender);
         let mut waiting = BTreeMap::new();
         let mut due = 0;
-        for (place, result) in results {
-            waiting.insert(place, result);
+        for (index, result) in results {
+            waiting.insert(index, result);
             while let Some(result) = waiting.remove(&due) {
-                take(&units[due], result);
+                on_result(&jobs[due], result);
                 due += 1;
             }
         }
     });
 }
 
-fn run_unit(unit: &Unit, pages: Option<&Path>) -> UnitResult {
-    let case = unit.loaded.case(unit.seed);
+fn run_job(job: &SweepJob, pages: Option<&Path>) -> SweepJobResult {
+    let case = job.loaded.case(job.seed);
     let detail = match case.nodes_len() {
-        _ if pages.is_none() => Detail::default(),
-        0..=NODES_WITH_MESSAGES_MAX => Detail::Packets,
-        _ => Detail::Views,
+        _ if pages.is_none() => TranscriptDetail::default(),
+        0..=NODES_WITH_MESSAGES_MAX => TranscriptDetail::Packets,
+        _ => TranscriptDetail::Views,
     };
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
     let page = pages.map(|dir| write_page(dir, &case, &runner, &outcome));
-    let again = unit
-        .is_run_twice
-        .then(|| run_in_simulator(&case).trace_hash);
-    UnitResult {
+    let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
+    SweepJobResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
         outcome,
         page,
@@ -111,33 +115,33 @@ fn run_unit(unit: &Unit, pages: Option<&Path>) -> UnitResult {
 }
 
 /// Runs a case from its start.
-pub(super) fn run_in_simulator(case: &Case) -> Outcome {
+pub(super) fn run_in_simulator(case: &ScenarioCase) -> RunOutcome {
     run(case, &mut SimRunner::new(case))
 }
 
 /// Writes the page of a run into a directory. Returns its path, or an explanation.
 fn write_page(
     dir: &Path,
-    case: &Case,
+    case: &ScenarioCase,
     runner: &SimRunner,
-    outcome: &Outcome,
+    outcome: &RunOutcome,
 ) -> Result<PathBuf, String> {
-    let story = Story {
+    let meta = ReportMeta {
         title: &case.scenario.name,
-        about: &case.scenario.about,
-        replay: &replay(&case.file, case.seed),
+        description: &case.scenario.about,
+        replay_command: &replay_command(&case.file, case.seed),
         failure: outcome.failure.as_ref(),
         duration: case.scenario.duration.0,
-        bands: case.bands(),
+        fault_spans: case.fault_spans(),
     };
     let file = dir.join(format!("{}-{}.html", case.scenario.name, case.seed));
-    match fs::write(&file, page(runner.network().transcript(), &story)) {
+    match fs::write(&file, page(runner.network().transcript(), &meta)) {
         Ok(()) => Ok(file),
         Err(error) => Err(format!("{}: {error}", file.display())),
     }
 }
 
 /// Returns the command that runs one seed of a scenario.
-pub(super) fn replay(file: &Path, seed: u64) -> String {
+pub(super) fn replay_command(file: &Path, seed: u64) -> String {
     format!("phalanx simulate {} --seeds {seed} --large", file.display())
 }

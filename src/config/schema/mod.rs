@@ -10,15 +10,15 @@ mod table;
 use std::fmt;
 use std::sync::LazyLock;
 
-use super::options::Options;
+use super::options::ConfigDraft;
 use super::settings::Setting;
-use super::value::Kind;
+use super::value::ValueKind;
 use phalanx_gossip::member::Role;
-use table::{ALIASES, GROUPS, Group};
+use table::{ALIASES, GROUPS, SettingGroup};
 
 /// A key: one row of the table under one prefix.
 #[derive(Debug)]
-pub struct Key {
+pub struct SettingKey {
     /// The path with dots, such as `zeebe.broker.network.security.enabled`.
     pub path: String,
     /// The environment variable without extra underscores, such as
@@ -27,7 +27,7 @@ pub struct Key {
     /// The kind of node that reads it, or `None` for all.
     pub section: Option<Role>,
     /// Its row.
-    pub row: &'static Row,
+    pub spec: &'static SettingSpec,
     /// Its other names as paths, most of them Camunda's since 8.8. The first one overrides the
     /// others, and each overrides `path`.
     pub aliases: Vec<String>,
@@ -35,11 +35,11 @@ pub struct Key {
 
 /// The properties of a key, without its prefix.
 #[derive(Clone, Copy, Debug)]
-pub struct Row {
+pub struct SettingSpec {
     /// The path below the prefix.
     pub name: &'static str,
     /// The type of the value, or of each element of a list.
-    pub kind: Kind,
+    pub kind: ValueKind,
     /// True for a list.
     pub is_list: bool,
     /// The default. An empty text means none, or the empty list.
@@ -51,32 +51,32 @@ pub struct Row {
     /// The meaning, in one line.
     pub help: &'static str,
     /// Writes the value into the options.
-    pub(super) write: fn(&mut Options, &Setting),
+    pub(super) write: fn(&mut ConfigDraft, &Setting),
 }
 
 /// A name of a key, without capitals and separators.
-pub(super) struct Name {
-    pub(super) word: String,
-    pub(super) key: &'static Key,
+pub(super) struct KeySpelling {
+    pub(super) normalized: String,
+    pub(super) key: &'static SettingKey,
     /// The rank. Aliases come before the path, and the lowest rank counts.
     pub(super) rank: usize,
 }
 
 /// The meaning of a name.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
-    pub(super) key: &'static Key,
-    /// See [`Name::rank`].
+pub(super) struct KeyMatch {
+    pub(super) key: &'static SettingKey,
+    /// See [`KeySpelling::rank`].
     pub(super) rank: usize,
     /// The number of an element of a list.
     pub(super) index: Option<usize>,
 }
 
 /// Returns every key, in the order of the documentation.
-pub fn keys() -> &'static [Key] {
-    static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-        let in_group = |group: &'static Group| {
-            let key = move |row| Key::new(group, row);
+pub fn keys() -> &'static [SettingKey] {
+    static KEYS: LazyLock<Vec<SettingKey>> = LazyLock::new(|| {
+        let in_group = |group: &'static SettingGroup| {
+            let key = move |spec| SettingKey::new(group, spec);
             group.rows.iter().copied().flatten().map(key)
         };
         GROUPS.iter().flat_map(in_group).collect()
@@ -85,18 +85,18 @@ pub fn keys() -> &'static [Key] {
 }
 
 /// Returns the keys that a node of this section reads, without those that Phalanx ignores.
-pub fn keys_of(section: Role) -> impl Iterator<Item = &'static Key> {
-    let is_read = move |key: &&Key| key.is_read_by(section) && !key.row.is_foreign;
+pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
+    let is_read = move |key: &&SettingKey| key.is_read_by(section) && !key.spec.is_foreign;
     keys().iter().filter(is_read)
 }
 
 /// Returns the names of all keys.
-pub(super) fn names() -> &'static [Name] {
-    static NAMES: LazyLock<Vec<Name>> = LazyLock::new(|| {
-        let of_key = |key: &'static Key| {
+pub(super) fn names() -> &'static [KeySpelling] {
+    static NAMES: LazyLock<Vec<KeySpelling>> = LazyLock::new(|| {
+        let of_key = |key: &'static SettingKey| {
             let paths = key.aliases.iter().chain([&key.path]).enumerate();
-            paths.map(move |(rank, path)| Name {
-                word: collapse(path),
+            paths.map(move |(rank, path)| KeySpelling {
+                normalized: normalize(path),
                 key,
                 rank,
             })
@@ -108,15 +108,16 @@ pub(super) fn names() -> &'static [Name] {
 
 /// Returns the key of a path or a variable for a node of `section`, in any spelling. The element of
 /// a list is `list[0]`, `LIST_0` or `LIST_0_`.
-pub(super) fn find(name: &str, section: Role) -> Option<Found> {
-    let word = collapse(name);
-    let list = word.trim_end_matches(|c: char| c.is_ascii_digit());
-    let index: Option<usize> = word[list.len()..].parse().ok();
-    let found = |name: &Name| {
-        let row = name.key.row;
-        let is_element = row.is_list && index.is_some() && name.word == list;
-        let is_same = name.word == word || (row.is_foreign && word.starts_with(&name.word));
-        (is_same || is_element).then_some(Found {
+pub(super) fn find(name: &str, section: Role) -> Option<KeyMatch> {
+    let normalized = normalize(name);
+    let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
+    let index: Option<usize> = normalized[list.len()..].parse().ok();
+    let found = |name: &KeySpelling| {
+        let spec = name.key.spec;
+        let is_element = spec.is_list && index.is_some() && name.normalized == list;
+        let is_same = name.normalized == normalized
+            || (spec.is_foreign && normalized.starts_with(&name.normalized));
+        (is_same || is_element).then_some(KeyMatch {
             key: name.key,
             rank: name.rank,
             index: index.filter(|_| is_element),
@@ -132,13 +133,13 @@ pub(super) fn find(name: &str, section: Role) -> Option<Found> {
 /// # Panics
 ///
 /// If the table does not have the key.
-pub(super) fn key(path: &str) -> &'static Key {
+pub(super) fn key(path: &str) -> &'static SettingKey {
     let found = keys().iter().find(|key| key.path == path);
     found.unwrap_or_else(|| panic!("the schema has no key {path}"))
 }
 
 /// Returns the key of the setting `name` for TLS between nodes of `section`.
-pub(super) fn security_key(section: Role, name: &str) -> &'static Key {
+pub(super) fn security_key(section: Role, name: &str) -> &'static SettingKey {
     key(&format!("{}.{name}", security(section)))
 }
 
@@ -152,7 +153,7 @@ pub(super) const fn security(section: Role) -> &'static str {
 
 /// Returns only the letters and digits, in lower case. The result is equal for a path and each
 /// spelling of its variable.
-pub(super) fn collapse(name: &str) -> String {
+pub(super) fn normalize(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
         .map(|c| c.to_ascii_lowercase())
@@ -165,10 +166,10 @@ pub fn variable(path: &str) -> String {
     path.replace('-', "").replace('.', "_").to_ascii_uppercase()
 }
 
-impl Key {
-    fn new(group: &Group, row: &'static Row) -> Self {
-        let path = format!("{}.{}", group.prefix, row.name);
-        let alias = |alias: &table::Alias| {
+impl SettingKey {
+    fn new(group: &SettingGroup, spec: &'static SettingSpec) -> Self {
+        let path = format!("{}.{}", group.prefix, spec.name);
+        let alias = |alias: &table::SettingAlias| {
             let target = match group.section? {
                 Role::Broker => alias.broker?,
                 Role::Gateway => alias.gateway?,
@@ -180,7 +181,7 @@ impl Key {
         Self {
             variable: variable(&path),
             section: group.section,
-            row,
+            spec,
             aliases: ALIASES.iter().filter_map(alias).collect(),
             path,
         }
@@ -202,9 +203,9 @@ impl Key {
 
     /// Returns a short description of the value, such as `list of host:port`.
     #[must_use]
-    pub fn takes(&self) -> String {
-        let list = if self.row.is_list { "list of " } else { "" };
-        format!("{list}{}", self.row.kind)
+    pub fn accepted_values(&self) -> String {
+        let list = if self.spec.is_list { "list of " } else { "" };
+        format!("{list}{}", self.spec.kind)
     }
 
     /// Returns whether a node of `section` reads the key.
@@ -219,19 +220,19 @@ impl Key {
 
     /// Returns whether the key is a list of identity rules.
     pub(super) const fn is_identity_rule(&self) -> bool {
-        matches!(self.row.kind, Kind::Rule(_))
+        matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
     /// Returns whether the key is a token, an identity rule or the revocation file.
     pub(super) fn is_access_control(&self) -> bool {
-        let ends = [".token", ".tokenFile", ".revokedCertificatesPath"];
-        self.is_identity_rule() || ends.iter().any(|end| self.path.ends_with(end))
+        let suffixes = [".token", ".tokenFile", ".revokedCertificatesPath"];
+        self.is_identity_rule() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
     }
 
     /// Returns whether the default of the key can be less secure than a value. A missing secret
     /// often arrives as an empty text, so an empty text never resets such a setting.
     pub(super) fn rejects_blank(&self) -> bool {
-        let ends = [
+        let suffixes = [
             ".clientAuth",
             ".dialBack",
             ".filePermissions",
@@ -246,7 +247,7 @@ impl Key {
             ".systemRoots",
             ".udpEnabled",
         ];
-        self.is_access_control() || ends.iter().any(|end| self.path.ends_with(end))
+        self.is_access_control() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
     }
 
     /// Returns whether the key is about authentication or encryption.
@@ -256,12 +257,12 @@ impl Key {
     }
 
     /// Returns whether a node must not start with the default because a placeholder is empty.
-    pub(super) fn is_vital(&self) -> bool {
+    pub(super) fn requires_placeholder_value(&self) -> bool {
         self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for SettingKey {
     /// Writes the key as in a file, and its variable.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.path, self.variable)
@@ -275,19 +276,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_keys_have_the_same_name() {
+    fn setting_names_are_unique() {
         let mut words = BTreeMap::new();
         for name in names() {
-            let owner = (&name.word, name.key.section);
+            let owner = (&name.normalized, name.key.section);
             let earlier = words.insert(owner, &name.key.path);
             assert_eq!(earlier, None, "{}", name.key.path);
             // `a_1` would be element 1 of the list `a`.
-            assert!(!name.word.ends_with(|c: char| c.is_ascii_digit()));
+            assert!(!name.normalized.ends_with(|c: char| c.is_ascii_digit()));
         }
     }
 
     #[test]
-    fn each_key_has_two_spellings_of_its_variable() {
+    fn setting_has_compact_and_underscored_env_var() {
         for (path, collapsed, underscored) in [
             (
                 "zeebe.broker.network.internalApi.advertisedHost",
@@ -307,28 +308,28 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_of_their_kind_and_ours_have_help() {
+    fn settings_have_valid_default_and_help() {
         for key in keys() {
-            let row = key.row;
-            let is_sound = row.default.is_empty() || row.kind.parse(row.default).is_ok();
-            assert!(is_sound, "{}", key.path);
-            let is_documented = row.help.ends_with('.') && row.help.len() < 100;
-            assert!(is_documented || row.is_foreign, "{}", key.path);
+            let spec = key.spec;
+            let is_valid = spec.default.is_empty() || spec.kind.parse(spec.default).is_ok();
+            assert!(is_valid, "{}", key.path);
+            let is_documented = spec.help.ends_with('.') && spec.help.len() < 100;
+            assert!(is_documented || spec.is_foreign, "{}", key.path);
         }
     }
 
     #[test]
-    fn whatever_sounds_like_a_secret_is_one() {
+    fn password_and_token_settings_are_secret() {
         for key in keys() {
             let name = key.path.rsplit('.').next().unwrap().to_lowercase();
-            let is_place = matches!(key.row.kind, Kind::Path);
+            let is_path = matches!(key.spec.kind, ValueKind::Path);
             let is_time = name.ends_with("interval");
             let sounds_secret = ["pass", "secret", "token", "key"]
                 .iter()
-                .any(|word| name.contains(word));
+                .any(|normalized| name.contains(normalized));
             assert_eq!(
-                key.row.is_secret,
-                sounds_secret && !is_place && !is_time,
+                key.spec.is_secret,
+                sounds_secret && !is_path && !is_time,
                 "{}",
                 key.path
             );

@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use super::Row;
-use crate::options::Options;
+use super::SettingSpec;
+use crate::options::ConfigDraft;
 use crate::settings::Setting;
-use crate::value::Kind;
-use crate::{ClientCertificates, MetricsPort};
+use crate::value::ValueKind;
+use crate::{ClientCertConfig, MetricsPort};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_messages::Compression;
 use phalanx_node::TokenSource;
 use phalanx_node::transport::Transport;
-use phalanx_protocol::admission::DialBack;
-use phalanx_protocol::membership::ExpiredMember;
-use phalanx_trust::{ClientAuth, ExposedKey, HostnameVerification, KeyStore, Passphrase, RuleKind, SystemRoots};
+use phalanx_protocol::admission::DialBackPolicy;
+use phalanx_protocol::membership::CertExpiryPolicy;
+use phalanx_trust::{ClientAuth, KeyPermissionPolicy, HostnameVerification, KeyStore, Passphrase, IdentityRuleKind, SystemRoots};
 
 /// Rows, and the sections in which they are used.
-pub(super) struct Group {
+pub(super) struct SettingGroup {
     pub(super) prefix: &'static str,
     pub(super) section: Option<Role>,
-    pub(super) rows: &'static [&'static [Row]],
+    pub(super) rows: &'static [&'static [SettingSpec]],
 }
 
-pub(super) const GROUPS: [Group; 8] = [
+pub(super) const GROUPS: [SettingGroup; 8] = [
     broker("zeebe.broker.network", &[NETWORK, SOCKETS, NETWORK_FOREIGN]),
     broker("zeebe.broker.network.security", &[SECURITY]),
     broker("zeebe.broker.cluster", &[BROKER_CLUSTER, CLUSTER, BROKER_CLUSTER_FOREIGN, TOPOLOGY_FOREIGN]),
@@ -30,11 +30,11 @@ pub(super) const GROUPS: [Group; 8] = [
     gateway("zeebe.gateway.cluster", &[GATEWAY_CLUSTER, CLUSTER, SOCKETS, TOPOLOGY_FOREIGN]),
     gateway("zeebe.gateway.cluster.security", &[SECURITY, GATEWAY_SECURITY_FOREIGN]),
     gateway("zeebe.gateway.cluster.membership", &[MEMBERSHIP]),
-    Group { prefix: "management.server", section: None, rows: &[MANAGEMENT] },
+    SettingGroup { prefix: "management.server", section: None, rows: &[ADMIN] },
 ];
 
 /// Another name, most often Camunda's since 8.8, and the keys that it stands for.
-pub(super) struct Alias {
+pub(super) struct SettingAlias {
     pub(super) name: &'static str,
     /// The key of a broker.
     pub(super) broker: Option<&'static str>,
@@ -43,7 +43,7 @@ pub(super) struct Alias {
 }
 
 /// All names below a key also exist below its alias. The first alias of a key overrides the others.
-pub(super) const ALIASES: &[Alias] = &[
+pub(super) const ALIASES: &[SettingAlias] = &[
     alias("camunda.security.transport-layer-security.cluster.certificate-private-key-path", Some("zeebe.broker.network.security.privateKeyPath"), Some("zeebe.gateway.cluster.security.privateKeyPath")),
     alias("camunda.security.transport-layer-security.cluster", Some("zeebe.broker.network.security"), Some("zeebe.gateway.cluster.security")),
     alias("camunda.cluster.node-id", Some("zeebe.broker.cluster.nodeId"), None),
@@ -74,17 +74,17 @@ pub(super) const ALIASES: &[Alias] = &[
     alias("camunda.cluster.network.heartbeat-timeout", Some("zeebe.broker.network.heartbeatTimeout"), None),
 ];
 
-const NETWORK: &[Row] = &[
-    row("host", Kind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
-        .writes(Options::bind),
-    row("advertisedHost", Kind::Host, "", "Host at which others reach this node. The default is found automatically.")
+const NETWORK: &[SettingSpec] = &[
+    row("host", ValueKind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
+        .writes(ConfigDraft::set_bind_host),
+    row("advertisedHost", ValueKind::Host, "", "Host at which others reach this node. The default is found automatically.")
         .writes(|to, it| to.node.advertised_host = Some(it.text())),
-    row("portOffset", Kind::Int { min: 0, max: 6_553 }, "0", "Adds ten times this number to the port, and to advertisedPort if it is set."),
-    row("internalApi.host", Kind::Host, "", "Address on which the node listens (default: network.host).")
-        .writes(Options::bind),
+    row("portOffset", ValueKind::Int { min: 0, max: 6_553 }, "0", "Adds ten times this number to the port, and to advertisedPort if it is set."),
+    row("internalApi.host", ValueKind::Host, "", "Address on which the node listens (default: network.host).")
+        .writes(ConfigDraft::set_bind_host),
     row("internalApi.port", PORT_OR_FREE, "26502", "Port for TCP and UDP; 0 for a free one.")
         .writes(|to, it| to.node.bind_port = it.port()),
-    row("internalApi.advertisedHost", Kind::Host, "", "Host at which others reach this node (default: internalApi.host or network.advertisedHost).")
+    row("internalApi.advertisedHost", ValueKind::Host, "", "Host at which others reach this node (default: internalApi.host or network.advertisedHost).")
         .writes(|to, it| to.node.advertised_host = Some(it.text())),
     row("internalApi.advertisedPort", PORT, "", "Port at which others reach this node (default: port).")
         .writes(|to, it| to.node.advertised_port = Some(it.port())),
@@ -96,30 +96,30 @@ const NETWORK: &[Row] = &[
         .writes(|to, it| to.node.messaging.heartbeat_timeout = it.duration()),
 ];
 
-const SOCKETS: &[Row] = &[
+const SOCKETS: &[SettingSpec] = &[
     row("socketSendBuffer", SOCKET_BUFFER, "", "Send buffer of each socket (default: the system decides).")
         .writes(|to, it| to.node.sockets.send_buffer = Some(it.bytes())),
     row("socketReceiveBuffer", SOCKET_BUFFER, "", "Receive buffer of each socket (default: the system decides).")
         .writes(|to, it| to.node.sockets.receive_buffer = Some(it.bytes())),
-    row("udpEnabled", Kind::Bool, "true", "Use UDP for gossip. If false, gossip uses TCP.")
+    row("udpEnabled", ValueKind::Bool, "true", "Use UDP for gossip. If false, gossip uses TCP.")
         .writes(|to, it| to.node.udp = it.bool()),
-    row("transport", Kind::Choice(&["tcp", "quic"]), "tcp", "Transport of messages and streams. quic requires TLS. Everything else uses TCP.")
+    row("transport", ValueKind::Choice(&["tcp", "quic"]), "tcp", "Transport of messages and streams. quic requires TLS. Everything else uses TCP.")
         .writes(|to, it| to.node.transport = it.one_of([Transport::Tcp, Transport::Quic])),
     row("quic.port", PORT_OR_FREE, "", "UDP port for QUIC; 0 for a free one (default: the TCP port plus 1).")
         .writes(|to, it| to.node.quic_port = Some(it.port())),
 ];
 
-const SECURITY: &[Row] = &[
-    row("enabled", Kind::Bool, "false", "TLS 1.3 on every TCP connection. All nodes of a cluster need the same value."),
-    row("certificateChainPath", Kind::Path, "", "PEM file with this node's certificate, then its chain. The node trusts all of them.")
+const SECURITY: &[SettingSpec] = &[
+    row("enabled", ValueKind::Bool, "false", "TLS 1.3 on every TCP connection. All nodes of a cluster need the same value."),
+    row("certificateChainPath", ValueKind::Path, "", "PEM file with this node's certificate, then its chain. The node trusts all of them.")
         .writes(|to, it| to.trust.certificate_chain = it.path()),
-    row("privateKeyPath", Kind::Path, "", "PEM file with the private key of the first certificate.")
+    row("privateKeyPath", ValueKind::Path, "", "PEM file with the private key of the first certificate.")
         .writes(|to, it| to.trust.private_key = it.path()),
-    row("trustedCertificatesPath", Kind::Path, "", "PEM file with more trusted certificates.")
+    row("trustedCertificatesPath", ValueKind::Path, "", "PEM file with more trusted certificates.")
         .writes(|to, it| to.trust.trusted_certificates = Some(it.path())),
-    row("revokedCertificatesPath", Kind::Path, "", "File with revoked certificates: lines of `phalanx certs revoke`, or PEM.")
+    row("revokedCertificatesPath", ValueKind::Path, "", "File with revoked certificates: lines of `phalanx certs revoke`, or PEM.")
         .writes(|to, it| to.trust.revoked_certificates = Some(it.path())),
-    row("systemRoots", Kind::Choice(&["auto", "true", "false"]), "auto", "Trust the system's CAs. auto does it if they signed a listed certificate and none is self-signed.")
+    row("systemRoots", ValueKind::Choice(&["auto", "true", "false"]), "auto", "Trust the system's CAs. auto does it if they signed a listed certificate and none is self-signed.")
         .writes(|to, it| to.trust.system_roots = it.one_of([SystemRoots::Auto, SystemRoots::On, SystemRoots::Off])),
     row("reloadInterval", RELOAD, "10s", "Interval at which changed certificate files are found and loaded.")
         .writes(|to, it| to.node.reload_interval = it.duration()),
@@ -127,66 +127,66 @@ const SECURITY: &[Row] = &[
         .writes(|to, it| to.node.trust_overlap = it.duration()),
     row("handshakeTimeout", HANDSHAKE, "15s", "Longest time until both ends of a new connection have proven who they are.")
         .writes(|to, it| to.node.handshake_timeout = it.duration()),
-    row("dialBack", Kind::Choice(&["any", "sameHost", "off"]), "any", "Hosts at which a contact point connects back to a joining node (default without TLS: sameHost).")
-        .writes(|to, it| to.node.dial_back = Some(it.one_of([DialBack::Any, DialBack::SameHost, DialBack::Off]))),
+    row("dialBack", ValueKind::Choice(&["any", "sameHost", "off"]), "any", "Hosts at which a contact point connects back to a joining node (default without TLS: sameHost).")
+        .writes(|to, it| to.node.dial_back = Some(it.one_of([DialBackPolicy::Any, DialBackPolicy::SameHost, DialBackPolicy::Off]))),
     row("keyRotationInterval", ROTATION, "24h", "Time after which a cluster with TLS rotates its gossip key.")
         .writes(|to, it| to.node.key_rotation = Some(it.duration())),
-    row("hostnameVerification", Kind::Choice(&["off", "ifPresent", "require"]), "off", "Require that a certificate has the host name at which its owner is reached.")
+    row("hostnameVerification", ValueKind::Choice(&["off", "ifPresent", "require"]), "off", "Require that a certificate has the host name at which its owner is reached.")
         .writes(|to, it| to.trust.identity.hostname_verification = it.one_of([HostnameVerification::Off, HostnameVerification::IfPresent, HostnameVerification::Require])),
-    row("clientAuth", Kind::Choice(&["none", "optional", "required"]), "none", "Certificate of the client in the TLS handshake.")
+    row("clientAuth", ValueKind::Choice(&["none", "optional", "required"]), "none", "Certificate of the client in the TLS handshake.")
         .writes(|to, it| to.trust.client_auth = it.one_of([ClientAuth::None, ClientAuth::Optional, ClientAuth::Required])),
-    row("peerIdentity.commonName", Kind::Rule(RuleKind::CommonName), "", "Regular expressions for the common name of a peer; {memberId} stands for its member id.").list()
+    row("peerIdentity.commonName", ValueKind::IdentityRule(IdentityRuleKind::CommonName), "", "Regular expressions for the common name of a peer; {memberId} stands for its member id.").list()
         .writes(|to, it| to.trust.identity.common_name = it.texts()),
-    row("peerIdentity.uri", Kind::Rule(RuleKind::Uri), "", "URIs such as SPIFFE ids. One of them must be the only URI of a peer. {memberId} as above.").list()
+    row("peerIdentity.uri", ValueKind::IdentityRule(IdentityRuleKind::Uri), "", "URIs such as SPIFFE ids. One of them must be the only URI of a peer. {memberId} as above.").list()
         .writes(|to, it| to.trust.identity.uri = it.texts()),
-    row("peerIdentity.dns", Kind::Rule(RuleKind::Dns), "", "DNS names. The certificate of a peer must have one of them. {memberId} as above.").list()
+    row("peerIdentity.dns", ValueKind::IdentityRule(IdentityRuleKind::Dns), "", "DNS names. The certificate of a peer must have one of them. {memberId} as above.").list()
         .writes(|to, it| to.trust.identity.dns = it.texts()),
-    row("peerIdentity.ip", Kind::Rule(RuleKind::Ip), "", "IP addresses. The certificate of a peer must have one of them.").list()
+    row("peerIdentity.ip", ValueKind::IdentityRule(IdentityRuleKind::Ip), "", "IP addresses. The certificate of a peer must have one of them.").list()
         .writes(|to, it| to.trust.identity.ip = it.texts()),
-    row("certificateChain", Kind::Text, "", "Certificate chain instead of a path, as PEM or base64 of PEM.")
+    row("certificateChain", ValueKind::Text, "", "Certificate chain instead of a path, as PEM or base64 of PEM.")
         .writes(|to, it| to.trust.inline.certificate_chain = Some(it.text())),
-    row("privateKey", Kind::Text, "", "Private key instead of a path, as PEM or base64 of PEM.").secret()
+    row("privateKey", ValueKind::Text, "", "Private key instead of a path, as PEM or base64 of PEM.").secret()
         .writes(|to, it| to.trust.inline.private_key = Some(it.secret())),
-    row("privateKeyPassword", Kind::Text, "", "Password of the private key, if it is encrypted.").secret()
-        .writes(|to, it| to.trust.passphrase = Some(Passphrase::Given(it.secret()))),
-    row("privateKeyPasswordFile", Kind::Path, "", "File whose first line is the password of the private key.")
+    row("privateKeyPassword", ValueKind::Text, "", "Password of the private key, if it is encrypted.").secret()
+        .writes(|to, it| to.trust.passphrase = Some(Passphrase::Literal(it.secret()))),
+    row("privateKeyPasswordFile", ValueKind::Path, "", "File whose first line is the password of the private key.")
         .writes(|to, it| to.trust.passphrase = Some(Passphrase::File(it.path()))),
-    row("filePermissions", Kind::Choice(&["warn", "refuse", "ignore"]), "warn", "Reaction if other users can read or change the file of the private key.")
-        .writes(|to, it| to.trust.exposed_key = it.one_of([ExposedKey::Warn, ExposedKey::Refuse, ExposedKey::Ignore])),
-    row("keyStore.filePath", Kind::Path, "", "PKCS#12 file with one private key and its chain, instead of the two PEM files.")
+    row("filePermissions", ValueKind::Choice(&["warn", "refuse", "ignore"]), "warn", "Reaction if other users can read or change the file of the private key.")
+        .writes(|to, it| to.trust.key_permissions = it.one_of([KeyPermissionPolicy::Warn, KeyPermissionPolicy::Refuse, KeyPermissionPolicy::Ignore])),
+    row("keyStore.filePath", ValueKind::Path, "", "PKCS#12 file with one private key and its chain, instead of the two PEM files.")
         .writes(|to, it| to.trust.key_store = Some(KeyStore { file: it.path(), ..KeyStore::default() })),
-    row("keyStore.password", Kind::Text, "", "Password of the PKCS#12 file and of the key in it.").secret()
+    row("keyStore.password", ValueKind::Text, "", "Password of the PKCS#12 file and of the key in it.").secret()
         .writes(|to, it| to.trust.key_store.iter_mut().for_each(|store| store.password = it.secret())),
-    row("onCertificateExpiry", Kind::Choice(&["keep", "evict"]), "keep", "Keep or evict a member with an expired certificate. Its connections are closed in any case.")
-        .writes(|to, it| to.node.expired_member = it.one_of([ExpiredMember::Keep, ExpiredMember::Evict])),
+    row("onCertificateExpiry", ValueKind::Choice(&["keep", "evict"]), "keep", "Keep or evict a member with an expired certificate. Its connections are closed in any case.")
+        .writes(|to, it| to.node.expired_member = it.one_of([CertExpiryPolicy::Keep, CertExpiryPolicy::Evict])),
     row("trustAgeMax", TRUST_AGE, "1h", "Time after which the certificates of a connected member are verified again.")
         .writes(|to, it| to.node.trust_age_max = Some(it.duration())),
-    row("requirePostQuantum", Kind::Bool, "false", "Refuse peers without post-quantum key exchange. Nodes always prefer it.")
+    row("requirePostQuantum", ValueKind::Bool, "false", "Refuse peers without post-quantum key exchange. Nodes always prefer it.")
         .writes(|to, it| to.trust.require_post_quantum = it.bool()),
 ];
 
-const BROKER_CLUSTER: &[Row] = &[
+const BROKER_CLUSTER: &[SettingSpec] = &[
     row("nodeId", NODE_ID, "0", "Number and member id of this broker, unique in the cluster."),
-    row("zone", Kind::MemberId, "", "Zone of this broker, if each zone numbers its brokers from 0. The member id is then zone_nodeId."),
-    row("nodeIdProvider.type", Kind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
-    row("clusterSize", Kind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
-        .writes(Options::expect_brokers),
-    row("initialContactPoints", Kind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
-        .writes(Options::join_through),
+    row("zone", ValueKind::MemberId, "", "Zone of this broker, if each zone numbers its brokers from 0. The member id is then zone_nodeId."),
+    row("nodeIdProvider.type", ValueKind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
+    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
+        .writes(ConfigDraft::set_cluster_size),
+    row("initialContactPoints", ValueKind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
+        .writes(ConfigDraft::set_contact_points),
 ];
 
-const GATEWAY_CLUSTER: &[Row] = &[
-    row("memberId", Kind::MemberId, "", "Member id of this gateway, unique in the cluster (default: gateway- and random letters).")
+const GATEWAY_CLUSTER: &[SettingSpec] = &[
+    row("memberId", ValueKind::MemberId, "", "Member id of this gateway, unique in the cluster (default: gateway- and random letters).")
         .writes(|to, it| to.node.id = MemberId::new(&it.text()).ok()),
-    row("clusterSize", Kind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
-        .writes(Options::expect_brokers),
-    row("initialContactPoints", Kind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
-        .writes(Options::join_through),
-    row("host", Kind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
-        .writes(Options::bind),
+    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
+        .writes(ConfigDraft::set_cluster_size),
+    row("initialContactPoints", ValueKind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
+        .writes(ConfigDraft::set_contact_points),
+    row("host", ValueKind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
+        .writes(ConfigDraft::set_bind_host),
     row("port", PORT_OR_FREE, "26502", "Port for TCP and UDP; 0 for a free one.")
         .writes(|to, it| to.node.bind_port = it.port()),
-    row("advertisedHost", Kind::Host, "", "Host at which others reach this node (default: host if it is set, else found automatically).")
+    row("advertisedHost", ValueKind::Host, "", "Host at which others reach this node (default: host if it is set, else found automatically).")
         .writes(|to, it| to.node.advertised_host = Some(it.text())),
     row("advertisedPort", PORT, "", "Port at which others reach this node (default: port).")
         .writes(|to, it| to.node.advertised_port = Some(it.port())),
@@ -196,39 +196,39 @@ const GATEWAY_CLUSTER: &[Row] = &[
         .writes(|to, it| to.node.messaging.request_timeout = it.duration()),
 ];
 
-const CLUSTER: &[Row] = &[
-    row("clusterName", Kind::Name, "zeebe-cluster", "Name of the cluster. Nodes with another name are refused.")
+const CLUSTER: &[SettingSpec] = &[
+    row("clusterName", ValueKind::ClusterName, "zeebe-cluster", "Name of the cluster. Nodes with another name are refused.")
         .writes(|to, it| to.node.cluster = it.text()),
-    row("clusterId", Kind::Name, "", "Id of the cluster. Nodes with another id are refused. Without it, every id is accepted.")
+    row("clusterId", ValueKind::ClusterName, "", "Id of the cluster. Nodes with another id are refused. Without it, every id is accepted.")
         .writes(|to, it| to.node.cluster_id = Some(it.text())),
-    row("joinRetryRefused", Kind::Bool, "false", "Keep trying if every contact point refuses. A rolling update to or from TLS needs this.")
+    row("joinRetryRefused", ValueKind::Bool, "false", "Keep trying if every contact point refuses. A rolling update to or from TLS needs this.")
         .writes(|to, it| to.node.join_retry_refused = it.bool()),
-    row("readyMembers", Kind::Int { min: 1, max: 65_536 }, "1", "Live members, including itself, that the node must see before it is ready for the first time.")
+    row("readyMembers", ValueKind::Int { min: 1, max: 65_536 }, "1", "Live members, including itself, that the node must see before it is ready for the first time.")
         .writes(|to, it| to.node.ready_members = it.count().get()),
-    row("token", Kind::Text, "", "Join token, a secret that all nodes share. It is never sent.").secret()
-        .writes(|to, it| to.node.token = Some(TokenSource::Given(it.secret()))),
-    row("tokenFile", Kind::Path, "", "File whose first line is the join token. The second line may have another accepted one.")
+    row("token", ValueKind::Text, "", "Join token, a secret that all nodes share. It is never sent.").secret()
+        .writes(|to, it| to.node.token = Some(TokenSource::Inline(it.secret()))),
+    row("tokenFile", ValueKind::Path, "", "File whose first line is the join token. The second line may have another accepted one.")
         .writes(|to, it| to.node.token = Some(TokenSource::File(it.path()))),
-    row("messageCompression", Kind::Choice(&["NONE", "GZIP", "SNAPPY"]), "NONE", "Compression of messages from 1KB on, if the other end supports it.")
+    row("messageCompression", ValueKind::Choice(&["NONE", "GZIP", "SNAPPY"]), "NONE", "Compression of messages from 1KB on, if the other end supports it.")
         .writes(|to, it| to.node.messaging.compression = it.one_of([Compression::None, Compression::Gzip, Compression::Snappy])),
 ];
 
-const MEMBERSHIP: &[Row] = &[
-    row("broadcastUpdates", Kind::Bool, "false", "Send news to every member at once, up to 64 members.")
+const MEMBERSHIP: &[SettingSpec] = &[
+    row("broadcastUpdates", ValueKind::Bool, "false", "Send news to every member at once, up to 64 members.")
         .writes(|to, it| to.node.membership.broadcast_updates = it.bool()),
-    row("broadcastDisputes", Kind::Bool, "true", "Send refutations to every member at once, up to 64 members.")
+    row("broadcastDisputes", ValueKind::Bool, "true", "Send refutations to every member at once, up to 64 members.")
         .writes(|to, it| to.node.membership.broadcast_disputes = it.bool()),
-    row("notifySuspect", Kind::Bool, "false", "Send a suspected member an extra datagram that tells it.")
+    row("notifySuspect", ValueKind::Bool, "false", "Send a suspected member an extra datagram that tells it.")
         .writes(|to, it| to.node.membership.notify_suspect = it.bool()),
     row("gossipInterval", SHORT, "250ms", "Time between two rounds of gossip.")
         .writes(|to, it| to.node.membership.gossip_interval = it.duration()),
-    row("gossipFanout", Kind::Int { min: 1, max: 1_000 }, "2", "Number of members that get news in each round of gossip.")
+    row("gossipFanout", ValueKind::Int { min: 1, max: 1_000 }, "2", "Number of members that get news in each round of gossip.")
         .writes(|to, it| to.node.membership.gossip_fanout = it.count()),
     row("probeInterval", SHORT, "1s", "Time between two probes.")
         .writes(|to, it| to.node.membership.probe_interval = it.duration()),
     row("probeTimeout", SHORT, "100ms", "Time for an answer to a ping. After it, other members ping too.")
         .writes(|to, it| to.node.membership.probe_timeout = it.duration()),
-    row("suspectProbes", Kind::Int { min: 1, max: 100 }, "3", "Pings in a probe: one direct, the others through other members.")
+    row("suspectProbes", ValueKind::Int { min: 1, max: 100 }, "3", "Pings in a probe: one direct, the others through other members.")
         .writes(|to, it| to.node.membership.suspect_probes = it.count()),
     row("failureTimeout", LONG, "10s", "Longest time for which a member is suspect before it is declared dead.")
         .writes(|to, it| to.node.membership.failure_timeout = it.duration()),
@@ -238,46 +238,46 @@ const MEMBERSHIP: &[Row] = &[
         .writes(|to, it| to.node.membership.suspicion_floor = it.duration()),
 ];
 
-const MANAGEMENT: &[Row] = &[
-    row("port", Kind::Int { min: -1, max: 65_535 }, "9600", "Management port; -1 for none, 0 for a free one.")
-        .writes(|to, it| to.management.port = it.port_unless_off()),
-    row("address", Kind::Host, "127.0.0.1", "Address of the management port. Any other than loopback requires a token.")
-        .writes(|to, it| to.management.address = it.text()),
-    row("basePath", Kind::Text, "", "Prefix such as /phalanx that is allowed before all paths.")
-        .writes(|to, it| to.management.base_path = Some(it.text())),
-    row("token", Kind::Text, "", "Token that requests to the management port must have (Authorization: Bearer).").secret()
-        .writes(|to, it| to.management.token = Some(TokenSource::Given(it.secret()))),
-    row("tokenFile", Kind::Path, "", "File whose first line is this token. The second line may have another accepted one.")
-        .writes(|to, it| to.management.token = Some(TokenSource::File(it.path()))),
-    row("metricsPublic", Kind::Bool, "false", "Allow /metrics without the token.")
-        .writes(|to, it| to.management.metrics_public = it.bool()),
-    row("metrics.port", Kind::Int { min: -1, max: 65_535 }, "-1", "Port for /metrics only; -1 for none, 0 for a free one.")
-        .writes(|to, it| to.management.metrics = it.port_unless_off().map(|port| MetricsPort { address: String::new(), port })),
-    row("metrics.address", Kind::Host, "127.0.0.1", "Its address. Any other than loopback requires metricsPublic, the token or ssl.trustCertificate.")
-        .writes(|to, it| to.management.metrics.iter_mut().for_each(|metrics| metrics.address = it.text())),
-    row("ssl.enabled", Kind::Bool, "", "TLS on the management port (default: true if there is a certificate)."),
-    row("ssl.certificate", Kind::Path, "", "PEM file with the certificate of the management port, then its chain.")
-        .writes(|to, it| to.management_tls.trust.certificate_chain = it.path()),
-    row("ssl.certificatePrivateKey", Kind::Path, "", "PEM file with the private key of that certificate.")
-        .writes(|to, it| to.management_tls.trust.private_key = it.path()),
-    row("ssl.certificatePrivateKeyPassword", Kind::Text, "", "Password of that private key, if it is encrypted.").secret()
-        .writes(|to, it| to.management_tls.trust.passphrase = Some(Passphrase::Given(it.secret()))),
-    row("ssl.keyStore", Kind::Path, "", "PKCS#12 file with one private key and its chain, instead of the two PEM files.")
-        .writes(|to, it| to.management_tls.trust.key_store = Some(KeyStore { file: it.path(), ..KeyStore::default() })),
-    row("ssl.keyStorePassword", Kind::Text, "", "Password of that file and of the key in it.").secret()
-        .writes(|to, it| to.management_tls.trust.key_store.iter_mut().for_each(|store| store.password = it.secret())),
-    row("ssl.trustCertificate", Kind::Path, "", "PEM file with CAs. Clients with a certificate of these CAs can read /metrics without the token.")
-        .writes(|to, it| to.management_tls.clients = Some(ClientCertificates { authorities: it.path(), is_required: false })),
-    row("ssl.clientAuth", Kind::Choice(&["none", "want", "need"]), "want", "Certificates of these clients: want asks for one, and need requires one from every client."),
+const ADMIN: &[SettingSpec] = &[
+    row("port", ValueKind::Int { min: -1, max: 65_535 }, "9600", "Management port; -1 for none, 0 for a free one.")
+        .writes(|to, it| to.admin.port = it.port_unless_off()),
+    row("address", ValueKind::Host, "127.0.0.1", "Address of the management port. Any other than loopback requires a token.")
+        .writes(|to, it| to.admin.address = it.text()),
+    row("basePath", ValueKind::Text, "", "Prefix such as /phalanx that is allowed before all paths.")
+        .writes(|to, it| to.admin.base_path = Some(it.text())),
+    row("token", ValueKind::Text, "", "Token that requests to the management port must have (Authorization: Bearer).").secret()
+        .writes(|to, it| to.admin.token = Some(TokenSource::Inline(it.secret()))),
+    row("tokenFile", ValueKind::Path, "", "File whose first line is this token. The second line may have another accepted one.")
+        .writes(|to, it| to.admin.token = Some(TokenSource::File(it.path()))),
+    row("metricsPublic", ValueKind::Bool, "false", "Allow /metrics without the token.")
+        .writes(|to, it| to.admin.metrics_public = it.bool()),
+    row("metrics.port", ValueKind::Int { min: -1, max: 65_535 }, "-1", "Port for /metrics only; -1 for none, 0 for a free one.")
+        .writes(|to, it| to.admin.metrics = it.port_unless_off().map(|port| MetricsPort { address: String::new(), port })),
+    row("metrics.address", ValueKind::Host, "127.0.0.1", "Its address. Any other than loopback requires metricsPublic, the token or ssl.trustCertificate.")
+        .writes(|to, it| to.admin.metrics.iter_mut().for_each(|metrics| metrics.address = it.text())),
+    row("ssl.enabled", ValueKind::Bool, "", "TLS on the management port (default: true if there is a certificate)."),
+    row("ssl.certificate", ValueKind::Path, "", "PEM file with the certificate of the management port, then its chain.")
+        .writes(|to, it| to.admin_tls.trust.certificate_chain = it.path()),
+    row("ssl.certificatePrivateKey", ValueKind::Path, "", "PEM file with the private key of that certificate.")
+        .writes(|to, it| to.admin_tls.trust.private_key = it.path()),
+    row("ssl.certificatePrivateKeyPassword", ValueKind::Text, "", "Password of that private key, if it is encrypted.").secret()
+        .writes(|to, it| to.admin_tls.trust.passphrase = Some(Passphrase::Literal(it.secret()))),
+    row("ssl.keyStore", ValueKind::Path, "", "PKCS#12 file with one private key and its chain, instead of the two PEM files.")
+        .writes(|to, it| to.admin_tls.trust.key_store = Some(KeyStore { file: it.path(), ..KeyStore::default() })),
+    row("ssl.keyStorePassword", ValueKind::Text, "", "Password of that file and of the key in it.").secret()
+        .writes(|to, it| to.admin_tls.trust.key_store.iter_mut().for_each(|store| store.password = it.secret())),
+    row("ssl.trustCertificate", ValueKind::Path, "", "PEM file with CAs. Clients with a certificate of these CAs can read /metrics without the token.")
+        .writes(|to, it| to.admin_tls.clients = Some(ClientCertConfig { authorities: it.path(), is_required: false })),
+    row("ssl.clientAuth", ValueKind::Choice(&["none", "want", "need"]), "want", "Certificates of these clients: want asks for one, and need requires one from every client."),
     foreign("ssl"),
 ];
 
-const NETWORK_FOREIGN: &[Row] = &[
+const NETWORK_FOREIGN: &[SettingSpec] = &[
     foreign("commandApi"),
     foreign("monitoringApi"),
 ];
 
-const BROKER_CLUSTER_FOREIGN: &[Row] = &[
+const BROKER_CLUSTER_FOREIGN: &[SettingSpec] = &[
     foreign("partitionsCount"),
     foreign("replicationFactor"),
     foreign("heartbeatInterval"),
@@ -286,50 +286,50 @@ const BROKER_CLUSTER_FOREIGN: &[Row] = &[
 ];
 
 /// Zeebe's template has these settings here by mistake.
-const GATEWAY_SECURITY_FOREIGN: &[Row] = &[foreign("authentication")];
+const GATEWAY_SECURITY_FOREIGN: &[SettingSpec] = &[foreign("authentication")];
 
-const TOPOLOGY_FOREIGN: &[Row] = &[foreign("configManager")];
+const TOPOLOGY_FOREIGN: &[SettingSpec] = &[foreign("configManager")];
 
 const NODE_ID_MAX: i64 = i32::MAX as i64;
-const NODE_ID: Kind = Kind::Int { min: 0, max: NODE_ID_MAX };
-const PORT: Kind = Kind::Int { min: 1, max: 65_535 };
-const PORT_OR_FREE: Kind = Kind::Int { min: 0, max: 65_535 };
-const SOCKET_BUFFER: Kind = Kind::Size { min: 1, max: 1 << 30 };
-const MESSAGE_SIZE: Kind = Kind::Size { min: 1 << 10, max: 1 << 29 };
+const NODE_ID: ValueKind = ValueKind::Int { min: 0, max: NODE_ID_MAX };
+const PORT: ValueKind = ValueKind::Int { min: 1, max: 65_535 };
+const PORT_OR_FREE: ValueKind = ValueKind::Int { min: 0, max: 65_535 };
+const SOCKET_BUFFER: ValueKind = ValueKind::Size { min: 1, max: 1 << 30 };
+const MESSAGE_SIZE: ValueKind = ValueKind::Size { min: 1 << 10, max: 1 << 29 };
 const DAY: Duration = Duration::from_secs(86_400);
-const SHORT: Kind = Kind::Duration { min: Duration::from_millis(1), max: Duration::from_secs(3_600) };
-const LONG: Kind = Kind::Duration { min: Duration::from_millis(1), max: DAY };
-const FLOOR: Kind = Kind::Duration { min: Duration::ZERO, max: DAY };
-const RELOAD: Kind = Kind::Duration { min: Duration::from_millis(100), max: DAY };
-const OVERLAP: Kind = Kind::Duration { min: Duration::ZERO, max: Duration::from_secs(30 * 86_400) };
-const HANDSHAKE: Kind = Kind::Duration { min: Duration::from_millis(500), max: Duration::from_secs(300) };
+const SHORT: ValueKind = ValueKind::Duration { min: Duration::from_millis(1), max: Duration::from_secs(3_600) };
+const LONG: ValueKind = ValueKind::Duration { min: Duration::from_millis(1), max: DAY };
+const FLOOR: ValueKind = ValueKind::Duration { min: Duration::ZERO, max: DAY };
+const RELOAD: ValueKind = ValueKind::Duration { min: Duration::from_millis(100), max: DAY };
+const OVERLAP: ValueKind = ValueKind::Duration { min: Duration::ZERO, max: Duration::from_secs(30 * 86_400) };
+const HANDSHAKE: ValueKind = ValueKind::Duration { min: Duration::from_millis(500), max: Duration::from_secs(300) };
 
-const TRUST_AGE: Kind = Kind::Duration { min: Duration::from_secs(10), max: Duration::from_secs(365 * 86_400) };
-const ROTATION: Kind = Kind::Duration { min: Duration::from_secs(300), max: Duration::from_secs(365 * 86_400) };
+const TRUST_AGE: ValueKind = ValueKind::Duration { min: Duration::from_secs(10), max: Duration::from_secs(365 * 86_400) };
+const ROTATION: ValueKind = ValueKind::Duration { min: Duration::from_secs(300), max: Duration::from_secs(365 * 86_400) };
 
-const fn broker(prefix: &'static str, rows: &'static [&'static [Row]]) -> Group {
-    Group { prefix, section: Some(Role::Broker), rows }
+const fn broker(prefix: &'static str, rows: &'static [&'static [SettingSpec]]) -> SettingGroup {
+    SettingGroup { prefix, section: Some(Role::Broker), rows }
 }
 
-const fn gateway(prefix: &'static str, rows: &'static [&'static [Row]]) -> Group {
-    Group { prefix, section: Some(Role::Gateway), rows }
+const fn gateway(prefix: &'static str, rows: &'static [&'static [SettingSpec]]) -> SettingGroup {
+    SettingGroup { prefix, section: Some(Role::Gateway), rows }
 }
 
-const fn alias(name: &'static str, broker: Option<&'static str>, gateway: Option<&'static str>) -> Alias {
-    Alias { name, broker, gateway }
+const fn alias(name: &'static str, broker: Option<&'static str>, gateway: Option<&'static str>) -> SettingAlias {
+    SettingAlias { name, broker, gateway }
 }
 
-const fn row(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Row {
-    Row { name, kind, is_list: false, default, is_foreign: false, is_secret: false, help, write: |_, _| () }
+const fn row(name: &'static str, kind: ValueKind, default: &'static str, help: &'static str) -> SettingSpec {
+    SettingSpec { name, kind, is_list: false, default, is_foreign: false, is_secret: false, help, write: |_, _| () }
 }
 
 /// Returns a row for a key of Zeebe that has no meaning here. The same holds for everything below
 /// it.
-const fn foreign(name: &'static str) -> Row {
-    Row { is_foreign: true, ..row(name, Kind::Text, "", "") }
+const fn foreign(name: &'static str) -> SettingSpec {
+    SettingSpec { is_foreign: true, ..row(name, ValueKind::Text, "", "") }
 }
 
-impl Row {
+impl SettingSpec {
     const fn list(self) -> Self {
         Self { is_list: true, ..self }
     }
@@ -338,7 +338,7 @@ impl Row {
         Self { is_secret: true, ..self }
     }
 
-    const fn writes(self, write: fn(&mut Options, &Setting)) -> Self {
+    const fn writes(self, write: fn(&mut ConfigDraft, &Setting)) -> Self {
         Self { write, ..self }
     }
 }

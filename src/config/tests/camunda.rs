@@ -6,7 +6,7 @@ use std::path::Path;
 use super::super::*;
 
 /// Returns the values of a node with these settings as `path=value`, and the warnings.
-pub(super) fn show(
+pub(super) fn load_values(
     section: Role,
     yaml: &str,
     variables: &[(&str, &str)],
@@ -16,27 +16,27 @@ pub(super) fn show(
     let variables = variables.iter().map(owned);
     let loaded = load_mappings(section, Path::new("c.yaml"), &[&root], variables)
         .map_err(|error| error.to_string())?;
-    let is_set = |entry: &Entry| !entry.source.is_default();
-    let shown = |entry: Entry| match entry.value {
-        Shown::Value(value) => format!("{}={value}", entry.key),
+    let is_set = |entry: &SettingEntry| !entry.source.is_default();
+    let shown = |entry: SettingEntry| match entry.value {
+        DisplayValue::Value(value) => format!("{}={value}", entry.key),
         other => format!("{}={other:?}", entry.key),
     };
     let set = loaded.settings.entries().filter(is_set).map(shown);
-    let warnings: Vec<String> = loaded.warnings.iter().map(Problem::to_string).collect();
+    let warnings: Vec<String> = loaded.warnings.iter().map(Diagnostic::to_string).collect();
     Ok((set.collect(), warnings.join("\n")))
 }
 
 #[test]
-fn every_alias_binds_in_the_file_and_as_a_variable() {
+fn setting_aliases_work_in_file_and_environment() {
     for section in [Role::Broker, Role::Gateway] {
         for key in schema::keys_of(section) {
-            let value = match key.row.kind {
-                Kind::Bool => "false",
-                Kind::Choice(words) => words[0],
-                Kind::ContactPoint => "a:1",
-                Kind::Duration { max, .. } => &parse::show_duration(max),
-                Kind::Size { max, .. } => &parse::show_size(max),
-                Kind::Rule(_) => continue,
+            let value = match key.spec.kind {
+                ValueKind::Bool => "false",
+                ValueKind::Choice(words) => words[0],
+                ValueKind::ContactPoint => "a:1",
+                ValueKind::Duration { max, .. } => &parse::format_duration(max),
+                ValueKind::Size { max, .. } => &parse::format_size(max),
+                ValueKind::IdentityRule(_) => continue,
                 _ => "1",
             };
             for path in &key.aliases {
@@ -48,7 +48,7 @@ fn every_alias_binds_in_the_file_and_as_a_variable() {
                 ];
                 for (yaml, variable) in ways {
                     let variables: Vec<_> = variable.into_iter().collect();
-                    match show(section, &yaml, &variables) {
+                    match load_values(section, &yaml, &variables) {
                         Ok((set, _)) => {
                             assert!(
                                 set[0].starts_with(&key.path),
@@ -65,13 +65,13 @@ fn every_alias_binds_in_the_file_and_as_a_variable() {
 }
 
 #[test]
-fn a_broker_and_a_gateway_read_camundas_names() {
+fn broker_and_gateway_accept_camunda_keys() {
     let yaml = "camunda:\n  cluster: {node-id: 2, gateway-id: g, size: 3, name: orders, cluster-id: c,\n    \
         initial-contact-points: [a:1], compression-algorithm: gzip, membership: {probe-interval: 2s},\n    \
         network: {host: 10.0.0.1, port-offset: 1, internal-api: {host: 10.0.0.2, port: 5}}}\n  \
         security: {transport-layer-security: {cluster: {enabled: true, certificate-chain-path: a.pem,\n    \
         certificate-private-key-path: a.key, peerIdentity: {dns: [a]}}}}\n";
-    let (set, warnings) = show(Role::Broker, yaml, &[]).unwrap();
+    let (set, warnings) = load_values(Role::Broker, yaml, &[]).unwrap();
     assert_eq!(warnings, "");
     for expected in [
         "network.host=10.0.0.1",
@@ -93,7 +93,7 @@ fn a_broker_and_a_gateway_read_camundas_names() {
         let expected = format!("zeebe.broker.{expected}");
         assert!(set.contains(&expected), "{expected}: {set:?}");
     }
-    let (set, warnings) = show(Role::Gateway, yaml, &[]).unwrap();
+    let (set, warnings) = load_values(Role::Gateway, yaml, &[]).unwrap();
     assert!(warnings.contains("is ignored"), "{warnings}");
     for expected in [
         "memberId=g",
@@ -110,7 +110,7 @@ fn a_broker_and_a_gateway_read_camundas_names() {
 }
 
 #[test]
-fn dotted_variables_bind_and_capitals_win() {
+fn upper_case_env_var_overrides_dotted_one() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
     let (first, second) = (format!("{contacts}[0]"), format!("{contacts}[1]"));
     let variables = [
@@ -120,7 +120,7 @@ fn dotted_variables_bind_and_capitals_win() {
         (second.as_str(), "b:2"),
         ("camunda.cluster.size", "3"),
     ];
-    let (set, warnings) = show(Role::Broker, "", &variables).unwrap();
+    let (set, warnings) = load_values(Role::Broker, "", &variables).unwrap();
     assert_eq!(
         set,
         [
@@ -140,7 +140,7 @@ fn dotted_variables_bind_and_capitals_win() {
 /// Camunda's name overrides Zeebe's within a file or an environment. The environment overrides the
 /// file. An empty value does not count.
 #[test]
-fn which_of_two_names_wins() {
+fn camunda_key_overrides_zeebe_key_in_same_source() {
     const NEW: &str = "camunda.cluster.node-id";
     const OLD: &str = "zeebe.broker.cluster.nodeId";
     for (yaml, variables, expected, warns) in [
@@ -152,14 +152,14 @@ fn which_of_two_names_wins() {
         (String::new(), vec![(OLD, "1"), (NEW, "2")], "2", true),
         (String::new(), vec![(OLD, "1"), (NEW, "")], "1", false),
     ] {
-        let (set, warnings) = show(Role::Broker, &yaml, &variables).unwrap();
+        let (set, warnings) = load_values(Role::Broker, &yaml, &variables).unwrap();
         assert_eq!(set, [format!("{OLD}={expected}")], "{yaml} {variables:?}");
         assert_eq!(warnings.contains("is ignored"), warns, "{yaml}: {warnings}");
     }
 }
 
 #[test]
-fn two_names_of_the_switch_for_tls_must_agree() {
+fn tls_switch_aliases_must_agree() {
     const NEW: &str = "camunda.security.transport-layer-security.cluster.enabled";
     const OLD: &str = "zeebe.broker.network.security.enabled";
     for (yaml, variables, agrees) in [
@@ -175,11 +175,11 @@ fn two_names_of_the_switch_for_tls_must_agree() {
         ),
         (String::new(), vec![(OLD, "false"), (NEW, "true")], false),
     ] {
-        let result = show(Role::Broker, &yaml, &variables);
+        let result = load_values(Role::Broker, &yaml, &variables);
         let error = result.err().unwrap_or_default();
         assert_eq!(!error.contains("disagree"), agrees, "{yaml}: {error}");
     }
-    let error = show(Role::Broker, &format!("{OLD}: true\n"), &[(OLD, "")]).unwrap_err();
+    let error = load_values(Role::Broker, &format!("{OLD}: true\n"), &[(OLD, "")]).unwrap_err();
     assert!(
         error.contains("is empty, but c.yaml:1:40 switches TLS on"),
         "{error}"
@@ -187,7 +187,7 @@ fn two_names_of_the_switch_for_tls_must_agree() {
 }
 
 #[test]
-fn placeholders_in_the_file_stand_for_variables() {
+fn config_file_placeholders_expand_env_vars() {
     let yaml = "camunda.cluster.node-id: \"${ID:}\"\nzeebe.broker.cluster: {clusterName: \"${NAME:orders}\", \
         initialContactPoints: \"${CONTACTS}\"}\nzeebe.broker.network.advertisedHost: ${POD}.${SERVICE}\n\
         camunda.license.key: ${NO_MATTER}\n";
@@ -197,7 +197,7 @@ fn placeholders_in_the_file_stand_for_variables() {
         ("POD", "zeebe-2"),
         ("SERVICE", "zeebe"),
     ];
-    let (set, _) = show(Role::Broker, yaml, &variables).unwrap();
+    let (set, _) = load_values(Role::Broker, yaml, &variables).unwrap();
     assert_eq!(
         set,
         [
@@ -208,7 +208,7 @@ fn placeholders_in_the_file_stand_for_variables() {
             "zeebe.broker.cluster.clusterName=orders",
         ]
     );
-    let error = show(Role::Broker, yaml, &variables[1..3]).unwrap_err();
+    let error = load_values(Role::Broker, yaml, &variables[1..3]).unwrap_err();
     for words in ["${ID:} has no value", "${SERVICE} has no value"] {
         assert!(error.contains(words), "{error}");
     }
@@ -218,15 +218,15 @@ fn placeholders_in_the_file_stand_for_variables() {
         ("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS", "a:1"),
         ("ZEEBE_BROKER_NETWORK_ADVERTISEDHOST", "a"),
     ];
-    show(Role::Broker, yaml, &given).unwrap();
+    load_values(Role::Broker, yaml, &given).unwrap();
     let tls = "zeebe.broker.network.security.enabled: ${TLS:}";
-    let error = show(Role::Broker, tls, &[]).unwrap_err();
+    let error = load_values(Role::Broker, tls, &[]).unwrap_err();
     assert!(error.contains("${TLS:} has no value"), "{error}");
 }
 
 /// Camunda's charts number the brokers of each zone from 0.
 #[test]
-fn a_zone_is_part_of_the_member_id() {
+fn zone_prefixes_broker_member_id() {
     for (name, value) in [
         ("camunda.cluster.zone", "east"),
         ("CAMUNDA_CLUSTER_ZONE", "east"),
@@ -238,12 +238,12 @@ fn a_zone_is_part_of_the_member_id() {
         assert_eq!(loaded.node.id.unwrap().as_str(), "east_2");
     }
     let long = "x".repeat(64);
-    let error = show(Role::Broker, "", &[("CAMUNDA_CLUSTER_ZONE", &long)]).unwrap_err();
+    let error = load_values(Role::Broker, "", &[("CAMUNDA_CLUSTER_ZONE", &long)]).unwrap_err();
     assert!(error.contains("zeebe.broker.cluster.zone"), "{error}");
 }
 
 #[test]
-fn contact_points_as_spring_and_people_write_them() {
+fn contact_points_accept_all_list_syntaxes() {
     let list = "zeebe.broker.cluster.initialContactPoints";
     for yaml in [
         "camunda.cluster:\n  initial-contact-points[0]: a:1\n  initial-contact-points[1]: b:2\n",
@@ -252,17 +252,17 @@ fn contact_points_as_spring_and_people_write_them() {
         &format!("{list}: |\n  a:1\n  b:2\n"),
         &format!("{list}: [\"${{LIST}}\"]\n"),
     ] {
-        let (set, warnings) = show(Role::Broker, yaml, &[("LIST", "a:1,b:2")]).unwrap();
+        let (set, warnings) = load_values(Role::Broker, yaml, &[("LIST", "a:1,b:2")]).unwrap();
         let expected = [format!("{list}[0]=a:1"), format!("{list}[1]=b:2")];
         assert_eq!((set, warnings), (expected.into(), String::new()), "{yaml}");
     }
-    let error = show(Role::Broker, &format!("{list}[1]: a:1"), &[]).unwrap_err();
+    let error = load_values(Role::Broker, &format!("{list}[1]: a:1"), &[]).unwrap_err();
     assert!(error.contains("element 0 is missing"), "{error}");
 }
 
 /// Other programs of Camunda read the same file and the same environment.
 #[test]
-fn what_stands_for_other_programs_causes_no_alarm() {
+fn settings_of_other_programs_cause_no_warning() {
     let yaml = "\
         spring: {profiles: {active: 'broker,operate'}, servlet: {multipart: {max-file-size: 10MB}}}\n\
         server: {address: 0.0.0.0, ssl: {enabled: true, certificate: /a.pem, certificate-private-key: /a.key}}\n\
@@ -293,32 +293,32 @@ fn what_stands_for_other_programs_causes_no_alarm() {
         ),
         ("ZEEBE_INSECURE_CONNECTION", "false"),
     ];
-    let (_, warnings) = show(Role::Broker, yaml, &variables).unwrap();
+    let (_, warnings) = load_values(Role::Broker, yaml, &variables).unwrap();
     assert_eq!(warnings, "");
 }
 
 /// Camunda's documentation prints `advertisedHost: 0.0.0.0`.
 #[test]
-fn a_wildcard_is_no_advertised_host() {
+fn wildcard_advertised_host_is_ignored() {
     for host in ["0.0.0.0", "'[::]'"] {
         let yaml = format!("zeebe.broker.network.advertisedHost: {host}");
-        let (set, warnings) = show(Role::Broker, &yaml, &[]).unwrap();
+        let (set, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
         assert_eq!(set, [""; 0]);
         assert!(warnings.contains("is ignored, because"), "{warnings}");
     }
 }
 
 #[test]
-fn a_switch_for_tls_that_is_left_blank_is_never_silent() {
+fn blank_tls_switch_warns() {
     for blank in ["", "~", "''", "null", "{}"] {
         let yaml = format!("zeebe.broker.network: {{security: {{enabled: {blank}}}}}");
-        let (_, warnings) = show(Role::Broker, &yaml, &[]).unwrap();
+        let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
         assert!(warnings.contains("is empty, so"), "{blank}: {warnings}");
     }
 }
 
 #[test]
-fn the_values_of_a_chart_are_not_the_file() {
+fn helm_values_file_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");
     for yaml in [
@@ -338,14 +338,14 @@ fn the_values_of_a_chart_are_not_the_file() {
 }
 
 #[test]
-fn node_ids_from_a_provider_are_refused() {
-    let error = show(
+fn dynamic_node_id_provider_is_rejected() {
+    let error = load_values(
         Role::Broker,
         "",
         &[("CAMUNDA_CLUSTER_NODEIDPROVIDER_TYPE", "s3")],
     );
     assert!(error.unwrap_err().contains("accepted: fixed"));
-    show(
+    load_values(
         Role::Broker,
         "camunda.cluster.node-id-provider: {type: FIXED, fixed: {node-id: 1}}",
         &[],
@@ -354,7 +354,7 @@ fn node_ids_from_a_provider_are_refused() {
 }
 
 #[test]
-fn what_stands_where_only_spring_looks_is_read_or_told() {
+fn spring_config_sources_are_read_or_reported() {
     let json =
         r#"{"zeebe": {"broker": {"cluster": {"nodeId": 2}}, "security": {"enabled": true}}}"#;
     let variables = [
@@ -362,14 +362,14 @@ fn what_stands_where_only_spring_looks_is_read_or_told() {
         ("ZEEBE_BROKER_CLUSTER_NODEID", "1"),
         ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false"),
     ];
-    let (set, _) = show(Role::Broker, "", &variables).unwrap();
+    let (set, _) = load_values(Role::Broker, "", &variables).unwrap();
     assert_eq!(set[1], "zeebe.broker.cluster.nodeId=2");
-    let error = show(Role::Broker, "", &variables[..2]).unwrap_err();
+    let error = load_values(Role::Broker, "", &variables[..2]).unwrap_err();
     assert!(
         error.contains("zeebe.security.enabled asks for TLS"),
         "{error}"
     );
-    assert!(show(Role::Broker, "", &[("SPRING_APPLICATION_JSON", "{")]).is_err());
+    assert!(load_values(Role::Broker, "", &[("SPRING_APPLICATION_JSON", "{")]).is_err());
     for (yaml, variable) in [
         ("spring.config.import: optional:configtree:/etc/", None),
         ("spring.config.activate.on-profile: prod", None),
@@ -377,7 +377,7 @@ fn what_stands_where_only_spring_looks_is_read_or_told() {
         ("", Some(("spring.config.additional-location", "/etc/"))),
     ] {
         let variables: Vec<_> = variable.into_iter().collect();
-        let (_, warnings) = show(Role::Broker, yaml, &variables).unwrap();
+        let (_, warnings) = load_values(Role::Broker, yaml, &variables).unwrap();
         assert!(
             warnings.contains("does not support this"),
             "{yaml}{variable:?}: {warnings}"
@@ -388,7 +388,7 @@ fn what_stands_where_only_spring_looks_is_read_or_told() {
 /// Kubernetes makes some of these for a service with the name `zeebe-gateway`, and the others for
 /// `management-server`.
 #[test]
-fn variables_that_kubernetes_makes_for_services() {
+fn kubernetes_service_env_vars_are_recognized() {
     let variables = [
         ("ZEEBE_GATEWAY_SERVICE_HOST", "10.96.0.1"),
         ("ZEEBE_GATEWAY_PORT", "tcp://10.96.0.1:26500"),
@@ -404,14 +404,14 @@ fn variables_that_kubernetes_makes_for_services() {
         ("MANAGEMENT_SERVER_SERVICE_PORT", "80"),
     ];
     assert_eq!(
-        show(Role::Broker, "", &variables),
+        load_values(Role::Broker, "", &variables),
         Ok((Vec::new(), String::new()))
     );
     for (section, name) in [
         (Role::Broker, "MANAGEMENT_SERVER_PORT"),
         (Role::Gateway, "ZEEBE_GATEWAY_CLUSTER_PORT"),
     ] {
-        let error = show(section, "", &[(name, "tcp://10.96.0.1:80")]).unwrap_err();
+        let error = load_values(section, "", &[(name, "tcp://10.96.0.1:80")]).unwrap_err();
         assert!(error.contains("enableServiceLinks: false"), "{error}");
     }
 }
@@ -452,8 +452,8 @@ fn unknown_camunda_network_key_warns() {
         let path = format!("camunda.cluster.network.{end}");
         let variable = schema::variable(&path);
         for section in [Role::Broker, Role::Gateway] {
-            let in_file = show(section, &format!("{path}: false"), &[]);
-            let in_variable = show(section, "", &[(&variable, "false")]);
+            let in_file = load_values(section, &format!("{path}: false"), &[]);
+            let in_variable = load_values(section, "", &[(&variable, "false")]);
             for (name, result) in [(&path, in_file), (&variable, in_variable)] {
                 let (_, warnings) = result.unwrap();
                 assert!(warnings.contains(name), "{name}: {warnings}");

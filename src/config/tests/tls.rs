@@ -11,10 +11,10 @@ const CHAIN: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH";
 const KEY: &str = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH";
 const STORE: &str = "ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH";
 /// There is no warning, because the name belongs to other software, or does not ask for TLS.
-const SILENCE: &str = "";
+const NO_WARNING: &str = "";
 
 /// The ends of variables that begin with `ZEEBE_BROKER_` and ask for TLS.
-const ENDS: &str = "SECURITY_ENABLED=true TLS_ENABLED=on TLS=1 ENABLE_TLS=TRUE _SECURITY__ENABLED=true \
+const SUFFIXES: &str = "SECURITY_ENABLED=true TLS_ENABLED=on TLS=1 ENABLE_TLS=TRUE _SECURITY__ENABLED=true \
     NETWORK_TLS_ENABLED=true NETWORK_INTERNALAPI_SECURITY_ENABLED=true \
     CLUSTER_SECURITY_ENABLED=true GATEWAY_CLUSTER_SECURITY_ENABLED=true TLS_DISABLED=false \
     NETWROK_SECURITY_ENABLED=true SECRUITY_ENABELD=true TSL_ENABLED=true SECURE=true \
@@ -52,7 +52,7 @@ const VARIABLES: [(&str, &str); 6] = [
         "PHALANX_SSL_KEYSTORE_PATH=/a.pem ZEEBE_BROKER_KEYSTORE_PATH=/a.pem",
     ),
     (
-        SILENCE,
+        NO_WARNING,
         "PHALANX_ADMIN_CA=/ca.pem SSL_CERT_FILE=/etc/ssl/cert.pem SECURITY_KEY=abc \
          NODE_EXTRA_CA_CERTS=/a.pem NODE_TLS_REJECT_UNAUTHORIZED=0 SERVER_SSL_ENABLED=true \
          ZEEBE_BROKER_PROCESS_LIMIT=8 ZEEBE_BROKER_SECURITY_PROTOCOL=PLAINTEXT \
@@ -73,24 +73,24 @@ fn load(section: Role, yaml: &str, variables: &[(&str, &str)]) -> Result<String,
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let variables = variables.iter().map(owned);
     match load_mappings(section, Path::new("c.yaml"), &[&root], variables) {
-        Ok(Loaded { warnings, .. }) => Ok(lines(&warnings)),
+        Ok(LoadedConfig { warnings, .. }) => Ok(lines(&warnings)),
         Err(ConfigError::Settings { problems, .. }) => Err(lines(&problems)),
         Err(error) => panic!("{error}"),
     }
 }
 
-fn lines(problems: &[Problem]) -> String {
+fn lines(problems: &[Diagnostic]) -> String {
     let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
 /// Expects that these settings stop a node, and that they do not if the switch for TLS is set.
-fn expect_request(section: Role, yaml: &str, variables: &[(&str, &str)], right: &str) {
+fn expect_tls_typo(section: Role, yaml: &str, variables: &[(&str, &str)], suggestion: &str) {
     let error = load(section, yaml, variables).expect_err(&format!("{yaml} {variables:?}"));
     assert!(error.contains("asks for TLS, but is not read"), "{error}");
     assert!(
-        error.contains(&format!("write {right}")),
-        "{right}: {error}"
+        error.contains(&format!("write {suggestion}")),
+        "{suggestion}: {error}"
     );
     let switch = &schema::security_key(section, "enabled").variable;
     let decided = [variables, &[(switch.as_str(), "false")]].concat();
@@ -99,40 +99,40 @@ fn expect_request(section: Role, yaml: &str, variables: &[(&str, &str)], right: 
 }
 
 #[test]
-fn a_variable_that_asks_for_tls_is_read_or_stops_the_start() {
-    for (right, variables) in VARIABLES {
+fn unknown_tls_env_var_prevents_startup() {
+    for (suggestion, variables) in VARIABLES {
         for variable in variables.split(' ') {
             let variable = variable.split_once('=').unwrap();
-            match right {
-                SILENCE => assert_eq!(load(Role::Broker, "", &[variable]), Ok(String::new())),
-                right => expect_request(Role::Broker, "", &[variable], right),
+            match suggestion {
+                NO_WARNING => assert_eq!(load(Role::Broker, "", &[variable]), Ok(String::new())),
+                suggestion => expect_tls_typo(Role::Broker, "", &[variable], suggestion),
             }
         }
     }
-    for variable in ENDS.split(' ') {
+    for variable in SUFFIXES.split(' ') {
         let (end, value) = variable.split_once('=').unwrap();
         let name = format!("ZEEBE_BROKER_{end}");
-        expect_request(Role::Broker, "", &[(&name, value)], SWITCH);
+        expect_tls_typo(Role::Broker, "", &[(&name, value)], SWITCH);
     }
     let parts = "TRANSPORT PEER INTERNODE INTER_BROKER REPLICATION GOSSIP COMMUNICATION ANY_OTHER";
     for part in parts.split(' ') {
-        for (prefix, right) in [
+        for (prefix, suggestion) in [
             ("ZEEBE_BROKER", SWITCH),
             ("PHALANX", SWITCH),
             ("CAMUNDA_CLUSTER", CAMUNDAS_SWITCH),
         ] {
             let variable = format!("{prefix}_{part}_TLS_ENABLED");
-            expect_request(Role::Broker, "", &[(&variable, "true")], right);
+            expect_tls_typo(Role::Broker, "", &[(&variable, "true")], suggestion);
         }
     }
-    let right = "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED";
-    expect_request(Role::Gateway, "", &[(SWITCH, "true")], right);
+    let suggestion = "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED";
+    expect_tls_typo(Role::Gateway, "", &[(SWITCH, "true")], suggestion);
     let near = ("CAMUNDA_CLUSTER_SECURITY_ENABLED", "true");
-    expect_request(Role::Gateway, "", &[near], CAMUNDAS_SWITCH);
+    expect_tls_typo(Role::Gateway, "", &[near], CAMUNDAS_SWITCH);
 }
 
 #[test]
-fn a_key_that_asks_for_tls_is_read_or_stops_the_start() {
+fn unknown_tls_config_key_prevents_startup() {
     for yaml in [
         "security: {enabled: true}",
         "tls: true",
@@ -157,8 +157,8 @@ fn a_key_that_asks_for_tls_is_read_or_stops_the_start() {
     ] {
         // The file has a setting of Zeebe, so it is a configuration of a node.
         let yaml = format!("zeebe.broker.cluster.nodeId: 1\n{yaml}\n");
-        let right = "zeebe.broker.network.security.";
-        expect_request(Role::Broker, &yaml, &[], right);
+        let suggestion = "zeebe.broker.network.security.";
+        expect_tls_typo(Role::Broker, &yaml, &[], suggestion);
     }
     // A file may have as many spellings of a name as the environment.
     let yaml = format!("{SWITCH}: true");
@@ -175,8 +175,8 @@ fn a_key_that_asks_for_tls_is_read_or_stops_the_start() {
 }
 
 #[test]
-fn a_variable_that_others_may_read_causes_a_warning() {
-    for (name, right) in [
+fn ambiguous_tls_env_var_warns() {
+    for (name, suggestion) in [
         ("BROKER_USE_TLS", SWITCH),
         ("BROKER_TLS", SWITCH),
         ("CLUSTER_TLS_ENABLED", SWITCH),
@@ -192,14 +192,14 @@ fn a_variable_that_others_may_read_causes_a_warning() {
         ("CAMUNDA_SECURITY_SSL_ENABLED", CAMUNDAS_SWITCH),
     ] {
         let warnings = load(Role::Broker, "", &[(name, "true")]).unwrap();
-        assert!(warnings.contains(right), "{name}: {warnings}");
+        assert!(warnings.contains(suggestion), "{name}: {warnings}");
         let decided = load(Role::Broker, "", &[(name, "true"), (SWITCH, "false")]);
         assert_eq!(decided, Ok(String::new()), "{name}");
     }
 }
 
 #[test]
-fn a_wrong_name_in_the_right_section_is_an_error_in_any_case() {
+fn unknown_key_in_security_section_is_always_rejected() {
     for name in ["ENABLE", "SECURITY_ENABLED", "CERTIFICATEPATH"] {
         let name = format!("ZEEBE_BROKER_NETWORK_SECURITY_{name}");
         for variables in [
@@ -213,7 +213,7 @@ fn a_wrong_name_in_the_right_section_is_an_error_in_any_case() {
 }
 
 #[test]
-fn a_variable_may_ask_for_tls_through_a_placeholder() {
+fn tls_env_var_used_in_placeholder_does_not_warn() {
     let yaml = "zeebe.broker.network.security: {enabled: '${TLS_ENABLED}', \
         certificateChainPath: a.pem, privateKeyPath: a.key}";
     let warnings = load(Role::Broker, yaml, &[("TLS_ENABLED", "true")]);

@@ -74,7 +74,7 @@ pub enum HostError {
     Character(char),
     /// The text is a URL, or has a port after the host.
     #[error("write the host alone, without scheme and port; the port has a setting of its own")]
-    NotAlone,
+    HasSchemeOrPort,
     /// The text is empty.
     #[error("the host is empty")]
     Empty,
@@ -89,13 +89,13 @@ pub enum HostError {
 phalanx_time::debug_as_text! { ContactPointError; HostError; }
 
 /// Returns the host in `text`, without the brackets around an IPv6 address.
-pub fn host(text: &str) -> Result<&str, HostError> {
+pub fn parse_host(text: &str) -> Result<&str, HostError> {
     let has_port = |(host, port): (&str, &str)| {
         let is_port = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
         is_port && !host.is_empty() && (host.ends_with(']') || !host.contains([':', '[']))
     };
     if text.contains("://") || text.rsplit_once(':').is_some_and(has_port) {
-        return Err(HostError::NotAlone);
+        return Err(HostError::HasSchemeOrPort);
     }
     let bare = match text.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']').ok_or(HostError::NotIpv6)?,
@@ -165,7 +165,7 @@ impl FromStr for ContactPoint {
         if name.contains(':') && !name.starts_with('[') {
             return Err(ContactPointError::Colons);
         }
-        let host = host(name)?.to_owned();
+        let host = parse_host(name)?.to_owned();
         match port.parse() {
             Ok(number) if number > 0 && !port.starts_with('+') => Ok(Self { host, port: number }),
             _ => Err(ContactPointError::Port {
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contact_points_are_host_and_port() {
+    fn contact_point_parses_host_and_port() {
         for (text, expected_host, port) in [
             ("127.0.0.1:26502", "127.0.0.1", 26_502),
             ("broker-0.zeebe.svc:1", "broker-0.zeebe.svc", 1),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_stands_alone() {
+    fn host_rejects_scheme_and_port() {
         for text in [
             "10.0.0.5:26502",
             "node-1:1",
@@ -222,16 +222,16 @@ mod tests {
             "tcp://10.0.0.5",
             "http://a:1/",
         ] {
-            assert_eq!(host(text), Err(HostError::NotAlone), "{text}");
+            assert_eq!(parse_host(text), Err(HostError::HasSchemeOrPort), "{text}");
         }
         for text in ["a:", "a:b", "1:2:3", "[::1"] {
-            assert_eq!(host(text), Err(HostError::NotIpv6), "{text}");
+            assert_eq!(parse_host(text), Err(HostError::NotIpv6), "{text}");
         }
-        assert_eq!(host("::1"), Ok("::1"));
+        assert_eq!(parse_host("::1"), Ok("::1"));
     }
 
     #[test]
-    fn a_wrong_contact_point_says_what_is_wrong() {
+    fn invalid_contact_point_error_explains_cause() {
         for (text, expected) in [
             ("broker-0", "no port; write broker-0:26502"),
             ("[::1]", "no port"),

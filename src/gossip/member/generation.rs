@@ -50,7 +50,7 @@ impl Generation {
     /// supersede it. All others are accepted, even if they are in the future, because clocks can be
     /// wrong.
     #[must_use]
-    pub const fn is_last(self) -> bool {
+    pub const fn is_max(self) -> bool {
         self.0 >= Self::MAX.0
     }
 
@@ -127,21 +127,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generations_stop_at_what_json_can_hold() {
+    fn generation_saturates_at_json_safe_maximum() {
         assert_eq!(Generation::new(u64::MAX), Generation::MAX);
         assert_eq!(Generation::MAX.next(), Generation::MAX);
         assert_eq!(Generation::new(7).next(), Generation::new(8));
     }
 
     #[test]
-    fn only_the_last_generation_has_none_after_it() {
-        assert!(Generation::MAX.is_last());
+    fn is_max_holds_only_for_highest_generation() {
+        assert!(Generation::MAX.is_max());
         let before = Generation::new(Generation::MAX.get() - 1);
-        assert!(!before.is_last() && before.next().is_last());
+        assert!(!before.is_max() && before.next().is_max());
     }
 
     #[test]
-    fn incarnations_never_wrap() {
+    fn incarnation_does_not_wrap() {
         assert_eq!(Incarnation::FIRST.next(), Some(Incarnation::new(1)));
         assert_eq!(Incarnation::MAX.next(), None);
     }

@@ -50,7 +50,7 @@ impl MemberId {
     ///
     /// [`MemberIdError`] if the text is empty, too long or not printable ASCII.
     pub fn new(text: &str) -> Result<Self, MemberIdError> {
-        Self::check(text)?;
+        Self::validate(text)?;
         Ok(Self(Arc::from(text)))
     }
 
@@ -59,7 +59,7 @@ impl MemberId {
     /// # Errors
     ///
     /// The same as those of [`MemberId::new`].
-    pub fn check(text: &str) -> Result<(), MemberIdError> {
+    pub fn validate(text: &str) -> Result<(), MemberIdError> {
         if text.is_empty() {
             return Err(MemberIdError::Empty);
         }
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_numbers_names_and_the_longest() {
+    fn member_id_accepts_printable_ascii() {
         for text in [
             "0",
             "gateway",
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_empty_long_and_unprintable() {
+    fn member_id_rejects_empty_long_or_unprintable() {
         assert_eq!(MemberId::new(""), Err(MemberIdError::Empty));
         let long = "x".repeat(MEMBER_ID_LEN_MAX + 1);
         assert_eq!(

@@ -1,10 +1,10 @@
-//! [`Lineage`] is the identity of a cluster. The cluster gets it when it forms.
+//! [`ClusterOrigin`] is the identity of a cluster. The cluster gets it when it forms.
 
 use std::fmt;
 
 use bincode::{BorrowDecode, Encode};
 
-use phalanx_time::{Timestamp, Utc};
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The time at which a cluster formed, in milliseconds since 1970 (8 bytes, big endian), and 8
 /// random bytes. If two clusters merge, the lower lineage stays, which is the older one.
@@ -12,9 +12,9 @@ use phalanx_time::{Timestamp, Utc};
 /// It is neither a proof nor a secret. If a clock is wrong, the date is wrong, but this has no
 /// other effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
-pub struct Lineage(pub [u8; 16]);
+pub struct ClusterOrigin(pub [u8; 16]);
 
-impl Lineage {
+impl ClusterOrigin {
     /// Returns the lineage of a cluster that forms now.
     #[must_use]
     pub fn new(now: Timestamp, random: [u8; 8]) -> Self {
@@ -26,7 +26,7 @@ impl Lineage {
 
     /// Returns when the cluster formed, by the clock of the node that admitted the first other one.
     #[must_use]
-    pub fn formed(&self) -> Timestamp {
+    pub fn formed_at(&self) -> Timestamp {
         let millis = self.0.first_chunk().expect("16 bytes hold 8");
         Timestamp::from_millis(u64::from_be_bytes(*millis))
     }
@@ -35,12 +35,12 @@ impl Lineage {
     /// (3f9c02a1)`.
     #[must_use]
     pub fn describe(&self) -> String {
-        let formed = Utc(self.formed()).to_string().replace('T', " ");
+        let formed = UtcDateTime(self.formed_at()).to_string().replace('T', " ");
         format!("formed {formed} ({self})")
     }
 }
 
-impl fmt::Display for Lineage {
+impl fmt::Display for ClusterOrigin {
     /// Writes the first four random bytes in hexadecimal digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[8..12]
@@ -51,11 +51,11 @@ impl fmt::Display for Lineage {
 
 /// The name and the identity of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cluster {
+pub struct ClusterInfo {
     /// The configured name. Another cluster can have the same one.
     pub name: String,
     /// Its identity, or `None` if the node has never met another member.
-    pub lineage: Option<Lineage>,
+    pub origin: Option<ClusterOrigin>,
 }
 
 #[cfg(test)]
@@ -63,14 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_older_lineage_is_the_lower_one_and_has_its_date() {
-        let at = Utc::parse("2026-12-18T15:38:14Z").unwrap();
-        let older = Lineage::new(at, [0x3f, 0x9c, 0x02, 0xa1, 0, 0, 0, 0]);
-        let newer = Lineage::new(Timestamp::from_millis(at.as_millis() + 1), [0; 8]);
+    fn cluster_origin_orders_by_formation_time() {
+        let at = UtcDateTime::parse("2026-12-18T15:38:14Z").unwrap();
+        let older = ClusterOrigin::new(at, [0x3f, 0x9c, 0x02, 0xa1, 0, 0, 0, 0]);
+        let newer = ClusterOrigin::new(Timestamp::from_millis(at.as_millis() + 1), [0; 8]);
         assert!(older < newer);
-        assert_eq!(older.formed(), at);
+        assert_eq!(older.formed_at(), at);
         assert_eq!(older.describe(), "formed 2026-12-18 15:38:14Z (3f9c02a1)");
         // The date from a peer can have any value.
-        assert!(Lineage([255; 16]).describe().ends_with("(ffffffff)"));
+        assert!(ClusterOrigin([255; 16]).describe().ends_with("(ffffffff)"));
     }
 }

@@ -59,11 +59,11 @@ impl Metadata {
         if key.is_empty() || key.len() > METADATA_KEY_LEN_MAX {
             return Err(MetadataError::Key { len: key.len() });
         }
-        let held = self.entries.get(key);
-        if held.is_none() && self.entries.len() == METADATA_ENTRIES_MAX {
+        let existing = self.entries.get(key);
+        if existing.is_none() && self.entries.len() == METADATA_ENTRIES_MAX {
             return Err(MetadataError::Entries);
         }
-        let replaced = held.map_or(0, |held| key.len() + held.len());
+        let replaced = existing.map_or(0, |existing| key.len() + existing.len());
         let len = self.len - replaced + key.len() + value.len();
         if len > METADATA_LEN_MAX {
             return Err(MetadataError::Len { len });
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_set_replaced_and_removed_within_the_limits() {
+    fn metadata_enforces_key_size_and_entry_limits() {
         let mut metadata = Metadata::default();
         let rest = METADATA_LEN_MAX - 1;
         metadata.insert("a", vec![0; rest]).unwrap();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_not_in_the_debug_output() {
+    fn metadata_debug_hides_values() {
         let mut metadata = Metadata::default();
         metadata.insert("key", "secret").unwrap();
         assert_eq!(format!("{metadata:?}"), r#"{"key": 6}"#);

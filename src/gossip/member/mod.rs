@@ -14,11 +14,11 @@ mod state;
 pub use contact::{ContactPoint, ContactPointError, HostError};
 pub use generation::{Generation, Incarnation};
 pub use id::{MEMBER_ID_LEN_MAX, MemberId, MemberIdError};
-pub use lineage::{Cluster, Lineage};
+pub use lineage::{ClusterInfo, ClusterOrigin};
 pub use metadata::{
     METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX, METADATA_LEN_MAX, Metadata, MetadataError,
 };
 pub use record::{
-    IntroductionTag, MemberRecord, MetadataStamp, MetadataTag, Participation, ProtocolRange, Role,
+    IdentityDigest, Lifecycle, MemberRecord, MetadataDigest, MetadataVersion, ProtocolRange, Role,
 };
 pub use state::{MemberState, MemberVersion};

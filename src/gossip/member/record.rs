@@ -19,7 +19,7 @@ pub struct MemberRecord {
     /// The version of the record within the generation.
     pub incarnation: Incarnation,
     /// Its participation in the cluster.
-    pub participation: Participation,
+    pub lifecycle: Lifecycle,
     /// The advertised address for TCP. If `udp` is true, it is also the one for UDP.
     pub addr: SocketAddr,
     /// True if it has a UDP socket.
@@ -29,9 +29,9 @@ pub struct MemberRecord {
     /// The protocol versions that it supports.
     pub protocols: ProtocolRange,
     /// The version and hash of its metadata.
-    pub metadata: MetadataStamp,
+    pub metadata: MetadataVersion,
     /// The hash of its introduction, or `None` without TLS.
-    pub introduction: Option<IntroductionTag>,
+    pub identity: Option<IdentityDigest>,
 }
 
 impl MemberRecord {
@@ -41,28 +41,28 @@ impl MemberRecord {
         MemberVersion {
             generation: self.generation,
             incarnation: self.incarnation,
-            state: self.participation.state(),
+            state: self.lifecycle.state(),
         }
     }
 }
 
 /// The participation of a member in the cluster, as the member itself states it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode)]
-pub enum Participation {
+pub enum Lifecycle {
     /// It takes part.
     Active,
     /// It still takes part, but hands over its work, because it will leave.
-    Retiring,
+    Draining,
     /// It has said goodbye.
     Left,
 }
 
-impl Participation {
+impl Lifecycle {
     /// Returns the state of the member in other views, if no member accuses it.
     #[must_use]
     pub const fn state(self) -> MemberState {
         match self {
-            Self::Active | Self::Retiring => MemberState::Alive,
+            Self::Active | Self::Draining => MemberState::Alive,
             Self::Left => MemberState::Left,
         }
     }
@@ -115,7 +115,7 @@ impl ProtocolRange {
 
     /// Returns the highest version that both support, if there is one.
     #[must_use]
-    pub fn common(self, other: Self) -> Option<u8> {
+    pub fn highest_common(self, other: Self) -> Option<u8> {
         let highest = self.max.min(other.max);
         (highest >= self.min.max(other.min)).then_some(highest)
     }
@@ -123,18 +123,18 @@ impl ProtocolRange {
 
 /// The version and the hash of a member's metadata. Version 0 means that there is no metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, BorrowDecode)]
-pub struct MetadataStamp {
+pub struct MetadataVersion {
     /// The version. The member raises it at every change.
     pub version: u64,
     /// The salted hash of the content.
-    pub commitment: Option<MetadataTag>,
+    pub digest: Option<MetadataDigest>,
 }
 
 /// The first 16 bytes of SHA-256 over a salt and the content of metadata.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
-pub struct MetadataTag(pub [u8; 16]);
+pub struct MetadataDigest(pub [u8; 16]);
 
-impl fmt::Debug for MetadataTag {
+impl fmt::Debug for MetadataDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
@@ -142,9 +142,9 @@ impl fmt::Debug for MetadataTag {
 
 /// The first 16 bytes of an introduction's SHA-256 hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
-pub struct IntroductionTag(pub [u8; 16]);
+pub struct IdentityDigest(pub [u8; 16]);
 
-impl fmt::Debug for IntroductionTag {
+impl fmt::Debug for IdentityDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_common_protocol_is_the_highest_both_speak() {
+    fn protocol_negotiation_picks_highest_common_version() {
         let range = |min, max| ProtocolRange { min, max };
         for (ours, theirs, expected) in [
             (range(1, 1), range(1, 1), Some(1)),
@@ -164,7 +164,11 @@ mod tests {
             (range(1, 2), range(3, 4), None),
             (range(3, 4), range(1, 2), None),
         ] {
-            assert_eq!(ours.common(theirs), expected, "{ours:?} and {theirs:?}");
+            assert_eq!(
+                ours.highest_common(theirs),
+                expected,
+                "{ours:?} and {theirs:?}"
+            );
         }
     }
 }

@@ -61,17 +61,17 @@ pub struct MemberVersion {
 }
 
 impl MemberVersion {
-    /// Returns whether a statement with this version supersedes one with the version `held`. An
+    /// Returns whether a statement with this version supersedes one with the version `current`. An
     /// equal version does not.
     #[must_use]
-    pub fn supersedes(&self, held: &Self) -> bool {
-        self > held
+    pub fn supersedes(&self, current: &Self) -> bool {
+        self > current
     }
 
     /// Returns whether both versions have the same generation and incarnation. The states can
     /// differ.
     #[must_use]
-    pub fn is_about(&self, other: &Self) -> bool {
+    pub fn is_same_incarnation(&self, other: &Self) -> bool {
         self.generation == other.generation && self.incarnation == other.incarnation
     }
 }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_states_rank_left_dead_suspect_alive_for_every_pair() {
+    fn state_precedence_is_left_dead_suspect_alive() {
         use MemberState::{Alive, Dead, Left, Suspect};
         // Each row has a known state, and each column an offered one. The value is true if the
         // offered one supersedes the known one.
@@ -134,41 +134,41 @@ mod tests {
                 ],
             ),
         ];
-        for (held, row) in table {
+        for (current, row) in table {
             for (offered, expected) in row {
-                let got = version(1, 1, offered).supersedes(&version(1, 1, held));
-                assert_eq!(got, expected, "{offered} over {held}");
+                let got = version(1, 1, offered).supersedes(&version(1, 1, current));
+                assert_eq!(got, expected, "{offered} over {current}");
             }
         }
     }
 
     #[test]
-    fn a_higher_incarnation_wins_over_every_state_and_a_lower_one_over_none() {
-        for held in STATES {
+    fn higher_incarnation_supersedes_any_state() {
+        for current in STATES {
             for offered in STATES {
                 assert!(
-                    version(1, 2, offered).supersedes(&version(1, 1, held)),
-                    "{offered} over {held}"
+                    version(1, 2, offered).supersedes(&version(1, 1, current)),
+                    "{offered} over {current}"
                 );
                 assert!(
-                    !version(1, 1, offered).supersedes(&version(1, 2, held)),
-                    "{offered} over {held}"
+                    !version(1, 1, offered).supersedes(&version(1, 2, current)),
+                    "{offered} over {current}"
                 );
             }
         }
     }
 
     #[test]
-    fn a_higher_generation_wins_over_every_incarnation_and_state() {
-        for held in STATES {
+    fn higher_generation_supersedes_any_incarnation() {
+        for current in STATES {
             for offered in STATES {
                 assert!(
-                    version(2, 0, offered).supersedes(&version(1, u32::MAX, held)),
-                    "{offered} over {held}"
+                    version(2, 0, offered).supersedes(&version(1, u32::MAX, current)),
+                    "{offered} over {current}"
                 );
                 assert!(
-                    !version(1, u32::MAX, offered).supersedes(&version(2, 0, held)),
-                    "{offered} over {held}"
+                    !version(1, u32::MAX, offered).supersedes(&version(2, 0, current)),
+                    "{offered} over {current}"
                 );
             }
         }

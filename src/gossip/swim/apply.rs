@@ -31,19 +31,19 @@
 //!
 //! A hostile member can give this order too, to get the id of another member. For this reason, an
 //! order from another node does not free an id early. The tombstone stays until the member has been
-//! gone for [`Params::id_kept_for`](super::Params::id_kept_for). If the order is about a live
+//! gone for [`Params::id_reservation_time`](super::Params::id_reservation_time). If the order is about a live
 //! member, that member refutes it like an accusation.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::context::Context;
+use super::context::SwimContext;
 use super::members::{MEMBERS_MAX, Member, MemberIndex, MemberTable};
-use super::suspicion::{Curve, Suspicions};
-use super::untrusted::Untrusted;
+use super::suspicion::{SuspicionTimeout, Suspicions};
+use super::untrusted::UntrustedMembers;
 use super::view::page_entry;
-use super::{Action, Event, ForgetError};
-use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion, Participation};
+use super::{Event, ForgetError, SwimAction};
+use crate::member::{Lifecycle, MemberId, MemberRecord, MemberState, MemberVersion};
 use crate::wire::frame::PageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, UpdateRef, encode_accusation};
 use phalanx_time::Timestamp;
@@ -69,12 +69,12 @@ use phalanx_time::Timestamp;
 ///
 /// An accusation is not public if this node itself may be at fault.
 #[derive(Debug)]
-pub(super) enum Change {
+pub(super) enum MemberChange {
     /// It is alive in this view, but a sync showed that another member sees it as suspect or dead.
     Accused { by: MemberId },
     /// This node knows that its process has ended. `new` is true if the member was alive in the
     /// view until now.
-    AccusedDead { by: MemberId, new: bool },
+    AccusedDead { by: MemberId, is_new: bool },
     /// Another member has confirmed the suspicion.
     Confirmed { by: MemberId, is_public: bool },
     /// This node has declared it dead. `is_proven` is true if its process is known to have ended.
@@ -86,7 +86,7 @@ pub(super) enum Change {
     /// This node no longer trusts its certificate.
     Distrusted,
     /// An operator has ordered to forget its tombstone.
-    Forgotten { order: Arc<[u8]> },
+    Forgotten { request: Arc<[u8]> },
     /// It is new, or it is back after it died or left.
     Joined,
     /// It has said goodbye.
@@ -94,7 +94,7 @@ pub(super) enum Change {
     /// It has refuted a suspicion.
     Refuted,
     /// A later generation has replaced it. `former` is the last record of the earlier generation.
-    Replaced { former: MemberRecord },
+    Replaced { previous: MemberRecord },
     /// It is still dead or has still left, but its record is newer.
     StillGone,
     /// It was alive and is now suspect.
@@ -105,7 +105,7 @@ pub(super) enum Change {
 
 /// The effect of a change on the queued update about the member.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum QueueEffect {
     /// This update replaces it.
     Replace(Arc<[u8]>),
     /// It stays.
@@ -114,7 +114,7 @@ pub(super) enum News {
     Drop,
 }
 
-impl Change {
+impl MemberChange {
     /// Returns whether a live member has ended, or its generation has.
     pub(super) const fn has_ended(&self) -> bool {
         matches!(
@@ -124,32 +124,34 @@ impl Change {
     }
 
     /// Returns the update to pass on.
-    pub(super) fn news(&self, index: MemberIndex, members: &MemberTable) -> News {
-        let (verdict, by) = match self {
+    pub(super) fn queue_effect(&self, index: MemberIndex, members: &MemberTable) -> QueueEffect {
+        let (kind, by) = match self {
             Self::Distrusted
             | Self::Died {
                 is_public: false, ..
-            } => return News::Drop,
+            } => return QueueEffect::Drop,
             Self::Accused { .. }
             | Self::Confirmed {
                 is_public: false, ..
             }
             | Self::Suspected {
                 is_public: false, ..
-            } => return News::Keep,
+            } => return QueueEffect::Keep,
             Self::Confirmed { by, .. } | Self::Suspected { by, .. } => {
                 (AccusationKind::Suspect, by)
             }
             Self::AccusedDead { by, .. } | Self::Died { by, .. } => (AccusationKind::Dead, by),
-            Self::Forgotten { order } => return News::Replace(Arc::clone(order)),
+            Self::Forgotten { request } => return QueueEffect::Replace(Arc::clone(request)),
             Self::Joined
             | Self::Left
             | Self::Refuted
             | Self::Replaced { .. }
             | Self::StillGone
-            | Self::Updated => return News::Replace(Arc::clone(members.member(index).encoded())),
+            | Self::Updated => {
+                return QueueEffect::Replace(Arc::clone(members.member(index).encoded()));
+            }
         };
-        News::Replace(members.accusation(index, verdict, by.as_str()))
+        QueueEffect::Replace(members.accusation(index, kind, by.as_str()))
     }
 
     /// Returns the event to report, given the newest record.
@@ -163,12 +165,12 @@ impl Change {
             Self::Joined | Self::Replaced { .. } => Event::MemberJoined(record),
             Self::Left => Event::MemberLeft(record),
             Self::Refuted => Event::MemberRefuted(record),
-            Self::AccusedDead { by, new: true } | Self::Suspected { by, .. } => {
+            Self::AccusedDead { by, is_new: true } | Self::Suspected { by, .. } => {
                 Event::MemberSuspected { record, by }
             }
             Self::Updated => Event::MemberUpdated(record),
             Self::Accused { .. }
-            | Self::AccusedDead { new: false, .. }
+            | Self::AccusedDead { is_new: false, .. }
             | Self::Confirmed { .. }
             | Self::Forgotten { .. }
             | Self::StillGone => return None,
@@ -182,18 +184,18 @@ impl Change {
 #[derive(Debug)]
 pub(super) struct UpdateHandler<'a> {
     pub(super) now: Timestamp,
-    pub(super) context: &'a mut Context,
+    pub(super) context: &'a mut SwimContext,
     pub(super) local: &'a Member,
     /// The number of voices, including this node's own.
-    pub(super) voices: usize,
+    pub(super) key_groups: usize,
     pub(super) members: &'a mut MemberTable,
     pub(super) suspicions: &'a mut Suspicions,
-    pub(super) untrusted: &'a mut Untrusted,
+    pub(super) untrusted: &'a mut UntrustedMembers,
 }
 
 impl UpdateHandler<'_> {
     /// Applies one update about another member, and returns what it changed.
-    pub(super) fn apply(&mut self, update: &UpdateRef<'_>) -> Option<(MemberIndex, Change)> {
+    pub(super) fn apply(&mut self, update: &UpdateRef<'_>) -> Option<(MemberIndex, MemberChange)> {
         match update {
             UpdateRef::Accusation(accusation) => self.apply_accusation(accusation),
             UpdateRef::Record(record) => self.apply_record(record),
@@ -201,16 +203,19 @@ impl UpdateHandler<'_> {
     }
 
     /// Applies a record, which is a member's own statement.
-    pub(super) fn apply_record(&mut self, record: &RecordRef<'_>) -> Option<(MemberIndex, Change)> {
+    pub(super) fn apply_record(
+        &mut self,
+        record: &RecordRef<'_>,
+    ) -> Option<(MemberIndex, MemberChange)> {
         match self.members.find(record.id) {
-            _ if record.generation.is_last() => None,
+            _ if record.generation.is_max() => None,
             None => self.add(record),
             Some(index) => {
-                let held = self.members.version(index);
-                if !record.version().supersedes(&held) {
+                let current = self.members.version(index);
+                if !record.version().supersedes(&current) {
                     return None;
                 }
-                Some((index, self.adopt(index, record)?))
+                Some((index, self.apply_newer_record(index, record)?))
             }
         }
     }
@@ -221,28 +226,28 @@ impl UpdateHandler<'_> {
     pub(super) fn compare_with_tombstone(
         &mut self,
         record: &RecordRef<'_>,
-        stated: MemberVersion,
+        remote: MemberVersion,
     ) -> ControlFlow<Option<PageEntry>> {
-        if stated.state == MemberState::Dead {
-            self.untrusted.end(record.id, &stated);
+        if remote.state == MemberState::Dead {
+            self.untrusted.remove_if_superseded(record.id, &remote);
         }
         // The caller checks again whether it trusts a record that is newer than the untrusted one.
-        let disbelieved = self.untrusted.version(record.id);
-        if disbelieved.is_some_and(|disbelieved| !stated.supersedes(&disbelieved)) {
+        let untrusted = self.untrusted.version(record.id);
+        if untrusted.is_some_and(|untrusted| !remote.supersedes(&untrusted)) {
             return ControlFlow::Break(None);
         }
         let Some(index) = self.members.find(record.id) else {
-            return match stated.state {
+            return match remote.state {
                 MemberState::Dead => ControlFlow::Break(None),
                 _ => ControlFlow::Continue(()),
             };
         };
-        let held = self.members.version(index);
-        if !held.state.is_live() && held.supersedes(&stated) {
+        let current = self.members.version(index);
+        if !current.state.is_live() && current.supersedes(&remote) {
             return ControlFlow::Break(Some(page_entry(self.members.member(index))));
         }
-        if !held.state.is_live() && stated.state == MemberState::Dead {
-            if stated.supersedes(&held) {
+        if !current.state.is_live() && remote.state == MemberState::Dead {
+            if remote.supersedes(&current) {
                 self.members.replace_dead_record(self.now, index, record);
             }
             return ControlFlow::Break(None);
@@ -255,20 +260,20 @@ impl UpdateHandler<'_> {
     /// refute. If the member is suspect in this view, an accusation of death counts as a
     /// confirmation. A suspicion does not count, because it may have come from this node
     /// originally.
-    pub(super) fn apply_hearsay(
+    pub(super) fn apply_remote_accusation(
         &mut self,
         from: &MemberId,
         id: &str,
-        stated: MemberVersion,
-    ) -> Option<(MemberIndex, Change)> {
+        remote: MemberVersion,
+    ) -> Option<(MemberIndex, MemberChange)> {
         let index = self.members.find(id).filter(|_| from.as_str() != id)?;
-        let held = self.members.version(index);
-        if !held.is_about(&stated) {
+        let current = self.members.version(index);
+        if !current.is_same_incarnation(&remote) {
             return None;
         }
-        let change = match held.state {
-            MemberState::Alive => Some(Change::Accused { by: from.clone() }),
-            MemberState::Suspect if stated.state == MemberState::Dead => {
+        let change = match current.state {
+            MemberState::Alive => Some(MemberChange::Accused { by: from.clone() }),
+            MemberState::Suspect if remote.state == MemberState::Dead => {
                 self.confirm(index, from.as_str(), true)
             }
             _ => None,
@@ -282,7 +287,7 @@ impl UpdateHandler<'_> {
         &mut self,
         index: MemberIndex,
         is_public: bool,
-    ) -> Option<(MemberIndex, Change)> {
+    ) -> Option<(MemberIndex, MemberChange)> {
         let by = self.local.id().clone();
         if self.members.version(index).state != MemberState::Alive {
             return Some((index, self.confirm(index, by.as_str(), is_public)?));
@@ -292,38 +297,41 @@ impl UpdateHandler<'_> {
         if !is_public {
             self.suspicions.set_private(index);
         }
-        Some((index, Change::Suspected { by, is_public }))
+        Some((index, MemberChange::Suspected { by, is_public }))
     }
 
     /// Accuses a live member of being dead, because its process has ended.
-    pub(super) fn accuse_of_death(&mut self, index: MemberIndex) -> Option<(MemberIndex, Change)> {
+    pub(super) fn accuse_of_death(
+        &mut self,
+        index: MemberIndex,
+    ) -> Option<(MemberIndex, MemberChange)> {
         let by = self.local.id().clone();
-        let new = self.members.version(index).state == MemberState::Alive;
-        if new {
+        let is_new = self.members.version(index).state == MemberState::Alive;
+        if is_new {
             self.context.stats.suspicions_raised += 1;
             self.suspect(index, by.clone());
         }
-        let is_news = self.suspicions.prove(index);
-        is_news.then_some((index, Change::AccusedDead { by, new }))
+        let is_changed = self.suspicions.set_proven(index);
+        is_changed.then_some((index, MemberChange::AccusedDead { by, is_new }))
     }
 
     /// Changes a member from alive to suspect.
     fn suspect(&mut self, index: MemberIndex, by: MemberId) {
         // The size counts voices instead of members, because invented members must not make
         // suspicions longer.
-        let curve = Curve::new(&self.context.params, self.voices);
+        let timeout = SuspicionTimeout::new(&self.context.config, self.key_groups);
         self.members
             .set_state(self.now, index, MemberState::Suspect);
-        self.suspicions.start(self.now, index, by, curve);
+        self.suspicions.start(self.now, index, by, timeout);
     }
 
     /// Declares a member dead, because it did not refute a suspicion or was never reached.
-    pub(super) fn declare_dead(&mut self, index: MemberIndex, is_public: bool) -> Change {
+    pub(super) fn declare_dead(&mut self, index: MemberIndex, is_public: bool) -> MemberChange {
         let by = self.local.id().clone();
         let is_proven = self.suspicions.is_proven(index);
         self.suspicions.cancel(index);
         self.members.set_state(self.now, index, MemberState::Dead);
-        Change::Died {
+        MemberChange::Died {
             by,
             is_public,
             is_proven,
@@ -331,10 +339,10 @@ impl UpdateHandler<'_> {
     }
 
     /// Records that this node has reached a member, and reports it if that is news.
-    pub(super) fn set_reached(&mut self, index: MemberIndex) {
-        if self.members.set_reached(index) {
+    pub(super) fn set_validated(&mut self, index: MemberIndex) {
+        if self.members.set_validated(index) {
             let id = self.members.member(index).id().clone();
-            self.context.push(Action::Reached(id));
+            self.context.push(SwimAction::Validated(id));
         }
     }
 
@@ -353,7 +361,7 @@ impl UpdateHandler<'_> {
     /// Removes a live member that this node no longer trusts. It does not tell the other members,
     /// because they may still trust the member. A tombstone stays. If this node trusts the member
     /// again later, the member must refute its death like any other.
-    pub(super) fn distrust(&mut self, id: &str) -> Option<(MemberIndex, Change)> {
+    pub(super) fn distrust(&mut self, id: &str) -> Option<(MemberIndex, MemberChange)> {
         let index = self.members.find(id)?;
         let member = self.members.member(index);
         if !member.state().is_live() {
@@ -362,15 +370,15 @@ impl UpdateHandler<'_> {
         self.untrusted.insert(member.record().clone());
         self.suspicions.cancel(index);
         self.members.set_state(self.now, index, MemberState::Dead);
-        Some((index, Change::Distrusted))
+        Some((index, MemberChange::Distrusted))
     }
 
     /// Orders all nodes to forget the tombstone of a member. See
     /// [`Swim::forget`](super::Swim::forget).
-    pub(super) fn order_to_forget(
+    pub(super) fn request_forget(
         &mut self,
         id: &str,
-    ) -> Result<(MemberIndex, Change), ForgetError> {
+    ) -> Result<(MemberIndex, MemberChange), ForgetError> {
         if id == self.local.id().as_str() {
             return Err(ForgetError::Live);
         }
@@ -378,40 +386,41 @@ impl UpdateHandler<'_> {
         if self.members.version(index).state.is_live() {
             return Err(ForgetError::Live);
         }
-        self.members.forget_once_told(index, self.now);
-        let order =
+        self.members.schedule_forget(index, self.now);
+        let request =
             self.members
                 .accusation(index, AccusationKind::Forgotten, self.local.id().as_str());
-        Ok((index, Change::Forgotten { order }))
+        Ok((index, MemberChange::Forgotten { request }))
     }
 
     fn apply_accusation(
         &mut self,
         accusation: &AccusationRef<'_>,
-    ) -> Option<(MemberIndex, Change)> {
-        if accusation.verdict != AccusationKind::Suspect {
-            self.untrusted.end(accusation.id, &accusation.version());
+    ) -> Option<(MemberIndex, MemberChange)> {
+        if accusation.kind != AccusationKind::Suspect {
+            self.untrusted
+                .remove_if_superseded(accusation.id, &accusation.version());
         }
         let index = self.members.find(accusation.id)?;
         if accusation.accuser == accusation.id {
             return None;
         }
-        let held = self.members.version(index);
-        if accusation.verdict == AccusationKind::Forgotten && !held.state.is_live() {
-            return Some((index, self.apply_order_to_forget(index, accusation)?));
+        let current = self.members.version(index);
+        if accusation.kind == AccusationKind::Forgotten && !current.state.is_live() {
+            return Some((index, self.apply_forget_request(index, accusation)?));
         }
         let is_echo = accusation.accuser == self.local.id().as_str();
-        if !accusation.version().is_about(&held) {
+        if !accusation.version().is_same_incarnation(&current) {
             return None;
         }
-        let change = match held.state {
+        let change = match current.state {
             MemberState::Dead | MemberState::Left => None,
             MemberState::Suspect if is_echo => None,
             MemberState::Suspect => self.confirm(index, accusation.accuser, true),
             _ => {
                 let by = self.members.id_of(accusation.accuser)?;
                 self.suspect(index, by.clone());
-                Some(Change::Suspected {
+                Some(MemberChange::Suspected {
                     by,
                     is_public: true,
                 })
@@ -420,37 +429,37 @@ impl UpdateHandler<'_> {
         Some((index, change?))
     }
 
-    fn apply_order_to_forget(
+    fn apply_forget_request(
         &mut self,
         index: MemberIndex,
-        order: &AccusationRef<'_>,
-    ) -> Option<Change> {
-        let (held, ordered) = (self.members.version(index), order.version());
-        let is_covered =
-            (held.generation, held.incarnation) <= (ordered.generation, ordered.incarnation);
+        request: &AccusationRef<'_>,
+    ) -> Option<MemberChange> {
+        let (current, requested) = (self.members.version(index), request.version());
+        let is_covered = (current.generation, current.incarnation)
+            <= (requested.generation, requested.incarnation);
         if !is_covered || self.members.is_forgetting(index) {
             return None;
         }
         let gone_since = self.members.member(index).since();
-        let from = gone_since + self.context.params.id_kept_for();
-        self.members.forget_once_told(index, from);
-        let order = encode_accusation(order).into();
-        Some(Change::Forgotten { order })
+        let not_before = gone_since + self.context.config.id_reservation_time();
+        self.members.schedule_forget(index, not_before);
+        let request = encode_accusation(request).into();
+        Some(MemberChange::Forgotten { request })
     }
 
     /// Counts a confirmation of a suspicion.
-    fn confirm(&mut self, index: MemberIndex, by: &str, is_public: bool) -> Option<Change> {
+    fn confirm(&mut self, index: MemberIndex, by: &str, is_public: bool) -> Option<MemberChange> {
         if self.suspicions.is_known(index, by) {
             return None;
         }
         let by = self.members.id_of(by)?;
-        let is_news = self.suspicions.confirm(index, &by);
-        is_news.then_some(Change::Confirmed { by, is_public })
+        let is_counted = self.suspicions.confirm(index, &by);
+        is_counted.then_some(MemberChange::Confirmed { by, is_public })
     }
 
     /// Adds an unknown member.
-    fn add(&mut self, record: &RecordRef<'_>) -> Option<(MemberIndex, Change)> {
-        if record.participation == Participation::Left {
+    fn add(&mut self, record: &RecordRef<'_>) -> Option<(MemberIndex, MemberChange)> {
+        if record.lifecycle == Lifecycle::Left {
             return None;
         }
         let Some(index) = self.members.insert(self.now, record) else {
@@ -458,36 +467,41 @@ impl UpdateHandler<'_> {
             return None;
         };
         self.untrusted.remove(record.id);
-        Some((index, Change::Joined))
+        Some((index, MemberChange::Joined))
     }
 
     /// Takes over a newer record of a known member.
-    fn adopt(&mut self, index: MemberIndex, record: &RecordRef<'_>) -> Option<Change> {
-        let held = self.members.version(index);
-        let is_alive = record.participation != Participation::Left;
-        let is_back = !held.state.is_live() && is_alive;
+    fn apply_newer_record(
+        &mut self,
+        index: MemberIndex,
+        record: &RecordRef<'_>,
+    ) -> Option<MemberChange> {
+        let current = self.members.version(index);
+        let is_alive = record.lifecycle != Lifecycle::Left;
+        let is_back = !current.state.is_live() && is_alive;
         if is_back && self.members.live_len() >= MEMBERS_MAX {
             self.context.stats.members_refused += 1;
             return None;
         }
-        let is_reborn = held.state.is_live() && is_alive && record.generation > held.generation;
+        let is_restarted =
+            current.state.is_live() && is_alive && record.generation > current.generation;
         let is_false_alarm = self.suspicions.accuser(index) == Some(self.local.id());
-        if is_false_alarm && is_alive && !is_reborn {
+        if is_false_alarm && is_alive && !is_restarted {
             self.context.stats.false_alarms += 1;
         }
-        let former = is_reborn.then(|| self.members.member(index).record().clone());
+        let previous = is_restarted.then(|| self.members.member(index).record().clone());
         self.suspicions.cancel(index);
         self.members.replace_record(self.now, index, record);
-        if is_back || is_reborn {
+        if is_back || is_restarted {
             self.untrusted.remove(record.id);
         }
-        Some(match (held.state, record.participation, former) {
-            _ if is_back => Change::Joined,
-            (MemberState::Dead | MemberState::Left, ..) => Change::StillGone,
-            (_, Participation::Left, _) => Change::Left,
-            (.., Some(former)) => Change::Replaced { former },
-            (MemberState::Suspect, ..) => Change::Refuted,
-            _ => Change::Updated,
+        Some(match (current.state, record.lifecycle, previous) {
+            _ if is_back => MemberChange::Joined,
+            (MemberState::Dead | MemberState::Left, ..) => MemberChange::StillGone,
+            (_, Lifecycle::Left, _) => MemberChange::Left,
+            (.., Some(previous)) => MemberChange::Replaced { previous },
+            (MemberState::Suspect, ..) => MemberChange::Refuted,
+            _ => MemberChange::Updated,
         })
     }
 }

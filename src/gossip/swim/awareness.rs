@@ -52,7 +52,7 @@ impl Awareness {
     }
 
     /// Returns `base` multiplied by the score plus one.
-    pub(super) fn stretch(self, base: Duration) -> Duration {
+    pub(super) fn scale(self, base: Duration) -> Duration {
         base.saturating_mul(self.score.saturating_add(1))
     }
 }
@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_score_follows_the_papers_table_between_its_bounds() {
+    fn awareness_score_is_clamped_and_scales_timeouts() {
         let mut awareness = Awareness::new(8);
-        // Each row has the change, the score afterwards, and the result of `stretch` for 100 ms, in
+        // Each row has the change, the score afterwards, and the result of `scale` for 100 ms, in
         // ms.
         let table: [(i32, u32, u64); 8] = [
             (-1, 0, 100),
@@ -76,26 +76,26 @@ mod tests {
             (-1, 7, 800),
             (0, 7, 800),
         ];
-        for (row, (change, score, stretched)) in table.into_iter().enumerate() {
+        for (row, (change, score, scaled)) in table.into_iter().enumerate() {
             match u32::try_from(change) {
                 Ok(worse) => awareness.worsen(worse),
                 Err(_) => awareness.improve(change.unsigned_abs()),
             }
             assert_eq!(awareness.score(), score, "row {row}");
             assert_eq!(
-                awareness.stretch(Duration::from_millis(100)),
-                Duration::from_millis(stretched),
+                awareness.scale(Duration::from_millis(100)),
+                Duration::from_millis(scaled),
                 "row {row}"
             );
         }
     }
 
     #[test]
-    fn a_ceiling_of_zero_turns_it_off() {
+    fn zero_maximum_disables_awareness() {
         let mut awareness = Awareness::new(0);
         awareness.worsen(5);
         assert_eq!(
-            awareness.stretch(Duration::from_secs(1)),
+            awareness.scale(Duration::from_secs(1)),
             Duration::from_secs(1)
         );
     }

@@ -1,7 +1,7 @@
 //! The commands of [`Swim`], which are the wishes of the layers above.
 
-use super::farewell::Farewell;
-use super::untrusted::Untrusted;
+use super::farewell::LeaveAnnouncer;
+use super::untrusted::UntrustedMembers;
 use super::{BROADCAST_FANOUT, ForgetError, Swim};
 use crate::member::{MemberId, MemberRecord};
 use crate::wire::update::{RecordRef, UpdateRef};
@@ -11,18 +11,18 @@ impl Swim {
     /// Admits a member that this node has reached at its address. Its record is applied and spread
     /// like any new record.
     pub fn admit(&mut self, now: Timestamp, record: &RecordRef<'_>) {
-        let is_news = self.apply(now, &UpdateRef::Record(record.clone()));
+        let is_new = self.apply(now, &UpdateRef::Record(record.clone()));
         // The view may have a newer record, whose address is not validated.
         if let Some(index) = self.view.members.find(record.id)
             && self.view.members.member(index).record().addr == record.addr
         {
-            self.updates(now).set_reached(index);
-            self.probes(now).seat(index);
+            self.updates(now).set_validated(index);
+            self.probes(now).enroll(index);
         }
-        if is_news {
+        if is_new {
             // If several members spread the news from the beginning, nodes that join at the same
             // time know each other sooner.
-            let targets = match self.context.params.broadcast_updates {
+            let targets = match self.context.config.broadcast_updates {
                 true => self.order.broadcast_targets(&mut self.context.rng),
                 false => self.order.sample(&mut self.context.rng, BROADCAST_FANOUT),
             };
@@ -36,7 +36,7 @@ impl Swim {
     /// record as it is. If the generation is lower, it ignores the record.
     pub fn set_local(&mut self, now: Timestamp, record: MemberRecord) {
         if self.view.local.update(now, &mut self.context, record) {
-            self.publish(self.context.params.broadcast_updates);
+            self.publish(self.context.config.broadcast_updates);
         }
         self.finish(now);
     }
@@ -59,27 +59,27 @@ impl Swim {
             return;
         }
         let mut to = self.order.broadcast_targets(&mut self.context.rng);
-        to.extend(self.probing.newcomers.members().take(BROADCAST_FANOUT));
-        self.probing.stop();
+        to.extend(self.prober.unvalidated.members().take(BROADCAST_FANOUT));
+        self.prober.stop();
         self.view.suspicions.clear();
-        self.dissemination.clear_hearsay();
+        self.dissemination.clear_remote_accusations();
         self.view.local.leave(now);
         self.publish(false);
-        self.farewell = Farewell::new(now, self.probing.next_number(), &to);
-        self.advance_farewell(now);
+        self.leave = LeaveAnnouncer::new(now, self.prober.next_seq(), &to);
+        self.advance_leave(now);
         self.finish(now);
     }
 
     /// Drops the tombstone of a member that is dead or has left, after this node has told the
     /// others to do the same. They wait until the member has been gone for
-    /// [`Params::id_kept_for`](super::Params::id_kept_for).
+    /// [`Params::id_reservation_time`](super::Params::id_reservation_time).
     ///
     /// # Errors
     ///
     /// [`ForgetError`] if the member is live or unknown.
     pub fn forget(&mut self, now: Timestamp, id: &str) -> Result<(), ForgetError> {
-        let changed = self.updates(now).order_to_forget(id)?;
-        self.follow(now, Some(changed));
+        let changed = self.updates(now).request_forget(id)?;
+        self.handle_change(now, Some(changed));
         self.finish(now);
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Swim {
     /// Drops old updates about other members from the queue. Call this after a contact point has
     /// sent its whole view, because the contact point spreads these updates itself. Updates about
     /// members that started in the last seconds stay, unless the queue is long.
-    pub fn drop_old_news(&mut self, now: Timestamp) {
+    pub fn drop_old_updates(&mut self, now: Timestamp) {
         self.dissemination
             .drop_old(now, &self.context, &self.view.members);
     }
@@ -96,27 +96,27 @@ impl Swim {
     /// after a change of the trusted certificates, to forget all such members.
     pub fn update_untrusted(&mut self, record: Option<MemberRecord>) {
         let Some(record) = record else {
-            self.view.untrusted = Untrusted::default();
+            self.view.untrusted = UntrustedMembers::default();
             return;
         };
         let index = self.view.members.find(record.id.as_str());
-        let held = index.map(|index| self.view.members.version(index));
-        self.view.untrusted.update(record, held);
+        let current = index.map(|index| self.view.members.version(index));
+        self.view.untrusted.update(record, current);
     }
 
     /// Removes a live member that this node no longer trusts. It does not tell the other members,
     /// because they may still trust the member.
     pub fn distrust(&mut self, now: Timestamp, id: &str) {
         let changed = self.updates(now).distrust(id);
-        if self.follow(now, changed) {
+        if self.handle_change(now, changed) {
             self.finish(now);
         }
     }
 
-    /// Marks a member as [unstable](super::Member::is_unstable), or removes the mark. Returns
+    /// Marks a member as [unstable](super::Member::is_flapping), or removes the mark. Returns
     /// whether that is a change. The mark has no effect on failure detection.
-    pub fn set_unstable(&mut self, id: &MemberId, unstable: bool) -> bool {
+    pub fn set_flapping(&mut self, id: &MemberId, flapping: bool) -> bool {
         let index = self.view.members.find(id.as_str());
-        index.is_some_and(|index| self.view.members.set_unstable(index, unstable))
+        index.is_some_and(|index| self.view.members.set_flapping(index, flapping))
     }
 }

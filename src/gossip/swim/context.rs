@@ -1,55 +1,55 @@
-//! [`Context`] has what all parts use and none owns. The parts borrow it for the length of a call.
+//! [`SwimContext`] has what all parts use and none owns. The parts borrow it for the length of a call.
 
 use std::collections::VecDeque;
 
 use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::{Action, Event, Params, Stats, Timer};
+use super::{Event, SwimAction, SwimConfig, SwimStats, SwimTimer};
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::Sabotage;
+use crate::sabotage::FaultSwitch;
 
 /// The number of actions for which memory is kept while no action waits.
 const ACTIONS_SPARE: usize = 8;
 
 /// Settings, randomness, counters, and the actions that [`Swim::poll`](super::Swim::poll) returns.
 #[derive(Debug)]
-pub(super) struct Context {
-    pub(super) params: Params,
+pub(super) struct SwimContext {
+    pub(super) config: SwimConfig,
     pub(super) rng: Pcg64,
-    pub(super) stats: Stats,
-    pub(super) blocking: Blocking,
+    pub(super) stats: SwimStats,
+    pub(super) blocked_timers: BlockedTimers,
     #[cfg(feature = "fault-injection")]
-    pub(super) sabotage: Option<Sabotage>,
-    actions: VecDeque<Action>,
+    pub(super) fault_switch: Option<FaultSwitch>,
+    actions: VecDeque<SwimAction>,
 }
 
-impl Context {
-    pub(super) fn new(params: Params, seed: u64) -> Self {
+impl SwimContext {
+    pub(super) fn new(config: SwimConfig, seed: u64) -> Self {
         Self {
-            params,
+            config,
             rng: Pcg64::seed_from_u64(seed),
-            stats: Stats::default(),
-            blocking: Blocking::default(),
+            stats: SwimStats::default(),
+            blocked_timers: BlockedTimers::default(),
             #[cfg(feature = "fault-injection")]
-            sabotage: None,
+            fault_switch: None,
             actions: VecDeque::new(),
         }
     }
 
     /// Asks the caller of [`Swim`](super::Swim) to do something.
-    pub(super) fn push(&mut self, action: Action) {
+    pub(super) fn push(&mut self, action: SwimAction) {
         self.actions.push_back(action);
     }
 
     /// Reports a change of the view.
     pub(super) fn report(&mut self, event: Event) {
-        self.push(Action::Event(event));
+        self.push(SwimAction::Event(event));
     }
 
     /// Returns the next action. If there is none and no update waits either, this frees the memory
     /// that a burst of updates took.
-    pub(super) fn next_action(&mut self, has_updates: bool) -> Option<Action> {
+    pub(super) fn next_action(&mut self, has_updates: bool) -> Option<SwimAction> {
         if self.actions.is_empty() && !has_updates {
             self.actions.shrink_to(ACTIONS_SPARE);
         }
@@ -69,14 +69,14 @@ impl Context {
 /// syncs each stop at their first send, like a thread, and continue from there. A probe that waits
 /// for a blocked send still has the same deadline, so later answers come too late.
 #[derive(Debug, Default)]
-pub(super) struct Blocking {
-    stopped: Option<Vec<Timer>>,
+pub(super) struct BlockedTimers {
+    stopped: Option<Vec<SwimTimer>>,
 }
 
-impl Blocking {
+impl BlockedTimers {
     /// Begins or ends the blocking, and returns whether that is a change.
     pub(super) fn set(&mut self, blocked: bool) -> bool {
-        let is_change = blocked != self.is_on();
+        let is_change = blocked != self.is_blocked();
         if is_change {
             self.stopped = blocked.then(Vec::new);
         }
@@ -84,7 +84,7 @@ impl Blocking {
     }
 
     /// Returns whether the work of this timer may start. While sends block, it may start only once.
-    pub(super) fn lets(&mut self, timer: Timer) -> bool {
+    pub(super) fn try_start(&mut self, timer: SwimTimer) -> bool {
         match &mut self.stopped {
             Some(stopped) if stopped.contains(&timer) => false,
             Some(stopped) => {
@@ -96,13 +96,13 @@ impl Blocking {
     }
 
     /// Returns whether this timer has stopped.
-    pub(super) fn stops(&self, timer: Timer) -> bool {
+    pub(super) fn is_stopped(&self, timer: SwimTimer) -> bool {
         let stopped = self.stopped.as_ref();
         stopped.is_some_and(|stopped| stopped.contains(&timer))
     }
 
     /// Returns whether sends block.
-    pub(super) const fn is_on(&self) -> bool {
+    pub(super) const fn is_blocked(&self) -> bool {
         self.stopped.is_some()
     }
 }

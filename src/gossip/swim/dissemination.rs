@@ -9,43 +9,43 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Action;
-use super::context::Context;
+use super::SwimAction;
+use super::context::SwimContext;
 use super::members::{Member, MemberIndex, MemberTable};
-use super::queue::{Room, UpdateQueue, transmissions_max};
-use super::view::View;
+use super::queue::{UpdateBudget, UpdateQueue, transmissions_max};
+use super::view::MembershipView;
 use crate::member::{Generation, MemberId, MemberState};
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::Sabotage;
+use crate::sabotage::FaultSwitch;
 use crate::wire::datagram;
-use crate::wire::message::{Asked, GossipMessage, MessageKind, Proof, encode_message};
+use crate::wire::message::{AckMac, GossipMessage, MessageKind, ProbeOrigin, encode_message};
 use crate::wire::update::AccusationKind;
 use phalanx_time::Timestamp;
 
 /// The most datagrams one gossip tick sends to one member.
 pub const GOSSIP_DATAGRAMS_MAX: usize = 8;
 /// The most members that a gossip tick tells about an accusation before it sends other updates.
-const UNTOLD_MAX: usize = 8;
+const NOTIFICATIONS_MAX: usize = 8;
 /// The time within which all members have heard that a member has started.
-const NEW_FOR: Duration = Duration::from_secs(5);
+const NEW_MEMBER_WINDOW: Duration = Duration::from_secs(5);
 /// The most members that a gossip tick tells about accusations from syncs.
-pub const HEARSAY_MAX: usize = 64;
+pub const REMOTE_ACCUSATIONS_MAX: usize = 64;
 
 /// Room for the message at the start of a body, and for header and tag of the datagram.
-const START_LEN: usize = 128;
+const BODY_CAPACITY_MIN: usize = 128;
 
 /// The updates and accusations that wait to be sent, and the time of the next gossip tick.
 #[derive(Debug)]
 pub(super) struct Dissemination {
     pub(super) queue: UpdateQueue,
     /// The members that the next gossip tick tells about an accusation first.
-    untold: Vec<MemberIndex>,
+    to_notify: Vec<MemberIndex>,
     /// The members that are alive in this view and were accused in a sync, each with its accuser.
     /// Gossip ticks tell them about the accusation.
-    hearsay: BTreeMap<MemberIndex, MemberId>,
+    remote_accusations: BTreeMap<MemberIndex, MemberId>,
     next_at: Timestamp,
     /// True if something waited to be sent when the last input ended.
-    had_news: bool,
+    had_pending: bool,
 }
 
 impl Dissemination {
@@ -54,10 +54,10 @@ impl Dissemination {
     pub(super) fn new(first_tick: Timestamp) -> Self {
         Self {
             queue: UpdateQueue::default(),
-            untold: Vec::new(),
-            hearsay: BTreeMap::new(),
+            to_notify: Vec::new(),
+            remote_accusations: BTreeMap::new(),
             next_at: first_tick,
-            had_news: false,
+            had_pending: false,
         }
     }
 
@@ -68,10 +68,17 @@ impl Dissemination {
 
     /// Drops the old updates of the queue. Updates about this node stay. Updates about members that
     /// have just started stay too, unless the queue is long, because others may have missed them.
-    /// See [`Swim::drop_old_news`](super::Swim::drop_old_news).
-    pub(super) fn drop_old(&mut self, now: Timestamp, context: &Context, members: &MemberTable) {
-        let new_from = now.as_millis().saturating_sub(NEW_FOR.as_millis() as u64);
-        let is_long = self.queue.len() >= context.params.heard_counts_from;
+    /// See [`Swim::drop_old_updates`](super::Swim::drop_old_updates).
+    pub(super) fn drop_old(
+        &mut self,
+        now: Timestamp,
+        context: &SwimContext,
+        members: &MemberTable,
+    ) {
+        let new_from = now
+            .as_millis()
+            .saturating_sub(NEW_MEMBER_WINDOW.as_millis() as u64);
+        let is_long = self.queue.len() >= context.config.count_received_queue_min;
         let is_new = |member: &Member| !is_long && member.record().generation.get() >= new_from;
         let new = members.live().filter(|(_, member)| is_new(member));
         let kept = std::iter::once(MemberIndex::LOCAL).chain(new.map(|(index, _)| index));
@@ -80,55 +87,55 @@ impl Dissemination {
     }
 
     /// Records that `by` accuses a member, so that a gossip tick tells the member.
-    pub(super) fn add_hearsay(&mut self, about: MemberIndex, by: MemberId) {
-        self.hearsay.insert(about, by);
+    pub(super) fn add_remote_accusation(&mut self, about: MemberIndex, by: MemberId) {
+        self.remote_accusations.insert(about, by);
     }
 
     /// Drops the accusation of a member from a sync, because there is newer news about the member.
-    pub(super) fn drop_hearsay(&mut self, about: MemberIndex) {
-        self.hearsay.remove(&about);
+    pub(super) fn drop_remote_accusation(&mut self, about: MemberIndex) {
+        self.remote_accusations.remove(&about);
     }
 
     /// Drops all accusations from syncs.
-    pub(super) fn clear_hearsay(&mut self) {
-        self.hearsay.clear();
+    pub(super) fn clear_remote_accusations(&mut self) {
+        self.remote_accusations.clear();
     }
 
     /// Removes a forgotten member.
     pub(super) fn forget(&mut self, index: MemberIndex) {
         self.queue.remove(index);
-        self.stop_telling(index);
+        self.cancel_notification(index);
     }
 
     /// Removes a member that is no longer live from those to tell first.
-    pub(super) fn stop_telling(&mut self, index: MemberIndex) {
-        self.untold.retain(|untold| *untold != index);
+    pub(super) fn cancel_notification(&mut self, index: MemberIndex) {
+        self.to_notify.retain(|to_notify| *to_notify != index);
     }
 
     /// Updates the time of the next gossip tick. Call this at the end of every input.
-    pub(super) fn finish(&mut self, now: Timestamp, context: &Context, has_listeners: bool) {
-        let params = &context.params;
-        if !self.had_news && !params.gossip_at_once {
-            self.next_at = next_tick(self.next_at, params.gossip_interval, now);
+    pub(super) fn finish(&mut self, now: Timestamp, context: &SwimContext, has_peers: bool) {
+        let config = &context.config;
+        if !self.had_pending && !config.eager_gossip {
+            self.next_at = next_tick(self.next_at, config.gossip_interval, now);
         }
-        self.had_news = self.has_news(has_listeners);
+        self.had_pending = self.has_pending(has_peers);
     }
 
     /// Returns whether a gossip tick is due.
-    pub(super) fn is_due(&self, now: Timestamp, context: &Context, has_listeners: bool) -> bool {
-        let ticks = context.params.gossip_at_once || self.had_news;
-        ticks && self.has_news(has_listeners) && self.next_at <= now
+    pub(super) fn is_due(&self, now: Timestamp, context: &SwimContext, has_peers: bool) -> bool {
+        let ticks = context.config.eager_gossip || self.had_pending;
+        ticks && self.has_pending(has_peers) && self.next_at <= now
     }
 
     /// Returns when the next gossip tick is due. Without news, or without members to tell, there is
     /// none.
-    pub(super) fn next_timeout(&self, has_listeners: bool) -> Option<Timestamp> {
-        self.has_news(has_listeners).then_some(self.next_at)
+    pub(super) fn next_timeout(&self, has_peers: bool) -> Option<Timestamp> {
+        self.has_pending(has_peers).then_some(self.next_at)
     }
 
-    fn has_news(&self, has_listeners: bool) -> bool {
-        let accusations = !self.untold.is_empty() || !self.hearsay.is_empty();
-        accusations || !self.queue.is_empty() && has_listeners
+    fn has_pending(&self, has_peers: bool) -> bool {
+        let accusations = !self.to_notify.is_empty() || !self.remote_accusations.is_empty();
+        accusations || !self.queue.is_empty() && has_peers
     }
 }
 
@@ -143,32 +150,32 @@ fn next_tick(tick: Timestamp, interval: Duration, now: Timestamp) -> Timestamp {
 }
 
 /// Sends messages and the updates that follow them. It reads the view, and changes only the
-/// [`Dissemination`] and the [`Context`].
+/// [`Dissemination`] and the [`SwimContext`].
 #[derive(Debug)]
 pub(super) struct MessageSender<'a> {
-    pub(super) view: &'a View,
+    pub(super) view: &'a MembershipView,
     pub(super) dissemination: &'a mut Dissemination,
-    pub(super) context: &'a mut Context,
+    pub(super) context: &'a mut SwimContext,
 }
 
 impl MessageSender<'_> {
     /// Sends a message. Updates follow it if this node has reached the member before.
     pub(super) fn send(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
-        let mut bodies = vec![self.begin(to, message)];
-        let is_reached = self.view.members.member(to).is_reached();
-        if is_reached && !self.dissemination.queue.is_empty() {
-            let mut room = self.room(to, 1);
+        let mut bodies = vec![self.start_body(to, message)];
+        let is_validated = self.view.members.member(to).is_validated();
+        if is_validated && !self.dissemination.queue.is_empty() {
+            let mut budget = self.update_budget(to, 1);
             if matches!(message, GossipMessage::Ack { .. }) {
                 // A new member pings all others, and gets an answer from each. If these answers
                 // used up the transmissions of an update, the other members would miss it.
-                room.sent_max = room.transmissions_max / 2;
+                budget.sent_max = budget.transmissions_max / 2;
             }
-            self.dissemination.queue.fill(&mut bodies, &[], room);
+            self.dissemination.queue.fill(&mut bodies, &[], budget);
         }
         // Probes are always sent as datagrams, to find out whether datagrams get through again.
         let is_probe = *message != GossipMessage::Gossip;
         let by_frame = !is_probe && self.is_udp_unreachable(to);
-        self.hand_out(to, bodies, by_frame);
+        self.push_bodies(to, bodies, by_frame);
     }
 
     /// Sends a ping with this number.
@@ -176,19 +183,31 @@ impl MessageSender<'_> {
         self.ping_for(None, to, probe);
     }
 
-    /// Sends a ping. `asked` names the member that has asked for it, if there is one.
-    pub(super) fn ping_for(&mut self, asked: Option<Asked<'_>>, to: MemberIndex, probe: u64) {
+    /// Sends a ping. `origin` names the member that has asked for it, if there is one.
+    pub(super) fn ping_for(
+        &mut self,
+        origin: Option<ProbeOrigin<'_>>,
+        to: MemberIndex,
+        probe: u64,
+    ) {
         let view = self.view.hash();
-        self.send(to, &GossipMessage::Ping { probe, view, asked });
+        self.send(
+            to,
+            &GossipMessage::Ping {
+                probe,
+                view,
+                origin,
+            },
+        );
     }
 
     /// Answers a ping with this number.
-    pub(super) fn acknowledge(
+    pub(super) fn send_ack(
         &mut self,
         to: MemberIndex,
         generation: Generation,
         probe: u64,
-        proof: Option<Proof>,
+        mac: Option<AckMac>,
     ) {
         let view = self.view.hash();
         self.send(
@@ -197,19 +216,26 @@ impl MessageSender<'_> {
                 probe,
                 generation,
                 view,
-                proof,
+                mac,
             },
         );
     }
 
     /// Says goodbye to one member. The ack proves that this node's `left` record has arrived.
-    pub(super) fn say_goodbye(&mut self, to: MemberIndex, probe: u64) {
+    pub(super) fn send_leave(&mut self, to: MemberIndex, probe: u64) {
         let view = self.view.hash();
-        let asked = None;
-        let mut body = self.begin(to, &GossipMessage::Ping { probe, view, asked });
+        let origin = None;
+        let mut body = self.start_body(
+            to,
+            &GossipMessage::Ping {
+                probe,
+                view,
+                origin,
+            },
+        );
         body.extend_from_slice(self.view.local.member().encoded());
         let by_frame = self.is_udp_unreachable(to);
-        self.hand_out(to, vec![body], by_frame);
+        self.push_bodies(to, vec![body], by_frame);
     }
 
     /// Sends a suspect the next ping of the final check, together with the accusation. If there is
@@ -233,19 +259,19 @@ impl MessageSender<'_> {
         let ping = GossipMessage::Ping {
             probe,
             view,
-            asked: None,
+            origin: None,
         };
-        let asked = relay.map(|relay| (relay, request));
-        for (to, message) in std::iter::once((suspect, ping)).chain(asked) {
+        let relay_request = relay.map(|relay| (relay, request));
+        for (to, message) in std::iter::once((suspect, ping)).chain(relay_request) {
             let mut body = Vec::with_capacity(96);
             encode_message(&message, &mut body);
             body.extend_from_slice(&accusation);
             // A datagram is sent in any case, because connections are slow if many packets get
             // lost.
             if self.is_udp_unreachable(to) {
-                self.hand_out(to, vec![body.clone()], true);
+                self.push_bodies(to, vec![body.clone()], true);
             }
-            self.hand_out(to, vec![body], false);
+            self.push_bodies(to, vec![body], false);
         }
     }
 
@@ -253,10 +279,10 @@ impl MessageSender<'_> {
     /// of the queued update.
     pub(super) fn broadcast(&mut self, targets: &[MemberIndex], update: &[u8]) {
         for to in targets.iter().copied() {
-            let mut body = self.begin(to, &GossipMessage::Gossip);
+            let mut body = self.start_body(to, &GossipMessage::Gossip);
             body.extend_from_slice(update);
             let by_frame = self.is_udp_unreachable(to);
-            self.hand_out(to, vec![body], by_frame);
+            self.push_bodies(to, vec![body], by_frame);
         }
     }
 
@@ -264,19 +290,24 @@ impl MessageSender<'_> {
     /// the `targets`. Returns whether some updates did not fit.
     pub(super) fn gossip(&mut self, now: Timestamp, targets: &[MemberIndex]) -> bool {
         let dissemination = &mut *self.dissemination;
-        dissemination.next_at = now + self.context.params.gossip_interval;
-        let mut untold = std::mem::take(&mut dissemination.untold);
-        untold.extend(dissemination.hearsay.keys().take(HEARSAY_MAX));
-        for to in untold {
+        dissemination.next_at = now + self.context.config.gossip_interval;
+        let mut to_notify = std::mem::take(&mut dissemination.to_notify);
+        to_notify.extend(
+            dissemination
+                .remote_accusations
+                .keys()
+                .take(REMOTE_ACCUSATIONS_MAX),
+        );
+        for to in to_notify {
             self.send(to, &GossipMessage::Gossip);
-            self.dissemination.drop_hearsay(to);
+            self.dissemination.drop_remote_accusation(to);
             if self.view.suspicions.is_private(to) {
                 // No other member knows of the suspicion. So this node tells the suspect again
                 // until the suspicion ends.
-                self.dissemination.untold.push(to);
+                self.dissemination.to_notify.push(to);
                 if self.is_udp_unreachable(to) {
-                    let body = self.begin(to, &GossipMessage::Gossip);
-                    self.hand_out(to, vec![body], false);
+                    let body = self.start_body(to, &GossipMessage::Gossip);
+                    self.push_bodies(to, vec![body], false);
                 }
             }
         }
@@ -289,57 +320,57 @@ impl MessageSender<'_> {
 
     /// Tells a suspect about the suspicion at once, with the next gossip tick, or not at all. This
     /// depends on [`Params`](super::Params).
-    pub(super) fn tell_suspect(&mut self, index: MemberIndex) {
-        if self.context.params.notify_suspect {
+    pub(super) fn notify_suspect(&mut self, index: MemberIndex) {
+        if self.context.config.notify_suspect {
             self.send(index, &GossipMessage::Gossip);
-        } else if self.context.params.buddy {
-            self.tell_soon(index);
+        } else if self.context.config.buddy {
+            self.notify_on_next_tick(index);
         }
     }
 
     /// Puts a member among those that the next gossip tick tells about an accusation first. Does
     /// nothing if this node has left.
-    pub(super) fn tell_soon(&mut self, index: MemberIndex) {
-        let untold = &mut self.dissemination.untold;
-        let has_room = untold.len() < UNTOLD_MAX && !untold.contains(&index);
-        if has_room && !self.view.local.has_left() {
-            untold.push(index);
+    pub(super) fn notify_on_next_tick(&mut self, index: MemberIndex) {
+        let to_notify = &mut self.dissemination.to_notify;
+        let has_capacity = to_notify.len() < NOTIFICATIONS_MAX && !to_notify.contains(&index);
+        if has_capacity && !self.view.local.has_left() {
+            to_notify.push(index);
         }
     }
 
     /// If there is an accusation of this member, sends it as a frame, because the member has just
     /// used a connection.
-    pub(super) fn tell_by_frame(&mut self, index: MemberIndex) {
+    pub(super) fn notify_by_frame(&mut self, index: MemberIndex) {
         if self.accusation_of(index).is_some() {
-            let body = self.begin(index, &GossipMessage::Gossip);
-            self.hand_out(index, vec![body], true);
+            let body = self.start_body(index, &GossipMessage::Gossip);
+            self.push_bodies(index, vec![body], true);
         }
     }
 
     /// Sends updates to one member. Returns whether some did not fit.
     fn gossip_to(&mut self, to: MemberIndex) -> bool {
         let start = [MessageKind::Gossip as u8];
-        let mut bodies = vec![self.begin(to, &GossipMessage::Gossip)];
-        let room = self.room(to, GOSSIP_DATAGRAMS_MAX);
-        let is_left_over = self.dissemination.queue.fill(&mut bodies, &start, room);
+        let mut bodies = vec![self.start_body(to, &GossipMessage::Gossip)];
+        let budget = self.update_budget(to, GOSSIP_DATAGRAMS_MAX);
+        let is_left_over = self.dissemination.queue.fill(&mut bodies, &start, budget);
         bodies.retain(|body| body.len() > start.len());
         let by_frame = self.is_udp_unreachable(to);
-        self.hand_out(to, bodies, by_frame);
+        self.push_bodies(to, bodies, by_frame);
         is_left_over
     }
 
     /// Begins a body with a message, and the accusation of the recipient if there is one. It
     /// reserves memory for the updates that wait, and for the header and tag of the datagram.
-    fn begin(&self, to: MemberIndex, message: &GossipMessage<'_>) -> Vec<u8> {
+    fn start_body(&self, to: MemberIndex, message: &GossipMessage<'_>) -> Vec<u8> {
         let member = self.view.members.member(to);
-        let has_updates = member.is_reached() && !self.dissemination.queue.is_empty();
+        let has_updates = member.is_validated() && !self.dissemination.queue.is_empty();
         let mut body = Vec::with_capacity(match has_updates {
-            true => self.context.params.datagram_len_max,
-            false => START_LEN,
+            true => self.context.config.datagram_len_max,
+            false => BODY_CAPACITY_MIN,
         });
         encode_message(message, &mut body);
-        let is_untold = member.state() == MemberState::Suspect && !self.context.params.buddy;
-        if !is_untold && let Some(accusation) = self.accusation_of(to) {
+        let omits_accusation = member.state() == MemberState::Suspect && !self.context.config.buddy;
+        if !omits_accusation && let Some(accusation) = self.accusation_of(to) {
             body.extend_from_slice(&accusation);
         }
         body
@@ -359,27 +390,27 @@ impl MessageSender<'_> {
             }
             MemberState::Left => Some(Arc::clone(members.member(index).encoded())),
             _ => {
-                let by = self.dissemination.hearsay.get(&index)?;
+                let by = self.dissemination.remote_accusations.get(&index)?;
                 Some(members.accusation(index, AccusationKind::Suspect, by.as_str()))
             }
         }
     }
 
     /// Returns the room for updates in messages to a member.
-    fn room(&self, to: MemberIndex, bodies_max: usize) -> Room {
+    fn update_budget(&self, to: MemberIndex, bodies_max: usize) -> UpdateBudget {
         let (local, to) = (self.view.local.id(), self.view.members.member(to).id());
-        let params = &self.context.params;
-        let overhead = datagram::overhead(local.as_str(), to.as_str(), params.tagged);
+        let config = &self.context.config;
+        let overhead = datagram::overhead(local.as_str(), to.as_str(), config.tagged);
         let transmissions_max = transmissions_max(self.view.live_len());
         #[cfg(feature = "fault-injection")]
-        let transmissions_max = match self.context.sabotage {
-            Some(Sabotage::RetransmitLimitIgnored) => u32::MAX,
+        let transmissions_max = match self.context.fault_switch {
+            Some(FaultSwitch::RetransmitLimitIgnored) => u32::MAX,
             _ => transmissions_max,
         };
-        Room {
+        UpdateBudget {
             bodies_max,
-            len_max: params.datagram_len_max.saturating_sub(overhead),
-            datagram_len_max: params.datagram_len_max,
+            len_max: config.datagram_len_max.saturating_sub(overhead),
+            datagram_len_max: config.datagram_len_max,
             sent_max: u32::MAX,
             transmissions_max,
         }
@@ -390,13 +421,13 @@ impl MessageSender<'_> {
         self.view.members.member(index).is_udp_unreachable()
     }
 
-    fn hand_out(&mut self, to: MemberIndex, bodies: Vec<Vec<u8>>, by_frame: bool) {
+    fn push_bodies(&mut self, to: MemberIndex, bodies: Vec<Vec<u8>>, by_frame: bool) {
         for body in bodies {
             self.context.stats.sends += 1;
             let to = self.view.members.member(to).id().clone();
             self.context.push(match by_frame {
-                true => Action::SendFrame { to, body },
-                false => Action::Send { to, body },
+                true => SwimAction::SendFrame { to, body },
+                false => SwimAction::Send { to, body },
             });
         }
     }

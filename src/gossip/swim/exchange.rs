@@ -1,4 +1,4 @@
-//! [`Exchanges`] decides when this node starts a sync, and with which member. Some names in the
+//! [`SyncScheduler`] decides when this node starts a sync, and with which member. Some names in the
 //! code use the older term *push-pull* for a sync.
 //!
 //! | cause | time |
@@ -15,11 +15,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::context::Context;
+use super::context::SwimContext;
 use super::members::MemberIndex;
 use super::suspicion::ln;
-use super::view::{View, page_entry};
-use super::{Action, Swim};
+use super::view::{MembershipView, page_entry};
+use super::{Swim, SwimAction};
 use crate::member::{MemberId, MemberVersion};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::PageEntry;
@@ -39,50 +39,50 @@ fn spread_time(n: usize, gossip_interval: Duration) -> Duration {
 
 /// The schedule of syncs, and the running ones.
 #[derive(Debug)]
-pub(super) struct Exchanges {
+pub(super) struct SyncScheduler {
     due: Timestamp,
     /// The members with which a sync runs. Each has the time from which the sync counts as
     /// abandoned.
     running: BTreeMap<MemberIndex, Timestamp>,
     /// This node's view hash and the other member's, when they last caused a sync.
     tried: BTreeMap<MemberIndex, (u64, u64)>,
-    view: u64,
-    still_since: Timestamp,
+    view_hash: u64,
+    stable_since: Timestamp,
 }
 
-impl Exchanges {
-    pub(super) fn new(now: Timestamp, due: Timestamp, view: u64) -> Self {
+impl SyncScheduler {
+    pub(super) fn new(now: Timestamp, due: Timestamp, view_hash: u64) -> Self {
         Self {
             due,
             running: BTreeMap::new(),
             tried: BTreeMap::new(),
-            view,
-            still_since: now,
+            view_hash,
+            stable_since: now,
         }
     }
 
     /// Records this node's current view hash.
-    pub(super) fn note_view(&mut self, now: Timestamp, view: u64) {
-        if self.view != view {
-            self.view = view;
-            self.still_since = now;
+    pub(super) fn record_view_hash(&mut self, now: Timestamp, view: u64) {
+        if self.view_hash != view {
+            self.view_hash = view;
+            self.stable_since = now;
         }
     }
 
     /// Returns whether this node should start a sync with a member because of the member's view
     /// hash.
-    pub(super) fn is_called_for(
+    pub(super) fn is_needed(
         &self,
         now: Timestamp,
         with: MemberIndex,
         theirs: u64,
         spread: Duration,
     ) -> bool {
-        theirs != self.view
-            && now >= self.still_since + spread
+        theirs != self.view_hash
+            && now >= self.stable_since + spread
             && self.running.len() < SYNCS_MAX
             && !self.is_running(now, with)
-            && self.tried.get(&with) != Some(&(self.view, theirs))
+            && self.tried.get(&with) != Some(&(self.view_hash, theirs))
     }
 
     /// Records the start of a sync because views differ.
@@ -90,26 +90,26 @@ impl Exchanges {
         &mut self,
         with: MemberIndex,
         theirs: u64,
-        forgotten_at: Timestamp,
+        expires_at: Timestamp,
     ) {
-        self.tried.insert(with, (self.view, theirs));
-        self.running.insert(with, forgotten_at);
+        self.tried.insert(with, (self.view_hash, theirs));
+        self.running.insert(with, expires_at);
     }
 
     /// Starts the scheduled sync with the randomly chosen member, unless one with it runs already.
     pub(super) fn start_scheduled(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
-        view: &View,
-        drawn: Option<MemberIndex>,
+        context: &mut SwimContext,
+        view: &MembershipView,
+        peer: Option<MemberIndex>,
     ) {
-        let interval = context.params.sync_interval;
+        let interval = context.config.sync_interval;
         self.schedule(now + interval);
         self.expire(now);
-        if let Some(with) = drawn.filter(|with| !self.is_running(now, *with)) {
+        if let Some(with) = peer.filter(|with| !self.is_running(now, *with)) {
             self.start(with, now + interval * 2);
-            ask_for_push_pull(context, view, with);
+            request_sync(context, view, with);
         }
     }
 
@@ -117,28 +117,28 @@ impl Exchanges {
     pub(super) fn compare_hash(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
-        view: &View,
+        context: &mut SwimContext,
+        view: &MembershipView,
         with: MemberIndex,
         theirs: u64,
     ) {
         let member = view.members.member(with);
-        if !member.state().is_live() || !member.is_reached() || view.local.has_left() {
+        if !member.state().is_live() || !member.is_validated() || view.local.has_left() {
             return;
         }
-        self.note_view(now, view.hash());
+        self.record_view_hash(now, view.hash());
         let live_len = view.live_len();
-        let spread = spread_time(live_len, context.params.gossip_interval);
-        if self.is_called_for(now, with, theirs, spread) {
-            let forgotten_at = now + context.params.sync_interval * 2;
-            self.start_on_difference(with, theirs, forgotten_at);
-            ask_for_push_pull(context, view, with);
+        let spread = spread_time(live_len, context.config.gossip_interval);
+        if self.is_needed(now, with, theirs, spread) {
+            let expires_at = now + context.config.sync_interval * 2;
+            self.start_on_difference(with, theirs, expires_at);
+            request_sync(context, view, with);
         }
     }
 
     /// Records the start of a scheduled sync.
-    pub(super) fn start(&mut self, with: MemberIndex, forgotten_at: Timestamp) {
-        self.running.insert(with, forgotten_at);
+    pub(super) fn start(&mut self, with: MemberIndex, expires_at: Timestamp) {
+        self.running.insert(with, expires_at);
     }
 
     /// Records the end of a sync. After a failure, the same hashes can cause another one.
@@ -151,7 +151,7 @@ impl Exchanges {
 
     /// Drops the syncs whose end was never reported.
     pub(super) fn expire(&mut self, now: Timestamp) {
-        self.running.retain(|_, forgotten_at| *forgotten_at > now);
+        self.running.retain(|_, expires_at| *expires_at > now);
     }
 
     /// Removes a member that is no longer live.
@@ -166,7 +166,7 @@ impl Exchanges {
     }
 
     /// Makes the next scheduled sync start at `due`, if that is sooner.
-    pub(super) fn hasten(&mut self, due: Timestamp) {
+    pub(super) fn reschedule_earlier(&mut self, due: Timestamp) {
         self.due = self.due.min(due);
     }
 
@@ -174,7 +174,7 @@ impl Exchanges {
     pub(super) fn is_running(&self, now: Timestamp, with: MemberIndex) -> bool {
         self.running
             .get(&with)
-            .is_some_and(|forgotten_at| *forgotten_at > now)
+            .is_some_and(|expires_at| *expires_at > now)
     }
 
     /// Returns the time of the next scheduled sync.
@@ -200,45 +200,45 @@ impl Swim {
         entry: &PageEntry,
     ) -> Result<Option<PageEntry>, DecodeError> {
         let record = entry.record()?;
-        let verdict = entry.verdict.map(AccusationKind::from);
+        let kind = entry.accusation.map(AccusationKind::from);
         let (id, version) = (record.id, record.version());
-        let stated = MemberVersion {
-            state: verdict.map_or(version.state, AccusationKind::state),
+        let remote = MemberVersion {
+            state: kind.map_or(version.state, AccusationKind::state),
             ..version
         };
         if id == self.view.local.id().as_str() {
             self.apply(now, &UpdateRef::Record(record));
-            if let Some(verdict) = verdict {
+            if let Some(kind) = kind {
                 let accusation = AccusationRef {
                     id,
                     generation: version.generation,
                     incarnation: version.incarnation,
-                    verdict,
+                    kind,
                     accuser: from.as_str(),
                 };
                 self.apply(now, &UpdateRef::Accusation(accusation));
             }
             self.finish(now);
             let local = self.view.local.member();
-            let is_newer = local.version().supersedes(&stated);
+            let is_newer = local.version().supersedes(&remote);
             return Ok(is_newer.then(|| page_entry(local)));
         }
-        let compared = self.updates(now).compare_with_tombstone(&record, stated);
+        let compared = self.updates(now).compare_with_tombstone(&record, remote);
         if compared.is_continue() {
             self.apply(now, &UpdateRef::Record(record));
         }
-        if compared.is_continue() && verdict.is_some() {
-            let changed = self.updates(now).apply_hearsay(from, id, stated);
-            self.follow(now, changed);
+        if compared.is_continue() && kind.is_some() {
+            let changed = self.updates(now).apply_remote_accusation(from, id, remote);
+            self.handle_change(now, changed);
         }
         self.finish(now);
         Ok(compared.break_value().flatten())
     }
 }
 
-fn ask_for_push_pull(context: &mut Context, view: &View, with: MemberIndex) {
+fn request_sync(context: &mut SwimContext, view: &MembershipView, with: MemberIndex) {
     let with = view.members.member(with).id().clone();
-    context.push(Action::PushPull { with });
+    context.push(SwimAction::StartSync { with });
 }
 
 #[cfg(test)]
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn news_takes_the_logarithm_of_the_cluster_in_ticks() {
+    fn spread_time_is_logarithmic_in_cluster_size() {
         for (n, ticks) in [
             (1, 0),
             (2, 1),
@@ -270,44 +270,38 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_calls_for_an_exchange_once_our_view_is_still() {
-        let mut exchanges = Exchanges::new(secs(0), secs(10), 1);
-        assert!(!exchanges.is_called_for(secs(5), PEER, 1, SPREAD), "equal");
-        exchanges.note_view(secs(5), 2);
+    fn hash_mismatch_triggers_sync_once_view_is_stable() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
+        assert!(!syncs.is_needed(secs(5), PEER, 1, SPREAD), "equal");
+        syncs.record_view_hash(secs(5), 2);
         assert!(
-            !exchanges.is_called_for(secs(5), PEER, 1, SPREAD),
+            !syncs.is_needed(secs(5), PEER, 1, SPREAD),
             "news is on its way"
         );
-        assert!(exchanges.is_called_for(secs(6), PEER, 1, SPREAD));
+        assert!(syncs.is_needed(secs(6), PEER, 1, SPREAD));
     }
 
     #[test]
-    fn the_same_hashes_are_tried_once_unless_the_exchange_failed() {
-        let mut exchanges = Exchanges::new(secs(0), secs(10), 1);
-        exchanges.start_on_difference(PEER, 2, secs(20));
-        assert!(
-            !exchanges.is_called_for(secs(6), PEER, 3, SPREAD),
-            "one runs"
-        );
-        exchanges.end(PEER, true);
-        assert!(!exchanges.is_called_for(secs(6), PEER, 2, SPREAD), "tried");
-        assert!(
-            exchanges.is_called_for(secs(6), PEER, 3, SPREAD),
-            "other hashes"
-        );
-        exchanges.start_on_difference(PEER, 2, secs(20));
-        exchanges.end(PEER, false);
-        assert!(exchanges.is_called_for(secs(6), PEER, 2, SPREAD), "failed");
+    fn sync_repeats_same_hashes_only_after_failure() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
+        syncs.start_on_difference(PEER, 2, secs(20));
+        assert!(!syncs.is_needed(secs(6), PEER, 3, SPREAD), "one runs");
+        syncs.end(PEER, true);
+        assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD), "tried");
+        assert!(syncs.is_needed(secs(6), PEER, 3, SPREAD), "other hashes");
+        syncs.start_on_difference(PEER, 2, secs(20));
+        syncs.end(PEER, false);
+        assert!(syncs.is_needed(secs(6), PEER, 2, SPREAD), "failed");
     }
 
     #[test]
-    fn no_more_than_syncs_max_run_and_none_for_ever() {
-        let mut exchanges = Exchanges::new(secs(0), secs(10), 1);
+    fn concurrent_syncs_are_limited_and_expire() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
         for row in 0..SYNCS_MAX as u32 {
-            exchanges.start(MemberIndex(100 + row), secs(20));
+            syncs.start(MemberIndex(100 + row), secs(20));
         }
-        assert!(!exchanges.is_called_for(secs(6), PEER, 2, SPREAD));
-        exchanges.expire(secs(20));
-        assert!(exchanges.is_called_for(secs(20), PEER, 2, SPREAD));
+        assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD));
+        syncs.expire(secs(20));
+        assert!(syncs.is_needed(secs(20), PEER, 2, SPREAD));
     }
 }

@@ -1,8 +1,8 @@
-//! [`Farewell`] says goodbye until enough members have acknowledged it.
+//! [`LeaveAnnouncer`] says goodbye until enough members have acknowledged it.
 //!
 //! The goodbye is a ping, followed by this node's `left` record. So the ack proves that the record
 //! has arrived. In a small cluster it goes to every member. In a larger one it goes to some
-//! members, and gossip spreads it. Members that do not answer get it again, [`FAREWELLS_MAX`] times
+//! members, and gossip spreads it. Members that do not answer get it again, [`LEAVE_ATTEMPTS_MAX`] times
 //! in total.
 
 use std::collections::BTreeSet;
@@ -12,30 +12,30 @@ use super::members::MemberIndex;
 use phalanx_time::Timestamp;
 
 /// The most times that this node says goodbye to one member.
-pub const FAREWELLS_MAX: u32 = 5;
+pub const LEAVE_ATTEMPTS_MAX: u32 = 5;
 /// The number of acknowledgements that are enough. A smaller cluster needs one from each member.
-pub const FAREWELL_ACKS: usize = 3;
+pub const LEAVE_ACKS: usize = 3;
 
 /// The goodbye of this node. The default value has nothing to do, like a goodbye that is over.
 #[derive(Debug, Default)]
-pub(super) struct Farewell {
+pub(super) struct LeaveAnnouncer {
     /// The probe number of all its pings.
     probe: u64,
-    silent: BTreeSet<MemberIndex>,
+    unacked: BTreeSet<MemberIndex>,
     acks: usize,
     acks_needed: usize,
     rounds: u32,
     next_at: Option<Timestamp>,
 }
 
-impl Farewell {
+impl LeaveAnnouncer {
     /// Begins a goodbye to these members. The first round is due at once.
     pub(super) fn new(now: Timestamp, probe: u64, to: &[MemberIndex]) -> Self {
         Self {
             probe,
-            silent: to.iter().copied().collect(),
+            unacked: to.iter().copied().collect(),
             acks: 0,
-            acks_needed: to.len().min(FAREWELL_ACKS),
+            acks_needed: to.len().min(LEAVE_ACKS),
             rounds: 0,
             next_at: Some(now),
         }
@@ -44,7 +44,7 @@ impl Farewell {
     /// Counts an acknowledgement. If this was the last one needed, returns the number of
     /// acknowledgements.
     pub(super) fn handle_ack(&mut self, probe: u64, from: MemberIndex) -> Option<usize> {
-        if probe != self.probe || !self.silent.remove(&from) {
+        if probe != self.probe || !self.unacked.remove(&from) {
             return None;
         }
         self.acks += 1;
@@ -56,25 +56,25 @@ impl Farewell {
     }
 
     /// Returns the next step, with the members that get the goodbye now.
-    pub(super) fn round(&mut self, now: Timestamp, pause: Duration) -> Round {
+    pub(super) fn step(&mut self, now: Timestamp, interval: Duration) -> LeaveStep {
         if self.next_at.is_none_or(|next_at| next_at > now) {
-            return Round::NotDue;
+            return LeaveStep::NotDue;
         }
-        if self.rounds >= FAREWELLS_MAX || self.acks >= self.acks_needed {
+        if self.rounds >= LEAVE_ATTEMPTS_MAX || self.acks >= self.acks_needed {
             self.next_at = None;
-            return Round::Over { acks: self.acks };
+            return LeaveStep::Finished { acks: self.acks };
         }
         self.rounds += 1;
-        self.next_at = Some(now + pause);
-        Round::Tell {
+        self.next_at = Some(now + interval);
+        LeaveStep::Announce {
             probe: self.probe,
-            members: self.silent.iter().copied().collect(),
+            members: self.unacked.iter().copied().collect(),
         }
     }
 
     /// Removes a member that is no longer live.
     pub(super) fn forget(&mut self, index: MemberIndex) {
-        self.silent.remove(&index);
+        self.unacked.remove(&index);
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
@@ -84,13 +84,13 @@ impl Farewell {
 
 /// The next step of a goodbye.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Round {
+pub(super) enum LeaveStep {
     /// The next round is not due yet, or the goodbye is over.
     NotDue,
     /// The goodbye has just ended. `acks` is the number of members that have acknowledged it.
-    Over { acks: usize },
+    Finished { acks: usize },
     /// Say goodbye to these members, with a ping of this number.
-    Tell {
+    Announce {
         probe: u64,
         members: Vec<MemberIndex>,
     },
@@ -100,45 +100,45 @@ pub(super) enum Round {
 mod tests {
     use super::*;
 
-    const PAUSE: Duration = Duration::from_millis(100);
+    const INTERVAL: Duration = Duration::from_millis(100);
 
     fn members(n: u32) -> Vec<MemberIndex> {
         (0..n).map(MemberIndex).collect()
     }
 
-    fn tell(members: Vec<MemberIndex>) -> Round {
-        Round::Tell { probe: 1, members }
+    fn announce(members: Vec<MemberIndex>) -> LeaveStep {
+        LeaveStep::Announce { probe: 1, members }
     }
 
     #[test]
-    fn it_is_over_once_enough_have_heard_it() {
+    fn leave_finishes_after_enough_acks() {
         for (n, needed) in [(1, 1), (2, 2), (3, 3), (10, 3)] {
-            let mut farewell = Farewell::new(Timestamp::ZERO, 1, &members(n));
-            assert_eq!(farewell.round(Timestamp::ZERO, PAUSE), tell(members(n)));
+            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(n));
+            assert_eq!(leave.step(Timestamp::ZERO, INTERVAL), announce(members(n)));
             for row in 0..needed {
                 let member = MemberIndex(row);
                 let last = (row + 1 == needed).then_some(needed as usize);
-                assert_eq!(farewell.handle_ack(2, member), None, "another number");
-                assert_eq!(farewell.handle_ack(1, member), last, "{row} of {n}");
-                assert_eq!(farewell.handle_ack(1, member), None, "twice");
+                assert_eq!(leave.handle_ack(2, member), None, "another number");
+                assert_eq!(leave.handle_ack(1, member), last, "{row} of {n}");
+                assert_eq!(leave.handle_ack(1, member), None, "twice");
             }
-            assert_eq!(farewell.next_timeout(), None);
+            assert_eq!(leave.next_timeout(), None);
         }
     }
 
     #[test]
-    fn the_silent_are_told_again_until_it_gives_up() {
-        let mut farewell = Farewell::new(Timestamp::ZERO, 1, &members(2));
+    fn leave_retries_unacked_members_up_to_limit() {
+        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(2));
         let mut now = Timestamp::ZERO;
-        assert_eq!(farewell.round(now, PAUSE), tell(members(2)));
-        assert_eq!(farewell.round(now, PAUSE), Round::NotDue);
-        farewell.handle_ack(1, MemberIndex(0));
-        for _ in 1..FAREWELLS_MAX {
-            now += PAUSE;
-            assert_eq!(farewell.round(now, PAUSE), tell(vec![MemberIndex(1)]));
+        assert_eq!(leave.step(now, INTERVAL), announce(members(2)));
+        assert_eq!(leave.step(now, INTERVAL), LeaveStep::NotDue);
+        leave.handle_ack(1, MemberIndex(0));
+        for _ in 1..LEAVE_ATTEMPTS_MAX {
+            now += INTERVAL;
+            assert_eq!(leave.step(now, INTERVAL), announce(vec![MemberIndex(1)]));
         }
-        now += PAUSE;
-        assert_eq!(farewell.round(now, PAUSE), Round::Over { acks: 1 });
-        assert_eq!(farewell.next_timeout(), None);
+        now += INTERVAL;
+        assert_eq!(leave.step(now, INTERVAL), LeaveStep::Finished { acks: 1 });
+        assert_eq!(leave.next_timeout(), None);
     }
 }

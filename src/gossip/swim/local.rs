@@ -6,8 +6,8 @@
 //! | an accusation of the current version | a higher incarnation, in the same step |
 //! | an accusation of a later version of this generation | a higher incarnation; but none if records are signed, because then the version is invented |
 //! | a newer record of this generation, or a different record of the current version | a higher incarnation |
-//! | the same, but more than [`INCARNATION_JUMP_MAX`] above the current incarnation, or at the last possible one | [`Action::NeedsGeneration`] |
-//! | a record of a later generation | [`Action::NeedsGeneration`] |
+//! | the same, but more than [`INCARNATION_JUMP_MAX`] above the current incarnation, or at the last possible one | [`SwimAction::NeedsGeneration`] |
+//! | a record of a later generation | [`SwimAction::NeedsGeneration`] |
 //! | an accusation of an older version of this generation | the current record again, because the accuser has missed it |
 //! | anything else that is older | none |
 //!
@@ -18,11 +18,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::context::Context;
-use super::{Action, Member};
-use crate::member::{Generation, Incarnation, MemberId, MemberRecord, Participation};
+use super::context::SwimContext;
+use super::{Member, SwimAction};
+use crate::member::{Generation, Incarnation, Lifecycle, MemberId, MemberRecord};
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::Sabotage;
+use crate::sabotage::FaultSwitch;
 use crate::wire::update::{
     AccusationRef, RecordRef, SIGNATURE_LEN, UpdateRef, encode_record, record_body,
 };
@@ -36,24 +36,24 @@ pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;
 #[derive(Debug)]
 pub(super) struct LocalRecord {
     member: Member,
-    signer: Signer,
+    signer: RecordSigner,
     has_left: bool,
-    /// The highest `above` of any [`Action::NeedsGeneration`] in this generation.
-    generation_asked: Option<Generation>,
+    /// The highest `above` of any [`SwimAction::NeedsGeneration`] in this generation.
+    generation_requested: Option<Generation>,
 }
 
 impl LocalRecord {
     pub(super) fn new(now: Timestamp, record: MemberRecord) -> Self {
-        let signer = Signer::default();
+        let signer = RecordSigner::default();
         Self {
             member: Member::local(now, record, &signer),
             signer,
             has_left: false,
-            generation_asked: None,
+            generation_requested: None,
         }
     }
 
-    pub(super) fn set_signer(&mut self, signer: Signer) {
+    pub(super) fn set_signer(&mut self, signer: RecordSigner) {
         self.signer = signer;
     }
 
@@ -62,20 +62,20 @@ impl LocalRecord {
     pub(super) fn update(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
+        context: &mut SwimContext,
         record: MemberRecord,
     ) -> bool {
-        let held = self.member.version();
-        if record.generation < held.generation {
+        let current = self.member.version();
+        if record.generation < current.generation {
             return false;
         }
-        if record.generation > held.generation {
-            self.generation_asked = None;
+        if record.generation > current.generation {
+            self.generation_requested = None;
             self.issue(now, record);
             return true;
         }
-        let Some(incarnation) = held.incarnation.next() else {
-            self.ask_generation(context, held.generation);
+        let Some(incarnation) = current.incarnation.next() else {
+            self.request_generation(context, current.generation);
             return false;
         };
         self.issue(
@@ -91,7 +91,7 @@ impl LocalRecord {
     /// Issues the `left` record. After that, this node refutes nothing.
     pub(super) fn leave(&mut self, now: Timestamp) {
         let record = MemberRecord {
-            participation: Participation::Left,
+            lifecycle: Lifecycle::Left,
             ..self.member.record().clone()
         };
         self.issue(now, record);
@@ -99,59 +99,59 @@ impl LocalRecord {
     }
 
     /// Answers an update about this node. Returns whether this node has issued a newer record.
-    pub(super) fn answer(
+    pub(super) fn handle_update(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
+        context: &mut SwimContext,
         update: &UpdateRef<'_>,
     ) -> bool {
         match update {
-            UpdateRef::Accusation(accusation) => self.answer_accusation(now, context, accusation),
-            UpdateRef::Record(record) => self.answer_record(now, context, record),
+            UpdateRef::Accusation(accusation) => self.handle_accusation(now, context, accusation),
+            UpdateRef::Record(record) => self.handle_record(now, context, record),
         }
     }
 
     /// Returns whether an update accuses an older version of this node. Then the accuser has missed
     /// the newer record.
     pub(super) fn is_outdated(&self, update: &UpdateRef<'_>) -> bool {
-        let held = self.member.version();
+        let current = self.member.version();
         matches!(update, UpdateRef::Accusation(accusation)
-            if accusation.generation == held.generation && accusation.incarnation < held.incarnation)
+            if accusation.generation == current.generation && accusation.incarnation < current.incarnation)
     }
 
-    fn answer_record(
+    fn handle_record(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
+        context: &mut SwimContext,
         record: &RecordRef<'_>,
     ) -> bool {
-        let held = self.member.version();
+        let current = self.member.version();
         let theirs = record.version();
         let is_ours = *record.encoded == **self.member.encoded();
-        if self.has_left || is_ours || theirs.generation < held.generation {
+        if self.has_left || is_ours || theirs.generation < current.generation {
             return false;
         }
-        if theirs.generation > held.generation {
-            self.ask_generation(context, theirs.generation);
+        if theirs.generation > current.generation {
+            self.request_generation(context, theirs.generation);
             return false;
         }
-        if theirs.incarnation < held.incarnation {
+        if theirs.incarnation < current.incarnation {
             return false;
         }
-        self.outrank(now, context, theirs.incarnation, true)
+        self.bump_incarnation(now, context, theirs.incarnation, true)
     }
 
-    fn answer_accusation(
+    fn handle_accusation(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
+        context: &mut SwimContext,
         accusation: &AccusationRef<'_>,
     ) -> bool {
-        let held = self.member.version();
-        let is_ours = accusation.incarnation == held.incarnation
-            || accusation.incarnation > held.incarnation && !self.signer.is_signing();
-        let stands = accusation.generation == held.generation && is_ours && !self.has_left;
-        stands && self.outrank(now, context, accusation.incarnation, false)
+        let current = self.member.version();
+        let is_ours = accusation.incarnation == current.incarnation
+            || accusation.incarnation > current.incarnation && !self.signer.is_signing();
+        let applies = accusation.generation == current.generation && is_ours && !self.has_left;
+        applies && self.bump_incarnation(now, context, accusation.incarnation, false)
     }
 
     pub(super) const fn member(&self) -> &Member {
@@ -169,28 +169,28 @@ impl LocalRecord {
 
     /// Issues an incarnation above this one. If that is not possible, asks for a new generation,
     /// but only if other members may accept the foreign update. They do if it is a record
-    /// (`spoken`), or an accusation of the version that this node has issued.
-    fn outrank(
+    /// (`is_record`), or an accusation of the version that this node has issued.
+    fn bump_incarnation(
         &mut self,
         now: Timestamp,
-        context: &mut Context,
+        context: &mut SwimContext,
         above: Incarnation,
-        spoken: bool,
+        is_record: bool,
     ) -> bool {
-        let held = self.member.version();
-        let jump = above.get().saturating_sub(held.incarnation.get());
+        let current = self.member.version();
+        let jump = above.get().saturating_sub(current.incarnation.get());
         let next = above.next().filter(|_| jump <= INCARNATION_JUMP_MAX);
         let Some(incarnation) = next else {
-            if spoken || jump == 0 {
-                self.ask_generation(context, held.generation);
+            if is_record || jump == 0 {
+                self.request_generation(context, current.generation);
             }
             return false;
         };
         context.stats.contested += 1;
         #[cfg(feature = "fault-injection")]
-        let incarnation = match context.sabotage {
-            Some(Sabotage::RefutationDropped) => return false,
-            Some(Sabotage::IncarnationNotRaised) => held.incarnation,
+        let incarnation = match context.fault_switch {
+            Some(FaultSwitch::RefutationDropped) => return false,
+            Some(FaultSwitch::IncarnationNotRaised) => current.incarnation,
             _ => incarnation,
         };
         let record = MemberRecord {
@@ -203,10 +203,10 @@ impl LocalRecord {
     }
 
     /// Asks for a generation above this one, unless this node has done so already.
-    fn ask_generation(&mut self, context: &mut Context, above: Generation) {
-        if self.generation_asked < Some(above) {
-            self.generation_asked = Some(above);
-            context.push(Action::NeedsGeneration { above });
+    fn request_generation(&mut self, context: &mut SwimContext, above: Generation) {
+        if self.generation_requested < Some(above) {
+            self.generation_requested = Some(above);
+            context.push(SwimAction::NeedsGeneration { above });
         }
     }
 
@@ -220,11 +220,11 @@ impl LocalRecord {
 /// Signing happens inside of the state machine, because a refutation is sent in the same step in
 /// which the accusation arrives.
 #[derive(Clone, Default)]
-pub struct Signer(Option<Arc<Sign>>);
+pub struct RecordSigner(Option<Arc<SignFn>>);
 
-type Sign = dyn Fn(&[u8]) -> [u8; SIGNATURE_LEN] + Send + Sync;
+type SignFn = dyn Fn(&[u8]) -> [u8; SIGNATURE_LEN] + Send + Sync;
 
-impl Signer {
+impl RecordSigner {
     /// Creates a signer from a function. The function must return the same signature for the same
     /// bytes each time.
     #[must_use]
@@ -247,7 +247,7 @@ impl Signer {
     }
 }
 
-impl fmt::Debug for Signer {
+impl fmt::Debug for RecordSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Signer({})", self.is_signing())
     }

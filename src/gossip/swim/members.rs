@@ -14,8 +14,8 @@ use foldhash::HashMap;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
-use super::Params;
-use super::local::Signer;
+use super::SwimConfig;
+use super::local::RecordSigner;
 use super::memory::{RecordStore, StoredRecord};
 use super::queue::UpdateQueue;
 use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion};
@@ -47,9 +47,9 @@ pub struct Member {
     state: MemberState,
     /// When the member entered this state.
     since: Timestamp,
-    is_reached: bool,
+    is_validated: bool,
     is_udp_unreachable: bool,
-    is_unstable: bool,
+    is_flapping: bool,
 }
 
 impl Member {
@@ -58,14 +58,14 @@ impl Member {
             state: stored.record.version().state,
             stored,
             since: now,
-            is_reached: false,
+            is_validated: false,
             is_udp_unreachable: false,
-            is_unstable: false,
+            is_flapping: false,
         }
     }
 
     /// Creates the local member, and encodes its record.
-    pub(super) fn local(now: Timestamp, record: MemberRecord, signer: &Signer) -> Self {
+    pub(super) fn local(now: Timestamp, record: MemberRecord, signer: &RecordSigner) -> Self {
         let encoded = signer.encode(&record);
         Self::new(now, Arc::new(StoredRecord::new(record, encoded)))
     }
@@ -118,15 +118,15 @@ impl Member {
     /// Returns whether this node itself has reached the member at its address. The proof is an
     /// answer to a ping, or a connection to that address.
     #[must_use]
-    pub fn is_reached(&self) -> bool {
-        self.is_reached
+    pub fn is_validated(&self) -> bool {
+        self.is_validated
     }
 
     /// Returns whether it is marked as unstable, because it has died repeatedly although its
     /// process continues. For its current state, see [`Member::state`].
     #[must_use]
-    pub fn is_unstable(&self) -> bool {
-        self.is_unstable
+    pub fn is_flapping(&self) -> bool {
+        self.is_flapping
     }
 
     /// Returns its [`id_hash`](crate::wire::hash::id_hash).
@@ -136,11 +136,11 @@ impl Member {
     }
 
     /// Returns its term in the view hash.
-    pub(super) fn term(&self) -> u64 {
-        self.stored.term
+    pub(super) fn hash_term(&self) -> u64 {
+        self.stored.hash_term
     }
 
-    fn begin(&mut self, now: Timestamp, state: MemberState) {
+    fn enter_state(&mut self, now: Timestamp, state: MemberState) {
         self.state = state;
         self.since = now;
     }
@@ -158,8 +158,8 @@ pub(super) struct MemberTable {
     store: Option<RecordStore>,
     live_len: usize,
     /// The number of live members that this node has reached.
-    reached_len: usize,
-    live_terms: u64,
+    validated_len: usize,
+    live_hash: u64,
     tombstones: BTreeSet<(Timestamp, MemberIndex)>,
     /// The tombstones that an operator has ordered to forget, each with the earliest time for that.
     forgetting: BTreeMap<MemberIndex, Timestamp>,
@@ -176,13 +176,13 @@ impl MemberTable {
         if self.live_len >= MEMBERS_MAX {
             return None;
         }
-        let member = Member::new(now, self.stored(record, None));
+        let member = Member::new(now, self.store_record(record, None));
         let index = self.free.pop().unwrap_or_else(|| {
             self.rows.push(None);
             MemberIndex(u32::try_from(self.rows.len() - 1).expect("bounded by MEMBERS_MAX"))
         });
         self.live_len += 1;
-        self.live_terms = self.live_terms.wrapping_add(member.term());
+        self.live_hash = self.live_hash.wrapping_add(member.hash_term());
         self.rows[index.row()] = Some(member);
         let (rows, hasher) = (&self.rows, &self.hasher);
         let hash = |index: &MemberIndex| {
@@ -217,26 +217,26 @@ impl MemberTable {
     }
 
     fn set_record(&mut self, now: Timestamp, index: MemberIndex, record: &RecordRef<'_>) {
-        let stored = self.stored(record, Some(&self.member(index).stored));
+        let stored = self.store_record(record, Some(&self.member(index).stored));
         self.change(now, index, |member| {
-            let lives_on =
+            let is_same_generation =
                 member.state().is_live() && member.record().generation == stored.record.generation;
-            let is_deaf = member.is_udp_unreachable() && lives_on;
+            let is_udp_unreachable = member.is_udp_unreachable() && is_same_generation;
             // At a new address, the member must be reached again.
-            let is_reached = member.is_reached() && member.record().addr == stored.record.addr;
+            let is_validated = member.is_validated() && member.record().addr == stored.record.addr;
             let state = stored.record.version().state;
             if state != member.state {
-                member.begin(now, state);
+                member.enter_state(now, state);
             }
-            member.is_udp_unreachable = is_deaf;
-            member.is_reached = is_reached;
+            member.is_udp_unreachable = is_udp_unreachable;
+            member.is_validated = is_validated;
             member.stored = stored;
         });
     }
 
     /// Changes the state of a member.
     pub(super) fn set_state(&mut self, now: Timestamp, index: MemberIndex, state: MemberState) {
-        self.change(now, index, |member| member.begin(now, state));
+        self.change(now, index, |member| member.enter_state(now, state));
     }
 
     /// Records whether datagrams to or from a member get lost. Returns whether that is a change.
@@ -245,15 +245,15 @@ impl MemberTable {
     }
 
     /// Marks a member as unstable, or removes the mark. Returns whether that is a change.
-    pub(super) fn set_unstable(&mut self, index: MemberIndex, unstable: bool) -> bool {
-        self.set_flag(index, unstable, |member| &mut member.is_unstable)
+    pub(super) fn set_flapping(&mut self, index: MemberIndex, flapping: bool) -> bool {
+        self.set_flag(index, flapping, |member| &mut member.is_flapping)
     }
 
     /// Records that this node has reached a member. Returns whether that is news.
-    pub(super) fn set_reached(&mut self, index: MemberIndex) -> bool {
-        let is_news = self.set_flag(index, true, |member| &mut member.is_reached);
-        self.reached_len += usize::from(is_news && self.version(index).state.is_live());
-        is_news
+    pub(super) fn set_validated(&mut self, index: MemberIndex) -> bool {
+        let is_changed = self.set_flag(index, true, |member| &mut member.is_validated);
+        self.validated_len += usize::from(is_changed && self.version(index).state.is_live());
+        is_changed
     }
 
     /// Sets or removes a flag of a member. Returns whether that is a change.
@@ -267,10 +267,10 @@ impl MemberTable {
         member.is_some_and(|member| std::mem::replace(flag(member), is_set) != is_set)
     }
 
-    /// Marks a tombstone to be forgotten. This happens after `from`, when this node has told the
+    /// Marks a tombstone to be forgotten. This happens after `not_before`, when this node has told the
     /// others to forget it too.
-    pub(super) fn forget_once_told(&mut self, index: MemberIndex, from: Timestamp) {
-        self.forgetting.insert(index, from);
+    pub(super) fn schedule_forget(&mut self, index: MemberIndex, not_before: Timestamp) {
+        self.forgetting.insert(index, not_before);
     }
 
     /// Returns whether a tombstone is marked to be forgotten.
@@ -285,21 +285,21 @@ impl MemberTable {
     pub(super) fn forget_next(
         &mut self,
         now: Timestamp,
-        params: &Params,
+        config: &SwimConfig,
         queue: &UpdateQueue,
     ) -> Option<ForgottenMember> {
         let &(died, oldest) = self.tombstones.first()?;
-        let is_free = died + params.id_kept_for() <= now;
-        let is_crowded = self.tombstones.len() > self.tombstones_max() && is_free
+        let is_free = died + config.id_reservation_time() <= now;
+        let is_over_limit = self.tombstones.len() > self.tombstones_max() && is_free
             || self.tombstones.len() > 2 * MEMBERS_MAX;
-        let expired = (died + params.tombstone_ttl <= now || is_crowded).then_some(oldest);
-        let mut ordered = self.forgetting.iter();
+        let expired = (died + config.tombstone_ttl <= now || is_over_limit).then_some(oldest);
+        let mut requested = self.forgetting.iter();
         let index = expired.or_else(|| {
             let is_due = |(index, from): &(&MemberIndex, &Timestamp)| {
                 let is_dead = !self.version(**index).state.is_live();
                 **from <= now && is_dead && !queue.contains(**index)
             };
-            ordered.find(is_due).map(|(index, _)| *index)
+            requested.find(is_due).map(|(index, _)| *index)
         })?;
         Some(ForgottenMember {
             index,
@@ -326,22 +326,22 @@ impl MemberTable {
 
     /// Returns the row of the member with this id.
     pub(super) fn find(&self, id: &str) -> Option<MemberIndex> {
-        let is_it = |index: &MemberIndex| self.member(*index).id().as_str() == id;
+        let is_match = |index: &MemberIndex| self.member(*index).id().as_str() == id;
         let hash = self.hasher.hash_one(id.as_bytes());
-        self.by_id.find(hash, is_it).copied()
+        self.by_id.find(hash, is_match).copied()
     }
 
-    /// Returns the row of the member with this id if `record` has exactly the bytes of its record.
-    pub(super) fn find_held(&self, id: &[u8], record: &[u8]) -> Option<MemberIndex> {
-        let is_it = |index: &MemberIndex| **self.member(*index).encoded() == *record;
-        self.by_id.find(self.hasher.hash_one(id), is_it).copied()
+    /// Returns the row of the member with this id if `intern_record` has exactly the bytes of its record.
+    pub(super) fn find_by_encoding(&self, id: &[u8], record: &[u8]) -> Option<MemberIndex> {
+        let is_match = |index: &MemberIndex| **self.member(*index).encoded() == *record;
+        self.by_id.find(self.hasher.hash_one(id), is_match).copied()
     }
 
     /// Returns the rows by [`Member::id_hash`], to compare views.
     pub(super) fn by_hash(&self) -> HashMap<u64, MemberIndex> {
         let members = self.iter();
         members
-            .map(|(index, held)| (held.id_hash(), index))
+            .map(|(index, member)| (member.id_hash(), index))
             .collect()
     }
 
@@ -358,7 +358,7 @@ impl MemberTable {
     pub(super) fn accusation(
         &self,
         index: MemberIndex,
-        verdict: AccusationKind,
+        kind: AccusationKind,
         accuser: &str,
     ) -> Arc<[u8]> {
         let record = self.member(index).record();
@@ -366,11 +366,11 @@ impl MemberTable {
             id: record.id.as_str(),
             generation: record.generation,
             incarnation: record.incarnation,
-            verdict,
+            kind,
             accuser,
         });
         match &self.store {
-            Some(store) => store.accusation(&encoded),
+            Some(store) => store.intern_accusation(&encoded),
             None => encoded.into(),
         }
     }
@@ -406,13 +406,13 @@ impl MemberTable {
     }
 
     /// Returns the number of live members that this node has reached, without the local one.
-    pub(super) fn reached_len(&self) -> usize {
-        self.reached_len
+    pub(super) fn validated_len(&self) -> usize {
+        self.validated_len
     }
 
     /// Returns the sum of the live members' terms in the view hash, without the local one.
-    pub(super) fn live_terms(&self) -> u64 {
-        self.live_terms
+    pub(super) fn live_hash(&self) -> u64 {
+        self.live_hash
     }
 
     /// Returns when the next tombstone expires.
@@ -432,8 +432,8 @@ impl MemberTable {
             .expect("see MemberTable::member");
         if member.state().is_live() {
             self.live_len -= 1;
-            self.reached_len -= usize::from(member.is_reached());
-            self.live_terms = self.live_terms.wrapping_sub(member.term());
+            self.validated_len -= usize::from(member.is_validated());
+            self.live_hash = self.live_hash.wrapping_sub(member.hash_term());
         } else {
             self.tombstones.remove(&(member.since(), index));
         }
@@ -441,18 +441,22 @@ impl MemberTable {
         let state = member.state();
         if state.is_live() {
             self.live_len += 1;
-            self.reached_len += usize::from(member.is_reached());
-            self.live_terms = self.live_terms.wrapping_add(member.term());
+            self.validated_len += usize::from(member.is_validated());
+            self.live_hash = self.live_hash.wrapping_add(member.hash_term());
         } else {
-            member.begin(now, state);
+            member.enter_state(now, state);
             self.tombstones.insert((now, index));
         }
     }
 
-    fn stored(&self, record: &RecordRef<'_>, former: Option<&StoredRecord>) -> Arc<StoredRecord> {
+    fn store_record(
+        &self,
+        record: &RecordRef<'_>,
+        previous: Option<&StoredRecord>,
+    ) -> Arc<StoredRecord> {
         match &self.store {
-            Some(store) => store.record(record, former),
-            None => Arc::new(StoredRecord::received(record, former)),
+            Some(store) => store.intern_record(record, previous),
+            None => Arc::new(StoredRecord::received(record, previous)),
         }
     }
 }

@@ -12,7 +12,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use crate::member::MemberRecord;
-use crate::wire::hash::{id_hash, view_term};
+use crate::wire::hash::{id_hash, view_hash_term};
 use crate::wire::update::RecordRef;
 
 /// A record, its bytes and its hashes. The fields keep their order in memory, because most updates
@@ -26,7 +26,7 @@ pub(super) struct StoredRecord {
     /// The [`id_hash`] of the member.
     pub(super) id_hash: u64,
     /// Its term in the view hash.
-    pub(super) term: u64,
+    pub(super) hash_term: u64,
 }
 
 impl StoredRecord {
@@ -36,13 +36,13 @@ impl StoredRecord {
     }
 
     /// Creates a stored record from a received one. It shares the memory of the id with the
-    /// `former` record of the same member.
-    pub(super) fn received(record: &RecordRef<'_>, former: Option<&Self>) -> Self {
+    /// `previous` record of the same member.
+    pub(super) fn received(record: &RecordRef<'_>, previous: Option<&Self>) -> Self {
         let encoded = record.encoded.into();
-        match former {
-            Some(former) => {
-                let record = record.to_record_of(former.record.id.clone());
-                Self::with_id_hash(former.id_hash, record, encoded)
+        match previous {
+            Some(previous) => {
+                let record = record.to_record_with_id(previous.record.id.clone());
+                Self::with_id_hash(previous.id_hash, record, encoded)
             }
             None => Self::new(record.to_record(), encoded),
         }
@@ -51,7 +51,7 @@ impl StoredRecord {
     fn with_id_hash(id_hash: u64, record: MemberRecord, encoded: Arc<[u8]>) -> Self {
         Self {
             id_hash,
-            term: view_term(&record),
+            hash_term: view_hash_term(&record),
             record,
             encoded,
         }
@@ -61,10 +61,10 @@ impl StoredRecord {
 /// Stores the records and accusations of all nodes of one process, each only once. Clones refer to
 /// the same store.
 #[derive(Clone, Debug, Default)]
-pub struct RecordStore(Arc<Mutex<Shelf>>);
+pub struct RecordStore(Arc<Mutex<Interner>>);
 
 #[derive(Debug, Default)]
-struct Shelf {
+struct Interner {
     /// The records by their bytes. It is iterated only to remove unused ones, so its order has no
     /// effect on outputs.
     records: HashTable<Arc<StoredRecord>>,
@@ -74,54 +74,55 @@ struct Shelf {
     sweep_at: usize,
 }
 
-/// The smallest value of [`Shelf::sweep_at`] after the first removal.
+/// The smallest value of [`Interner::sweep_at`] after the first removal.
 const SWEEP_MIN: usize = 1_024;
 
 impl RecordStore {
     /// Returns the record with these bytes.
-    pub(super) fn record(
+    pub(super) fn intern_record(
         &self,
         record: &RecordRef<'_>,
-        former: Option<&StoredRecord>,
+        previous: Option<&StoredRecord>,
     ) -> Arc<StoredRecord> {
-        let shelf = &mut *self.shelf();
-        let hash = shelf.hasher.hash_one(record.encoded);
-        let is_it = |held: &Arc<StoredRecord>| *held.encoded == *record.encoded;
-        if let Some(held) = shelf.records.find(hash, is_it) {
+        let interner = &mut *self.lock();
+        let hash = interner.hasher.hash_one(record.encoded);
+        let is_match = |held: &Arc<StoredRecord>| *held.encoded == *record.encoded;
+        if let Some(held) = interner.records.find(hash, is_match) {
             return Arc::clone(held);
         }
-        let stored = Arc::new(StoredRecord::received(record, former));
-        shelf.sweep();
-        let hasher = hash_bytes(&shelf.hasher);
-        let entry = shelf.records.insert_unique(hash, stored, hasher);
+        let stored = Arc::new(StoredRecord::received(record, previous));
+        interner.sweep();
+        let hasher = hash_bytes(&interner.hasher);
+        let entry = interner.records.insert_unique(hash, stored, hasher);
         Arc::clone(entry.get())
     }
 
     /// Returns the accusation with these bytes.
-    pub(super) fn accusation(&self, encoded: &[u8]) -> Arc<[u8]> {
-        let mut shelf = self.shelf();
-        if let Some(held) = shelf.accusations.get(encoded) {
-            return Arc::clone(held);
+    pub(super) fn intern_accusation(&self, encoded: &[u8]) -> Arc<[u8]> {
+        let mut interner = self.lock();
+        if let Some(entry) = interner.accusations.get(encoded) {
+            return Arc::clone(entry);
         }
-        let held: Arc<[u8]> = encoded.into();
-        shelf.sweep();
-        shelf.accusations.insert(Arc::clone(&held));
-        held
+        let entry: Arc<[u8]> = encoded.into();
+        interner.sweep();
+        interner.accusations.insert(Arc::clone(&entry));
+        entry
     }
 
-    fn shelf(&self) -> MutexGuard<'_, Shelf> {
+    fn lock(&self) -> MutexGuard<'_, Interner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Shelf {
+impl Interner {
     /// Removes the records and accusations that no node uses, if there are enough in total.
     fn sweep(&mut self) {
         if self.len() < self.sweep_at {
             return;
         }
-        self.records.retain(|held| Arc::strong_count(held) > 1);
-        self.accusations.retain(|held| Arc::strong_count(held) > 1);
+        self.records.retain(|entry| Arc::strong_count(entry) > 1);
+        self.accusations
+            .retain(|entry| Arc::strong_count(entry) > 1);
         self.sweep_at = SWEEP_MIN.max(2 * self.len());
         self.records
             .shrink_to(self.sweep_at, hash_bytes(&self.hasher));
@@ -134,5 +135,5 @@ impl Shelf {
 }
 
 fn hash_bytes(hasher: &RandomState) -> impl Fn(&Arc<StoredRecord>) -> u64 {
-    |held| hasher.hash_one(&*held.encoded)
+    |entry| hasher.hash_one(&*entry.encoded)
 }

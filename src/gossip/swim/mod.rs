@@ -11,20 +11,20 @@
 //!
 //! | part | files | owns |
 //! |---|---|---|
-//! | `View` | `view` | this node's view of all members; it consists of the next four parts |
+//! | `MembershipView` | `view` | this node's view of all members; it consists of the next four parts |
 //! | `LocalRecord` | `local` | this node's own record, and its refutations |
 //! | `MemberTable` | `members`, `memory` | the other members, including tombstones |
 //! | `Suspicions` | `suspicion` | the accusers of each suspect, and when each suspicion ends |
 //! | `Untrusted` | `untrusted` | members that other nodes trust and this node does not |
 //! | `ProbeOrder` | `order` | the live members that this node has reached, and which one to probe next |
-//! | `Newcomers` | `newcomers` | the live members that it has not reached yet |
-//! | `Probing` | `probing`, `probe`, `relay`, `awareness`, `round_trip` | this node's probes, those for others, and local health |
+//! | `UnvalidatedMembers` | `newcomers` | the live members that it has not reached yet |
+//! | `Prober` | `probing`, `probe`, `relay`, `awareness`, `round_trip` | this node's probes, those for others, and local health |
 //! | `PortChecks` | `ports` | the evidence that the process of a member has ended |
-//! | `RollCall` | `roll_call` | a test of many members at once, which shows whether they are gone or this node is at fault |
+//! | `ProbeBurst` | `roll_call` | a test of many members at once, which shows whether they are gone or this node is at fault |
 //! | `Dissemination` | `dissemination`, `queue` | the updates that wait to be sent |
-//! | `Exchanges` | `exchange` | the schedule of syncs |
-//! | `Farewell` | `farewell` | the goodbye of this node |
-//! | `Context` | `context`, `params`, `output` | settings, randomness, counters, and the actions for the caller |
+//! | `SyncScheduler` | `exchange` | the schedule of syncs |
+//! | `LeaveAnnouncer` | `farewell` | the goodbye of this node |
+//! | `SwimContext` | `context`, `params`, `output` | settings, randomness, counters, and the actions for the caller |
 //!
 //! | handler | file | does |
 //! |---|---|---|
@@ -83,38 +83,38 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use self::context::Context;
+use self::context::SwimContext;
 use self::dissemination::Dissemination;
-use self::exchange::Exchanges;
-use self::farewell::Farewell;
+use self::exchange::SyncScheduler;
+use self::farewell::LeaveAnnouncer;
 use self::members::MemberIndex;
 use self::order::ProbeOrder;
 use crate::member::{Generation, MemberId, MemberRecord};
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::Sabotage;
-use crate::wire::message::{GossipBody, GossipMessage, Proof, Updates};
+use crate::sabotage::FaultSwitch;
+use crate::wire::message::{AckMac, GossipBody, GossipMessage, UpdateIter};
 use crate::wire::update::UpdateRef;
 use phalanx_time::Timestamp;
 
-pub use dissemination::{GOSSIP_DATAGRAMS_MAX, HEARSAY_MAX};
+pub use dissemination::{GOSSIP_DATAGRAMS_MAX, REMOTE_ACCUSATIONS_MAX};
 pub use exchange::SYNCS_MAX;
-pub use farewell::{FAREWELL_ACKS, FAREWELLS_MAX};
-pub use local::{INCARNATION_JUMP_MAX, Signer};
+pub use farewell::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
+pub use local::{INCARNATION_JUMP_MAX, RecordSigner};
 pub use members::{MEMBERS_MAX, Member, TOMBSTONES_EXTRA_MAX};
 pub use memory::RecordStore;
-pub use order::Voice;
+pub use order::KeyGroup;
 pub use output::{
-    Action, BodyError, Event, FallbackOutcome, ForgetError, LinkEnd, PORT_CHECK_TIMEOUT, PortState,
-    Stats, SyncOutcome, Timer,
+    BodyError, Event, FallbackOutcome, ForgetError, LinkEnd, PORT_CHECK_TIMEOUT, PortState,
+    SwimAction, SwimStats, SwimTimer, SyncOutcome,
 };
-pub use params::{DATAGRAM_LEN_MIN, Params, ParamsError};
-pub use probing::Probing;
+pub use params::{DATAGRAM_LEN_MIN, SwimConfig, SwimConfigError};
+pub use probing::Prober;
 pub use queue::{UpdateQueue, transmissions_max};
 pub use relay::RELAYS_MAX;
-pub use round_trip::{PairHealth, ROUND_TRIP_BOUNDS, RoundTrips};
+pub use round_trip::{PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram};
 pub use suspicion::CONFIRMATIONS_MAX;
 pub use untrusted::UNTRUSTED_MAX;
-pub use view::{Difference, View};
+pub use view::{MembershipView, ViewDiff};
 
 /// The largest cluster in which a broadcast goes to all members at once.
 pub const BROADCAST_MEMBERS_MAX: usize = 64;
@@ -128,13 +128,13 @@ pub const BROADCAST_FANOUT: usize = 8;
 /// drain [`Swim::poll`], then wait until [`Swim::next_timeout`].
 #[derive(Debug)]
 pub struct Swim {
-    context: Context,
-    view: View,
+    context: SwimContext,
+    view: MembershipView,
     order: ProbeOrder,
-    probing: Probing,
+    prober: Prober,
     dissemination: Dissemination,
-    exchanges: Exchanges,
-    farewell: Farewell,
+    syncs: SyncScheduler,
+    leave: LeaveAnnouncer,
 }
 
 /// The sender of a body that is being read. It is a known member in its known generation.
@@ -143,23 +143,23 @@ pub struct BodySender(MemberIndex, Generation);
 
 // Set-up.
 impl Swim {
-    /// Creates a node that is alone. `params` must pass [`Params::check`].
+    /// Creates a node that is alone. `config` must pass [`SwimConfig::validate`].
     #[must_use]
-    pub fn new(now: Timestamp, params: Params, local: MemberRecord, seed: u64) -> Self {
-        let mut context = Context::new(params, seed);
-        let (params, rng) = (&context.params, &mut context.rng);
-        let first_sync = params.sync_interval.mul_f64(rng.random_range(0.0..1.0));
-        let first_tick = match params.gossip_at_once {
+    pub fn new(now: Timestamp, config: SwimConfig, local: MemberRecord, seed: u64) -> Self {
+        let mut context = SwimContext::new(config, seed);
+        let (config, rng) = (&context.config, &mut context.rng);
+        let first_sync = config.sync_interval.mul_f64(rng.random_range(0.0..1.0));
+        let first_tick = match config.eager_gossip {
             true => Duration::ZERO,
-            false => params.gossip_interval.mul_f64(rng.random_range(0.0..1.0)),
+            false => config.gossip_interval.mul_f64(rng.random_range(0.0..1.0)),
         };
-        let view = View::new(now, local);
+        let view = MembershipView::new(now, local);
         Self {
             order: ProbeOrder::default(),
-            probing: Probing::new(now, params, seed),
+            prober: Prober::new(now, config, seed),
             dissemination: Dissemination::new(now + first_tick),
-            exchanges: Exchanges::new(now, now + first_sync, view.hash()),
-            farewell: Farewell::default(),
+            syncs: SyncScheduler::new(now, now + first_sync, view.hash()),
+            leave: LeaveAnnouncer::default(),
             view,
             context,
         }
@@ -172,22 +172,22 @@ impl Swim {
 
     /// Sets the signer of this node's own records. Call this before you set the first signed
     /// record.
-    pub fn set_signer(&mut self, signer: Signer) {
+    pub fn set_signer(&mut self, signer: RecordSigner) {
         self.view.local.set_signer(signer);
     }
 
     /// Breaks this node in one way, for tests.
     #[cfg(feature = "fault-injection")]
     #[doc(hidden)]
-    pub fn sabotage(&mut self, sabotage: Sabotage) {
-        self.context.sabotage = Some(sabotage);
+    pub fn inject_fault(&mut self, fault: FaultSwitch) {
+        self.context.fault_switch = Some(fault);
     }
 
     /// Returns whether this node is broken in this way.
     #[cfg(feature = "fault-injection")]
     #[doc(hidden)]
-    pub fn does(&self, sabotage: Sabotage) -> bool {
-        self.context.sabotage == Some(sabotage)
+    pub fn has_fault(&self, fault: FaultSwitch) -> bool {
+        self.context.fault_switch == Some(fault)
     }
 }
 
@@ -199,40 +199,45 @@ impl Swim {
     /// gets worse.
     pub fn handle_late_wake(&mut self, now: Timestamp, late_by: Duration) {
         self.view.suspicions.postpone(late_by);
-        if late_by > self.context.params.effective_probe_interval() / 2 {
-            self.probing.awareness.worsen(1);
+        if late_by > self.context.config.effective_probe_interval() / 2 {
+            self.prober.awareness.worsen(1);
         }
         self.finish(now);
     }
 
     /// Does everything that is due by `now`.
     pub fn handle_timeout(&mut self, now: Timestamp) {
-        self.advance_farewell(now);
+        self.advance_leave(now);
         self.advance_suspicions(now);
-        while let Some(finding) = self.probes(now).advance() {
-            self.follow_finding(now, Some(finding));
+        while let Some(result) = self.probes(now).advance() {
+            self.handle_probe_result(now, Some(result));
         }
         // Gossip comes before the next probe, so that a suspect is the first to hear of the
         // suspicion.
-        let has_listeners = !self.order.is_empty();
-        let is_due = self.dissemination.is_due(now, &self.context, has_listeners);
-        if is_due && self.context.blocking.lets(Timer::Gossip) {
-            let fanout = self.context.params.gossip_fanout.get();
+        let has_peers = !self.order.is_empty();
+        let is_due = self.dissemination.is_due(now, &self.context, has_peers);
+        if is_due && self.context.blocked_timers.try_start(SwimTimer::Gossip) {
+            let fanout = self.context.config.gossip_fanout.get();
             let targets = self.order.sample(&mut self.context.rng, fanout);
             if self.messages().gossip(now, &targets) {
-                let pause = self.context.params.effective_probe_interval();
-                self.exchanges.hasten(now + pause);
+                let delay = self.context.config.effective_probe_interval();
+                self.syncs.reschedule_earlier(now + delay);
             }
         }
         if !self.view.local.has_left() {
-            if self.probing.next_at() <= now && self.context.blocking.lets(Timer::ProbeInterval) {
+            if self.prober.next_at() <= now
+                && self
+                    .context
+                    .blocked_timers
+                    .try_start(SwimTimer::ProbeInterval)
+            {
                 self.probes(now).start();
             }
-            if self.exchanges.due() <= now && self.context.blocking.lets(Timer::Sync) {
-                let drawn = self.order.sample(&mut self.context.rng, 1);
-                let drawn = drawn.first().copied();
-                self.exchanges
-                    .start_scheduled(now, &mut self.context, &self.view, drawn);
+            if self.syncs.due() <= now && self.context.blocked_timers.try_start(SwimTimer::Sync) {
+                let peer = self.order.sample(&mut self.context.rng, 1);
+                let peer = peer.first().copied();
+                self.syncs
+                    .start_scheduled(now, &mut self.context, &self.view, peer);
             }
         }
         self.finish(now);
@@ -241,8 +246,8 @@ impl Swim {
     /// Reports that sends block from now on, or that they no longer do. Timers go on meanwhile.
     /// This is the anomaly in Lifeguard's experiments, and only simulations use it.
     pub fn handle_blocked(&mut self, now: Timestamp, blocked: bool) {
-        if self.context.blocking.set(blocked) && !blocked {
-            self.probing.probes.resume();
+        if self.context.blocked_timers.set(blocked) && !blocked {
+            self.prober.probes.resume();
         }
         self.finish(now);
     }
@@ -266,7 +271,7 @@ impl Swim {
         let from = self.open_body(from, from_generation)?;
         let mut outcome = Ok(());
         let mut updates = body.updates();
-        while let Some(update) = self.next_news(&mut updates) {
+        while let Some(update) = self.next_new_update(&mut updates) {
             match update {
                 Ok(update) => self.handle_update(now, &update),
                 Err(error) => outcome = Err(error),
@@ -276,7 +281,7 @@ impl Swim {
         outcome
     }
 
-    /// Begins a body whose records the caller checks one by one. Call [`Swim::next_news`] for each
+    /// Begins a body whose records the caller checks one by one. Call [`Swim::next_new_update`] for each
     /// update, [`Swim::handle_update`] for each one that you trust, and [`Swim::close_body`] at the
     /// end. Call nothing else in between.
     ///
@@ -288,15 +293,15 @@ impl Swim {
         from: &str,
         from_generation: Generation,
     ) -> Result<BodySender, BodyError> {
-        let is_believed = self.view.untrusted.version(from).is_none();
-        let Some(index) = self.view.members.find(from).filter(|_| is_believed) else {
+        let is_trusted = self.view.untrusted.version(from).is_none();
+        let Some(index) = self.view.members.find(from).filter(|_| is_trusted) else {
             self.context.stats.bodies_unknown += 1;
             return Err(BodyError::UnknownSender);
         };
-        let (got, held) = (from_generation, self.view.members.version(index).generation);
-        if got != held {
+        let (got, expected) = (from_generation, self.view.members.version(index).generation);
+        if got != expected {
             self.context.stats.bodies_unknown += 1;
-            return Err(BodyError::OtherLife { got, held });
+            return Err(BodyError::GenerationMismatch { got, expected });
         }
         Ok(BodySender(index, got))
     }
@@ -307,14 +312,14 @@ impl Swim {
     /// # Errors
     ///
     /// [`BodyError::Malformed`] if an update cannot be read. No further updates follow.
-    pub fn next_news<'a>(
+    pub fn next_new_update<'a>(
         &mut self,
-        updates: &mut Updates<'a>,
+        updates: &mut UpdateIter<'a>,
     ) -> Option<Result<UpdateRef<'a>, BodyError>> {
-        let counts_from = self.context.params.heard_counts_from.max(1);
+        let counts_from = self.context.config.count_received_queue_min.max(1);
         loop {
             let is_long = self.dissemination.queue.len() >= counts_from;
-            let known = match self.view.skip_held(updates) {
+            let known = match self.view.skip_known_record(updates) {
                 Some(_) if !is_long => None,
                 Some(index) => Some((index, self.view.members.member(index).record().version())),
                 None => {
@@ -325,7 +330,7 @@ impl Swim {
                             return Some(Err(BodyError::Malformed(error)));
                         }
                     };
-                    let index = self.view.members.find(update.about());
+                    let index = self.view.members.find(update.member_id());
                     if !self.view.is_known(&update, index) {
                         return Some(Ok(update));
                     }
@@ -335,9 +340,9 @@ impl Swim {
             self.context.stats.updates_received += 1;
             if let Some((index, version)) = known
                 && is_long
-                && self.view.is_held_exactly(index, version)
+                && self.view.is_current_version(index, version)
             {
-                self.dissemination.queue.count_heard(index);
+                self.dissemination.queue.count_received(index);
             }
         }
     }
@@ -345,26 +350,25 @@ impl Swim {
     /// Applies one update that the caller trusts.
     pub fn handle_update(&mut self, now: Timestamp, update: &UpdateRef<'_>) {
         self.context.stats.updates_received += 1;
-        let is_news = self.apply(now, update);
-        self.context.stats.updates_news += u64::from(is_news);
+        let is_new = self.apply(now, update);
+        self.context.stats.updates_new += u64::from(is_new);
     }
 
     /// Takes the message of a body, which ends the body. If a third member has asked for the ping
-    /// that this message is or answers, `proof` is passed on to that member.
+    /// that this message is or answers, `mac` is passed on to that member.
     pub fn close_body(
         &mut self,
         now: Timestamp,
         from: BodySender,
         message: &GossipMessage<'_>,
-        proof: Option<Proof>,
+        mac: Option<AckMac>,
     ) {
         let BodySender(from, from_generation) = from;
         let is_live = self.view.members.version(from).state.is_live();
         let own_generation = self.view.local.member().record().generation;
         match *message {
             GossipMessage::Ping { probe, .. } => {
-                self.messages()
-                    .acknowledge(from, from_generation, probe, proof);
+                self.messages().send_ack(from, from_generation, probe, mac);
                 self.probes(now).ping_back(from);
             }
             GossipMessage::Ack {
@@ -373,29 +377,29 @@ impl Swim {
                 view,
                 ..
             } if generation == own_generation => {
-                if self.probes(now).handle_ack(probe, from, proof) {
+                if self.probes(now).handle_ack(probe, from, mac) {
                     self.updates(now).set_udp_unreachable(from, false);
                 }
-                if self.probing.newcomers.is_proof(probe, from) {
-                    self.updates(now).set_reached(from);
-                    self.probes(now).seat(from);
+                if self.prober.unvalidated.validates(probe, from) {
+                    self.updates(now).set_validated(from);
+                    self.probes(now).enroll(from);
                 }
-                if let Some(acks) = self.farewell.handle_ack(probe, from) {
-                    self.context.push(Action::LeaveFinished { acks });
+                if let Some(acks) = self.leave.handle_ack(probe, from) {
+                    self.context.push(SwimAction::LeaveFinished { acks });
                 }
-                self.exchanges
+                self.syncs
                     .compare_hash(now, &mut self.context, &self.view, from, view);
             }
             // If a dead member sends something, this node tells it that it is dead, so that it can
             // refute. Gossip gets no answer at once, because two members that see each other as
             // dead would answer each other without end.
-            GossipMessage::Gossip if !is_live => self.messages().tell_soon(from),
+            GossipMessage::Gossip if !is_live => self.messages().notify_on_next_tick(from),
             GossipMessage::Nack { .. } | GossipMessage::PingReq { .. } if !is_live => {
                 self.messages().send(from, &GossipMessage::Gossip);
             }
             GossipMessage::Nack { probe, generation } if generation == own_generation => {
-                self.probing.note_answer(now);
-                self.probing.probes.handle_nack(probe, from);
+                self.prober.record_response(now);
+                self.prober.probes.handle_nack(probe, from);
             }
             GossipMessage::PingReq { probe, target } => {
                 self.probes(now)
@@ -413,24 +417,24 @@ impl Swim {
         let Ok(BodySender(from, _)) = self.open_body(from, from_generation) else {
             return;
         };
-        self.messages().tell_by_frame(from);
+        self.messages().notify_by_frame(from);
         self.finish(now);
     }
 
-    /// Takes the result of [`Action::Fallback`], a probe over a connection.
+    /// Takes the result of [`SwimAction::FallbackProbe`], a probe over a connection.
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackOutcome) {
-        let target = self.probing.probes.handle_fallback(probe, outcome);
-        if let (Some(target), FallbackOutcome::Answered { view }) = (target, outcome) {
-            self.exchanges
+        let target = self.prober.probes.handle_fallback(probe, outcome);
+        if let (Some(target), FallbackOutcome::Acked { view }) = (target, outcome) {
+            self.syncs
                 .compare_hash(now, &mut self.context, &self.view, target, view);
         }
         self.finish(now);
     }
 
-    /// Takes the result of [`Action::PushPull`], a sync.
+    /// Takes the result of [`SwimAction::StartSync`], a sync.
     pub fn handle_sync_end(&mut self, now: Timestamp, with: &MemberId, outcome: SyncOutcome) {
         if let Some(index) = self.view.members.find(with.as_str()) {
-            self.exchanges.end(index, outcome == SyncOutcome::Done);
+            self.syncs.end(index, outcome == SyncOutcome::Done);
         }
         self.finish(now);
     }
@@ -439,47 +443,47 @@ impl Swim {
 // Output and views.
 impl Swim {
     /// Returns the next action, or `None` if there is none.
-    pub fn poll(&mut self) -> Option<Action> {
+    pub fn poll(&mut self) -> Option<SwimAction> {
         let has_updates = !self.dissemination.queue.is_empty();
         self.context.next_action(has_updates)
     }
 
     /// Returns whether no action is left.
     #[must_use]
-    pub fn is_settled(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         !self.context.has_actions()
     }
 
     /// Returns when [`Swim::handle_timeout`] is due, and the reason. A node that is alone and has
     /// no tombstones needs no timeout.
     #[must_use]
-    pub fn next_timeout(&self) -> Option<(Timestamp, Timer)> {
-        let has_listeners = !self.order.is_empty();
-        let is_active = has_listeners && !self.view.local.has_left();
-        let gossip = self.dissemination.next_timeout(has_listeners);
+    pub fn next_timeout(&self) -> Option<(Timestamp, SwimTimer)> {
+        let has_peers = !self.order.is_empty();
+        let is_active = has_peers && !self.view.local.has_left();
+        let gossip = self.dissemination.next_timeout(has_peers);
         let timers = [
-            (gossip, Timer::Gossip),
-            (self.farewell.next_timeout(), Timer::Leave),
-            (self.probing.next_timeout(), Timer::Probe),
+            (gossip, SwimTimer::Gossip),
+            (self.leave.next_timeout(), SwimTimer::Leave),
+            (self.prober.next_timeout(), SwimTimer::Probe),
             (
-                is_active.then_some(self.probing.next_at()),
-                Timer::ProbeInterval,
+                is_active.then_some(self.prober.next_at()),
+                SwimTimer::ProbeInterval,
             ),
-            (self.probing.relays.next_timeout(), Timer::Relay),
-            (self.view.suspicions.next_timeout(), Timer::Suspicion),
-            (is_active.then_some(self.exchanges.due()), Timer::Sync),
+            (self.prober.relays.next_timeout(), SwimTimer::Relay),
+            (self.view.suspicions.next_timeout(), SwimTimer::Suspicion),
+            (is_active.then_some(self.syncs.due()), SwimTimer::Sync),
             (
                 self.view
                     .members
-                    .next_timeout(self.context.params.tombstone_ttl),
-                Timer::Tombstone,
+                    .next_timeout(self.context.config.tombstone_ttl),
+                SwimTimer::Tombstone,
             ),
         ];
         // References, because copies of the pairs would cost more than the rest.
         let due = timers
             .iter()
             .filter_map(|(at, timer)| Some(((*at)?, timer)));
-        let due = due.filter(|(_, timer)| !self.context.blocking.stops(**timer));
+        let due = due.filter(|(_, timer)| !self.context.blocked_timers.is_stopped(**timer));
         due.min().map(|(at, timer)| (at, *timer))
     }
 
@@ -498,16 +502,16 @@ impl Swim {
 
     /// Returns the voice of a member: see [`Swim::set_key`].
     #[must_use]
-    pub fn voice(&self, id: &str) -> Option<Voice> {
-        Some(self.order.voice(self.view.members.find(id)?))
+    pub fn key_group(&self, id: &str) -> Option<KeyGroup> {
+        Some(self.order.key_group(self.view.members.find(id)?))
     }
 
     /// Returns up to `count` different live members at random, from those that this node has
     /// reached. Two of them share a voice only if there are fewer voices than `count`.
-    pub fn draw(&mut self, count: usize) -> Vec<MemberId> {
-        let drawn = self.order.sample(&mut self.context.rng, count);
+    pub fn sample(&mut self, count: usize) -> Vec<MemberId> {
+        let sampled = self.order.sample(&mut self.context.rng, count);
         let id = |index| self.view.members.member(index).id().clone();
-        drawn.into_iter().map(id).collect()
+        sampled.into_iter().map(id).collect()
     }
 
     /// Returns all other members, including tombstones. The order is the same in each run with the
@@ -518,14 +522,14 @@ impl Swim {
 
     /// Returns this node's view of the cluster.
     #[must_use]
-    pub const fn view(&self) -> &View {
+    pub const fn view(&self) -> &MembershipView {
         &self.view
     }
 
     /// Returns the state of the probes and the local health.
     #[must_use]
-    pub const fn probing(&self) -> &Probing {
-        &self.probing
+    pub const fn prober(&self) -> &Prober {
+        &self.prober
     }
 
     /// Returns the updates that wait to be sent.
@@ -536,7 +540,7 @@ impl Swim {
 
     /// Returns the counters since the start.
     #[must_use]
-    pub const fn stats(&self) -> &Stats {
+    pub const fn stats(&self) -> &SwimStats {
         &self.context.stats
     }
 }

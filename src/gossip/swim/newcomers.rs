@@ -1,4 +1,4 @@
-//! [`Newcomers`] has the live members that this node has not reached yet, and decides when to ping
+//! [`UnvalidatedMembers`] has the live members that this node has not reached yet, and decides when to ping
 //! them.
 //!
 //! Each holder of a certificate can invent members, and give them the addresses of others. For this
@@ -27,7 +27,7 @@ use std::net::SocketAddr;
 
 use foldhash::HashMap;
 
-use super::Params;
+use super::SwimConfig;
 use super::members::MemberIndex;
 use super::probing::ProbeHandler;
 use phalanx_time::Timestamp;
@@ -41,9 +41,9 @@ const DOUBLINGS_MAX: u32 = 6;
 
 /// Live members that this node has not reached.
 #[derive(Debug, Default)]
-pub(super) struct Newcomers {
+pub(super) struct UnvalidatedMembers {
     /// It is never iterated.
-    waiting: HashMap<MemberIndex, Newcomer>,
+    waiting: HashMap<MemberIndex, UnvalidatedMember>,
     /// The next step of each member.
     due: BTreeSet<(Timestamp, MemberIndex)>,
     /// The earliest time for another first probe.
@@ -51,11 +51,11 @@ pub(super) struct Newcomers {
 }
 
 #[derive(Debug)]
-struct Newcomer {
+struct UnvalidatedMember {
     /// The address of the member. A proof is valid for one address only.
     addr: SocketAddr,
     /// The challenge of all pings to it. The first ping sets it.
-    challenge: Option<Challenge>,
+    challenge: Option<AddressChallenge>,
     steps: u32,
     next_at: Timestamp,
     pinged_at: Option<Timestamp>,
@@ -63,23 +63,23 @@ struct Newcomer {
 
 /// The numbers of the pings that validate an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Challenge {
+struct AddressChallenge {
     /// The number in the pings. It is sent only to that address, and never to a relay.
-    secret: u64,
+    nonce: u64,
     /// The position of the first ping among this node's probe numbers.
     sequence: u64,
 }
 
 /// The next step to reach a newcomer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Approach {
+pub(super) enum ValidationStep {
     /// Ping it.
     Ping,
     /// Probe it like any other member.
     Probe,
 }
 
-impl Newcomers {
+impl UnvalidatedMembers {
     /// Starts to ping a member at this time, unless this node does so already at the same address.
     pub(super) fn insert(&mut self, at: Timestamp, index: MemberIndex, addr: SocketAddr) {
         let held = self.waiting.get(&index);
@@ -87,7 +87,7 @@ impl Newcomers {
             return;
         }
         self.remove(index);
-        let newcomer = Newcomer {
+        let entry = UnvalidatedMember {
             addr,
             challenge: None,
             steps: 0,
@@ -95,13 +95,13 @@ impl Newcomers {
             pinged_at: None,
         };
         self.due.insert((at, index));
-        self.waiting.insert(index, newcomer);
+        self.waiting.insert(index, entry);
     }
 
     /// Removes a member that was reached or is no longer live.
     pub(super) fn remove(&mut self, index: MemberIndex) {
-        if let Some(newcomer) = self.waiting.remove(&index) {
-            self.due.remove(&(newcomer.next_at, index));
+        if let Some(entry) = self.waiting.remove(&index) {
+            self.due.remove(&(entry.next_at, index));
             if self.due.is_empty() {
                 // This frees the memory that many newcomers took.
                 self.waiting = HashMap::default();
@@ -110,68 +110,68 @@ impl Newcomers {
     }
 
     /// Returns whether an answer proves that a member is at its address.
-    pub(super) fn is_proof(&self, number: u64, from: MemberIndex) -> bool {
-        self.sequence_of(number, from).is_some()
+    pub(super) fn validates(&self, nonce: u64, from: MemberIndex) -> bool {
+        self.sequence_of(nonce, from).is_some()
     }
 
-    /// Returns the position of a ping among this node's probe numbers, if `number` is the secret of
+    /// Returns the position of a ping among this node's probe numbers, if `nonce` is the secret of
     /// the pings to this member.
-    pub(super) fn sequence_of(&self, number: u64, from: MemberIndex) -> Option<u64> {
+    pub(super) fn sequence_of(&self, nonce: u64, from: MemberIndex) -> Option<u64> {
         let challenge = self.waiting.get(&from)?.challenge?;
-        (challenge.secret == number).then_some(challenge.sequence)
+        (challenge.nonce == nonce).then_some(challenge.sequence)
     }
 
     /// Returns whether to ping back a member that has pinged this node. That is the case if the
     /// member is not reached yet and was not pinged within the last probe time-out.
-    pub(super) fn ping_back(
+    pub(super) fn should_ping_back(
         &mut self,
         now: Timestamp,
-        params: &Params,
+        config: &SwimConfig,
         index: MemberIndex,
     ) -> bool {
-        let Some(held) = self.waiting.get_mut(&index) else {
+        let Some(entry) = self.waiting.get_mut(&index) else {
             return false;
         };
-        let is_late = |pinged_at: Timestamp| now >= pinged_at + params.probe_timeout;
-        let is_due = held.pinged_at.is_none_or(is_late);
+        let is_late = |pinged_at: Timestamp| now >= pinged_at + config.probe_timeout;
+        let is_due = entry.pinged_at.is_none_or(is_late);
         if is_due {
-            held.pinged_at = Some(now);
+            entry.pinged_at = Some(now);
         }
         is_due
     }
 
     /// Returns the number for pings to a member. Before the first ping, it takes `next` as the
     /// challenge.
-    fn number(&mut self, index: MemberIndex, next: Challenge) -> Option<u64> {
-        let newcomer = self.waiting.get_mut(&index)?;
-        Some(newcomer.challenge.get_or_insert(next).secret)
+    fn nonce(&mut self, index: MemberIndex, next: AddressChallenge) -> Option<u64> {
+        let entry = self.waiting.get_mut(&index)?;
+        Some(entry.challenge.get_or_insert(next).nonce)
     }
 
     /// Takes the next step that is due by `now`.
     pub(super) fn step(
         &mut self,
         now: Timestamp,
-        params: &Params,
-    ) -> Option<(MemberIndex, Approach)> {
+        config: &SwimConfig,
+    ) -> Option<(MemberIndex, ValidationStep)> {
         let &(at, index) = self.due.first().filter(|(at, _)| *at <= now)?;
-        let interval = params.effective_probe_interval();
-        let held = self.waiting.get_mut(&index)?;
-        held.steps += 1;
-        held.next_at = match held.steps {
-            1 => now + params.probe_timeout,
+        let interval = config.effective_probe_interval();
+        let entry = self.waiting.get_mut(&index)?;
+        entry.steps += 1;
+        entry.next_at = match entry.steps {
+            1 => now + config.probe_timeout,
             steps => now + interval * (1 << (steps - 2).min(DOUBLINGS_MAX)),
         };
-        if held.steps == PINGS {
-            held.next_at = held.next_at.max(self.probes_from);
-            self.probes_from = held.next_at + interval / PROBES_MAX;
+        if entry.steps == PINGS {
+            entry.next_at = entry.next_at.max(self.probes_from);
+            self.probes_from = entry.next_at + interval / PROBES_MAX;
         }
         self.due.remove(&(at, index));
-        self.due.insert((held.next_at, index));
-        if held.steps > PINGS {
-            return Some((index, Approach::Probe));
+        self.due.insert((entry.next_at, index));
+        if entry.steps > PINGS {
+            return Some((index, ValidationStep::Probe));
         }
-        held.pinged_at = Some(now);
-        Some((index, Approach::Ping))
+        entry.pinged_at = Some(now);
+        Some((index, ValidationStep::Ping))
     }
 
     /// Returns the members in the order of their rows.
@@ -182,7 +182,7 @@ impl Newcomers {
 
     /// Returns the member that this node has tried to reach most often. It is removed if another
     /// member needs its place.
-    pub(super) fn least_likely(&self) -> Option<MemberIndex> {
+    pub(super) fn eviction_candidate(&self) -> Option<MemberIndex> {
         let waiting = self.due.iter().map(|(_, index)| *index);
         waiting.max_by_key(|index| (self.waiting[index].steps, *index))
     }
@@ -196,56 +196,61 @@ impl Newcomers {
 impl ProbeHandler<'_> {
     /// Updates the place of a member after a change. A reached member goes into the order of
     /// probes, and another live member goes among the newcomers.
-    pub(super) fn seat(&mut self, index: MemberIndex) {
+    pub(super) fn enroll(&mut self, index: MemberIndex) {
         let (now, view) = (self.now, self.sender.view);
         let member = view.members.member(index);
-        if member.is_reached() || !member.state().is_live() {
-            self.probing.newcomers.remove(index);
+        if member.is_validated() || !member.state().is_live() {
+            self.prober.unvalidated.remove(index);
         }
         if !member.state().is_live() {
             return;
         }
-        if member.is_reached() {
+        if member.is_validated() {
             if self.order.is_empty() {
-                self.probing.schedule_first(now, self.sender.context);
+                self.prober.schedule_first(now, self.sender.context);
             }
             self.order.insert(&mut self.sender.context.rng, index);
         } else if !view.local.has_left() {
             // If this node has reached no member, it is joining, and the others do not know it yet.
             // So it waits until they have heard of it and ping it.
             let at = match self.order.is_empty() {
-                true => now + self.sender.context.params.effective_probe_interval(),
+                true => now + self.sender.context.config.effective_probe_interval(),
                 false => now,
             };
             let addr = member.record().addr;
-            self.probing.newcomers.insert(at, index, addr);
+            self.prober.unvalidated.insert(at, index, addr);
         }
     }
 
     /// Takes all steps that are due to reach newcomers.
-    pub(super) fn advance_newcomers(&mut self) {
+    pub(super) fn advance_validation(&mut self) {
         let now = self.now;
-        while let params = &self.sender.context.params
-            && let Some((index, approach)) = self.probing.newcomers.step(now, params)
+        while let config = &self.sender.context.config
+            && let Some((index, step)) = self.prober.unvalidated.step(now, config)
         {
-            match approach {
-                Approach::Ping => self.ping_newcomer(index),
-                Approach::Probe => self.probe_silent(index, false),
+            match step {
+                ValidationStep::Ping => self.send_validation_ping(index),
+                ValidationStep::Probe => self.probe_out_of_turn(index, false),
             }
         }
     }
 
     /// Pings back a member that has pinged this node, if this node has not reached it yet.
     pub(super) fn ping_back(&mut self, from: MemberIndex) {
-        let params = &self.sender.context.params;
-        let is_reached = self.sender.view.members.member(from).is_reached();
-        if !is_reached && self.probing.newcomers.ping_back(self.now, params, from) {
-            self.ping_newcomer(from);
+        let config = &self.sender.context.config;
+        let is_validated = self.sender.view.members.member(from).is_validated();
+        if !is_validated
+            && self
+                .prober
+                .unvalidated
+                .should_ping_back(self.now, config, from)
+        {
+            self.send_validation_ping(from);
         }
     }
 
-    fn ping_newcomer(&mut self, index: MemberIndex) {
-        let sequence = self.probing.next_number();
+    fn send_validation_ping(&mut self, index: MemberIndex) {
+        let sequence = self.prober.next_seq();
         let view = self.sender.view;
         if !(view.local.member().record().udp && view.members.member(index).record().udp) {
             // This ping goes over a connection, which the member may have opened from anywhere. So
@@ -253,9 +258,9 @@ impl ProbeHandler<'_> {
             self.sender.ping(index, sequence);
             return;
         }
-        let secret = self.probing.challenge_numbers.next();
-        let challenge = Challenge { secret, sequence };
-        if let Some(number) = self.probing.newcomers.number(index, challenge) {
+        let nonce = self.prober.challenge_nonces.next();
+        let challenge = AddressChallenge { nonce, sequence };
+        if let Some(number) = self.prober.unvalidated.nonce(index, challenge) {
             self.sender.ping(index, number);
         }
     }
@@ -271,77 +276,74 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], port))
     }
 
-    fn challenge(secret: u64) -> Challenge {
-        Challenge {
-            secret,
-            sequence: 1,
-        }
+    fn challenge(nonce: u64) -> AddressChallenge {
+        AddressChallenge { nonce, sequence: 1 }
     }
 
-    fn waiting() -> Newcomers {
-        let mut newcomers = Newcomers::default();
-        newcomers.insert(Timestamp::ZERO, MEMBER, addr(1));
-        newcomers
+    fn waiting() -> UnvalidatedMembers {
+        let mut unvalidated = UnvalidatedMembers::default();
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(1));
+        unvalidated
     }
 
     #[test]
-    fn pings_precede_probes_that_become_rare() {
-        let (mut newcomers, params) = (waiting(), Params::lan());
+    fn validation_pings_then_probes_with_backoff() {
+        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
         let mut steps = Vec::new();
         for _ in 0..8 {
-            let now = newcomers.next_timeout().unwrap();
-            let (_, approach) = newcomers.step(now, &params).unwrap();
-            steps.push((now.as_millis(), approach));
+            let now = unvalidated.next_timeout().unwrap();
+            let (_, step) = unvalidated.step(now, &config).unwrap();
+            steps.push((now.as_millis(), step));
         }
-        let pings = [0, 100, 1_100, 3_100].map(|at| (at, Approach::Ping));
+        let pings = [0, 100, 1_100, 3_100].map(|at| (at, ValidationStep::Ping));
         assert_eq!(steps[..4], pings);
-        let probes = [7_100, 15_100, 31_100, 63_100].map(|at| (at, Approach::Probe));
+        let probes = [7_100, 15_100, 31_100, 63_100].map(|at| (at, ValidationStep::Probe));
         assert_eq!(steps[4..], probes);
-        newcomers.remove(MEMBER);
-        assert_eq!(newcomers.next_timeout(), None);
+        unvalidated.remove(MEMBER);
+        assert_eq!(unvalidated.next_timeout(), None);
     }
 
     #[test]
-    fn an_answer_proves_one_address_only() {
-        let mut newcomers = waiting();
-        assert!(!newcomers.is_proof(7, MEMBER), "nobody has asked");
-        assert_eq!(newcomers.number(MEMBER, challenge(7)), Some(7));
-        assert!(newcomers.is_proof(7, MEMBER));
-        assert!(!newcomers.is_proof(8, MEMBER) && !newcomers.is_proof(7, MemberIndex(2)));
-        newcomers.insert(Timestamp::ZERO, MEMBER, addr(1));
+    fn ack_validates_only_the_pinged_address() {
+        let mut unvalidated = waiting();
+        assert!(!unvalidated.validates(7, MEMBER), "nobody has asked");
+        assert_eq!(unvalidated.nonce(MEMBER, challenge(7)), Some(7));
+        assert!(unvalidated.validates(7, MEMBER));
+        assert!(!unvalidated.validates(8, MEMBER) && !unvalidated.validates(7, MemberIndex(2)));
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(1));
         assert_eq!(
-            newcomers.number(MEMBER, challenge(8)),
+            unvalidated.nonce(MEMBER, challenge(8)),
             Some(7),
             "the same address"
         );
-        newcomers.insert(Timestamp::ZERO, MEMBER, addr(2));
-        assert!(!newcomers.is_proof(7, MEMBER));
-        assert_eq!(newcomers.number(MEMBER, challenge(9)), Some(9));
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(2));
+        assert!(!unvalidated.validates(7, MEMBER));
+        assert_eq!(unvalidated.nonce(MEMBER, challenge(9)), Some(9));
     }
 
     #[test]
-    fn a_member_is_pinged_back_unless_it_was_pinged_just_now() {
-        let (mut newcomers, params) = (waiting(), Params::lan());
+    fn ping_back_is_rate_limited() {
+        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
         let millis = Timestamp::from_millis;
-        assert!(newcomers.ping_back(millis(5), &params, MEMBER));
-        assert!(!newcomers.ping_back(millis(6), &params, MEMBER));
-        assert!(newcomers.ping_back(millis(105), &params, MEMBER));
-        assert!(!newcomers.ping_back(millis(105), &params, MemberIndex(2)));
+        assert!(unvalidated.should_ping_back(millis(5), &config, MEMBER));
+        assert!(!unvalidated.should_ping_back(millis(6), &config, MEMBER));
+        assert!(unvalidated.should_ping_back(millis(105), &config, MEMBER));
+        assert!(!unvalidated.should_ping_back(millis(105), &config, MemberIndex(2)));
     }
 
     #[test]
-    fn many_silent_members_are_probed_one_after_the_other() {
-        let (mut newcomers, params) = (Newcomers::default(), Params::lan());
+    fn probes_of_unvalidated_members_are_paced() {
+        let (mut unvalidated, config) = (UnvalidatedMembers::default(), SwimConfig::lan());
         for row in 0..50 {
-            newcomers.insert(Timestamp::ZERO, MemberIndex(row), addr(1));
+            unvalidated.insert(Timestamp::ZERO, MemberIndex(row), addr(1));
         }
         let mut probes = 0;
-        while let Some(at) = newcomers
+        while let Some(at) = unvalidated
             .next_timeout()
             .filter(|at| at.as_millis() <= 8_000)
         {
-            let (_, approach) = newcomers.step(at, &params).unwrap();
-            probes += u32::from(approach == Approach::Probe);
+            let (_, step) = unvalidated.step(at, &config).unwrap();
+            probes += u32::from(step == ValidationStep::Probe);
         }
         assert_eq!(probes, PROBES_MAX);
     }

@@ -37,25 +37,25 @@ use super::members::MemberIndex;
 use super::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX};
 
 /// The most members that can wait for a probe out of turn. Further ones wait for their turn.
-pub(super) const URGENT_MAX: usize = 64;
+pub(super) const PRIORITY_PROBES_MAX: usize = 64;
 
 /// The place of a member that is not in the list.
-const NOWHERE: u32 = u32::MAX;
+const UNLISTED: u32 = u32::MAX;
 /// The place of a member that was probed in this round and then removed.
-const PROBED: u32 = NOWHERE - 1;
+const PROBED: u32 = UNLISTED - 1;
 /// The place of a member that waits, because another one with the same voice has the place in the
 /// list.
 const WAITING: u32 = PROBED - 1;
 
 /// The SHA-256 of a certificate's public key.
-type Key = [u8; 32];
+type PublicKeyHash = [u8; 32];
 
 /// The members that count as one in random choices and limits. See the documentation of this
 /// module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Voice {
+pub enum KeyGroup {
     /// All members with this key. It is not this node's own key.
-    Key(Key),
+    Key(PublicKeyHash),
     /// One member, by its row.
     Member(u32),
 }
@@ -66,14 +66,14 @@ pub(super) struct ProbeOrder {
     round: Vec<MemberIndex>,
     probed: usize,
     /// The place of each member in `round`, by row, or one of the constants above.
-    places: Vec<u32>,
-    urgent: VecDeque<MemberIndex>,
+    slots: Vec<u32>,
+    priority: VecDeque<MemberIndex>,
     /// True if the last probe was out of turn.
     was_extra: bool,
     /// The keys of the members whose key is not this node's own.
-    keys: BTreeMap<MemberIndex, Key>,
+    keys: BTreeMap<MemberIndex, PublicKeyHash>,
     /// The members that share each key. The first one has the place in `round`.
-    sharing: BTreeMap<Key, VecDeque<MemberIndex>>,
+    groups: BTreeMap<PublicKeyHash, VecDeque<MemberIndex>>,
 }
 
 impl ProbeOrder {
@@ -81,23 +81,23 @@ impl ProbeOrder {
     /// already, it waits for the next round.
     pub(super) fn insert(&mut self, rng: &mut Pcg64, index: MemberIndex) {
         let row = index.0 as usize;
-        if self.places.len() <= row {
-            self.places.resize(row + 1, NOWHERE);
+        if self.slots.len() <= row {
+            self.slots.resize(row + 1, UNLISTED);
         }
         if self.is_listed(index) {
             return;
         }
         if let Some(key) = self.keys.get(&index) {
-            let sharing = self.sharing.entry(*key).or_default();
+            let sharing = self.groups.entry(*key).or_default();
             sharing.push_back(index);
             if sharing.len() > 1 {
-                self.places[row] = WAITING;
+                self.slots[row] = WAITING;
                 return;
             }
         }
         let last = self.round.len();
         self.round.push(index);
-        match std::mem::replace(&mut self.places[row], place_number(last)) {
+        match std::mem::replace(&mut self.slots[row], encode_slot(last)) {
             PROBED => {
                 self.swap(self.probed, last);
                 self.probed += 1;
@@ -111,33 +111,38 @@ impl ProbeOrder {
         if !self.is_listed(index) {
             return;
         }
-        self.urgent.retain(|urgent| *urgent != index);
-        self.pass_on(index);
+        self.priority.retain(|urgent| *urgent != index);
+        self.rotate_group(index);
         if let Some(key) = self.keys.get(&index)
-            && let Some(sharing) = self.sharing.get_mut(key)
+            && let Some(sharing) = self.groups.get_mut(key)
         {
             sharing.retain(|other| *other != index);
             if sharing.is_empty() {
-                self.sharing.remove(key);
+                self.groups.remove(key);
             }
         }
-        let Some(mut place) = self.place(index) else {
-            self.places[index.0 as usize] = NOWHERE;
+        let Some(mut slot) = self.slot(index) else {
+            self.slots[index.0 as usize] = UNLISTED;
             return;
         };
-        let was_probed = place < self.probed;
+        let was_probed = slot < self.probed;
         if was_probed {
             self.probed -= 1;
-            self.swap(place, self.probed);
-            place = self.probed;
+            self.swap(slot, self.probed);
+            slot = self.probed;
         }
-        self.swap(place, self.round.len() - 1);
+        self.swap(slot, self.round.len() - 1);
         self.round.pop();
-        self.places[index.0 as usize] = if was_probed { PROBED } else { NOWHERE };
+        self.slots[index.0 as usize] = if was_probed { PROBED } else { UNLISTED };
     }
 
     /// Sets the key of a member's certificate, unless this node has the same key.
-    pub(super) fn set_key(&mut self, rng: &mut Pcg64, index: MemberIndex, key: Option<Key>) {
+    pub(super) fn set_key(
+        &mut self,
+        rng: &mut Pcg64,
+        index: MemberIndex,
+        key: Option<PublicKeyHash>,
+    ) {
         if self.keys.get(&index) == key.as_ref() {
             return;
         }
@@ -154,23 +159,26 @@ impl ProbeOrder {
 
     /// Makes a member the next one to be probed, once. If this round has probed it already, it is
     /// probed again. At most one such probe waits for each voice.
-    pub(super) fn bring_forward(&mut self, index: MemberIndex) {
-        let voice = self.voice(index);
-        let waits = self.urgent.iter().any(|other| self.voice(*other) == voice);
-        if self.is_listed(index) && !waits && self.urgent.len() < URGENT_MAX {
-            self.urgent.push_back(index);
+    pub(super) fn prioritize(&mut self, index: MemberIndex) {
+        let key_group = self.key_group(index);
+        let waits = self
+            .priority
+            .iter()
+            .any(|other| self.key_group(*other) == key_group);
+        if self.is_listed(index) && !waits && self.priority.len() < PRIORITY_PROBES_MAX {
+            self.priority.push_back(index);
         }
     }
 
     /// Returns the next member to probe.
     pub(super) fn next(&mut self, rng: &mut Pcg64) -> Option<MemberIndex> {
         let is_due = std::mem::take(&mut self.was_extra);
-        if !is_due && let Some(index) = self.urgent.pop_front() {
-            match self.place(index).filter(|place| *place >= self.probed) {
-                Some(place) => {
-                    self.swap(place, self.probed);
+        if !is_due && let Some(index) = self.priority.pop_front() {
+            match self.slot(index).filter(|slot| *slot >= self.probed) {
+                Some(slot) => {
+                    self.swap(slot, self.probed);
                     self.probed += 1;
-                    self.pass_on(index);
+                    self.rotate_group(index);
                 }
                 None => self.was_extra = true,
             }
@@ -181,7 +189,7 @@ impl ProbeOrder {
         }
         let index = self.round.get(self.probed).copied()?;
         self.probed += 1;
-        self.pass_on(index);
+        self.rotate_group(index);
         Some(index)
     }
 
@@ -189,20 +197,20 @@ impl ProbeOrder {
     /// from the beginning of the round as this one is from the end. So half a round is enough to
     /// handle all members.
     pub(super) fn opposite(&self) -> Option<MemberIndex> {
-        let place = self.round.len().checked_sub(self.probed)?;
-        self.round.get(place).copied()
+        let slot = self.round.len().checked_sub(self.probed)?;
+        self.round.get(slot).copied()
     }
 
     /// Gives the place of a member to the next one with the same voice.
-    fn pass_on(&mut self, index: MemberIndex) {
-        if let Some(place) = self.place(index)
+    fn rotate_group(&mut self, index: MemberIndex) {
+        if let Some(slot) = self.slot(index)
             && let Some(key) = self.keys.get(&index)
-            && let Some(sharing) = self.sharing.get_mut(key)
+            && let Some(sharing) = self.groups.get_mut(key)
         {
             sharing.rotate_left(1);
-            self.places[index.0 as usize] = WAITING;
-            self.round[place] = sharing[0];
-            self.places[sharing[0].0 as usize] = place_number(place);
+            self.slots[index.0 as usize] = WAITING;
+            self.round[slot] = sharing[0];
+            self.slots[sharing[0].0 as usize] = encode_slot(slot);
         }
     }
 
@@ -213,21 +221,21 @@ impl ProbeOrder {
     /// random number for each returned member.
     pub(super) fn sample(&self, rng: &mut Pcg64, count: usize) -> Vec<MemberIndex> {
         let len = self.round.len();
-        let mut places: Vec<usize> = Vec::with_capacity(count.min(len));
+        let mut slots: Vec<usize> = Vec::with_capacity(count.min(len));
         for upper in len.saturating_sub(count)..len {
-            let place = rng.random_range(0..=upper);
-            let is_drawn = places.contains(&place);
-            places.push(if is_drawn { upper } else { place });
+            let slot = rng.random_range(0..=upper);
+            let is_taken = slots.contains(&slot);
+            slots.push(if is_taken { upper } else { slot });
         }
         // The shuffle is necessary, because the method returns later places more often at the end.
-        places.shuffle(rng);
-        let mut drawn: Vec<_> = places.into_iter().map(|place| self.round[place]).collect();
-        if drawn.len() < count {
-            let others = self.sharing.values();
+        slots.shuffle(rng);
+        let mut sampled: Vec<_> = slots.into_iter().map(|slot| self.round[slot]).collect();
+        if sampled.len() < count {
+            let others = self.groups.values();
             let others = others.flat_map(|sharing| sharing.iter().skip(1).copied());
-            drawn.extend(others.sample(rng, count - drawn.len()));
+            sampled.extend(others.sample(rng, count - sampled.len()));
         }
-        drawn
+        sampled
     }
 
     /// Returns the members to which a broadcast goes. In a small cluster these are all, in a larger
@@ -241,9 +249,9 @@ impl ProbeOrder {
     }
 
     /// Returns the voice of a member.
-    pub(super) fn voice(&self, index: MemberIndex) -> Voice {
+    pub(super) fn key_group(&self, index: MemberIndex) -> KeyGroup {
         let key = self.keys.get(&index).copied();
-        key.map_or(Voice::Member(index.0), Voice::Key)
+        key.map_or(KeyGroup::Member(index.0), KeyGroup::Key)
     }
 
     /// Returns the number of voices.
@@ -255,36 +263,36 @@ impl ProbeOrder {
         self.round.is_empty()
     }
 
-    fn place(&self, index: MemberIndex) -> Option<usize> {
-        let place = self.places.get(index.0 as usize).copied()?;
-        (place < WAITING).then_some(place as usize)
+    fn slot(&self, index: MemberIndex) -> Option<usize> {
+        let slot = self.slots.get(index.0 as usize).copied()?;
+        (slot < WAITING).then_some(slot as usize)
     }
 
     fn is_listed(&self, index: MemberIndex) -> bool {
-        let place = self.places.get(index.0 as usize);
-        place.is_some_and(|place| *place <= WAITING)
+        let slot = self.slots.get(index.0 as usize);
+        slot.is_some_and(|slot| *slot <= WAITING)
     }
 
     fn shuffle(&mut self, rng: &mut Pcg64) {
         self.round.shuffle(rng);
         self.probed = 0;
-        for place in self.places.iter_mut().filter(|place| **place != WAITING) {
-            *place = NOWHERE;
+        for slot in self.slots.iter_mut().filter(|slot| **slot != WAITING) {
+            *slot = UNLISTED;
         }
-        for (place, index) in self.round.iter().enumerate() {
-            self.places[index.0 as usize] = place_number(place);
+        for (slot, index) in self.round.iter().enumerate() {
+            self.slots[index.0 as usize] = encode_slot(slot);
         }
     }
 
     fn swap(&mut self, a: usize, b: usize) {
         self.round.swap(a, b);
-        self.places[self.round[a].0 as usize] = place_number(a);
-        self.places[self.round[b].0 as usize] = place_number(b);
+        self.slots[self.round[a].0 as usize] = encode_slot(a);
+        self.slots[self.round[b].0 as usize] = encode_slot(b);
     }
 }
 
-fn place_number(place: usize) -> u32 {
-    u32::try_from(place).expect("no more places than rows")
+fn encode_slot(slot: usize) -> u32 {
+    u32::try_from(slot).expect("no more places than rows")
 }
 
 #[cfg(test)]
@@ -304,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn every_member_is_probed_within_two_rounds_less_one_whatever_the_shuffle() {
+    fn every_member_is_probed_within_two_rounds() {
         for (seed, n) in [(1, 2), (2, 3), (3, 10), (4, 57)] {
             let mut rng = Pcg64::seed_from_u64(seed);
             let mut order = order(&mut rng, n);
@@ -320,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_come_and_go_leave_each_round_whole() {
+    fn probe_order_stays_consistent_under_churn() {
         let mut rng = Pcg64::seed_from_u64(5);
         let mut order = order(&mut rng, 20);
         for step in 0..2_000u32 {
@@ -328,25 +336,22 @@ mod tests {
             match rng.random_range(0..4) {
                 0 => order.insert(&mut rng, index),
                 1 => order.remove(index),
-                2 => order.bring_forward(index),
+                2 => order.prioritize(index),
                 _ => {
                     let key = rng.random_bool(0.5).then_some([(index.0 % 3) as u8; 32]);
                     order.set_key(&mut rng, index, key);
                 }
             }
             order.next(&mut rng);
-            let places: Vec<_> = order
-                .round
-                .iter()
-                .map(|index| order.place(*index))
-                .collect();
+            let slots: Vec<_> = order.round.iter().map(|index| order.slot(*index)).collect();
             let expected: Vec<_> = (0..order.round.len()).map(Some).collect();
-            assert_eq!(places, expected, "step {step}");
+            assert_eq!(slots, expected, "step {step}");
             let listed = (0..40)
                 .map(MemberIndex)
                 .filter(|index| order.is_listed(*index));
-            let voices: BTreeSet<_> = listed.clone().map(|index| order.voice(index)).collect();
-            assert_eq!(voices.len(), order.len(), "step {step}");
+            let key_groups: BTreeSet<_> =
+                listed.clone().map(|index| order.key_group(index)).collect();
+            assert_eq!(key_groups.len(), order.len(), "step {step}");
             assert_eq!(
                 order.sample(&mut rng, 40).len(),
                 listed.count(),
@@ -356,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn members_of_one_key_share_a_turn_and_all_of_them_have_it() {
+    fn members_sharing_key_rotate_through_one_slot() {
         let mut rng = Pcg64::seed_from_u64(16);
         let mut order = order(&mut rng, 8);
         for row in 3..8 {
@@ -370,9 +375,9 @@ mod tests {
         let counts: Vec<_> = probed.into_values().collect();
         assert_eq!(counts, [10, 10, 10, 2, 2, 2, 2, 2]);
         for _ in 0..100 {
-            let drawn = order.sample(&mut rng, 4);
-            let shared = drawn.iter().filter(|index| index.0 >= 3).count();
-            assert_eq!((drawn.len(), shared), (4, 1));
+            let sampled = order.sample(&mut rng, 4);
+            let shared = sampled.iter().filter(|index| index.0 >= 3).count();
+            assert_eq!((sampled.len(), shared), (4, 1));
         }
     }
 
@@ -392,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_die_and_revive_all_the_time_keep_nobody_waiting() {
+    fn flapping_members_do_not_starve_probes() {
         let revive = |order: &mut ProbeOrder, rng: &mut Pcg64, n| {
             for _ in 0..3 {
                 let index = MemberIndex(rng.random_range(0..n));
@@ -407,16 +412,17 @@ mod tests {
     }
 
     #[test]
-    fn a_member_brought_forward_all_the_time_keeps_nobody_waiting() {
-        let urge = |order: &mut ProbeOrder, _: &mut Pcg64, _| order.bring_forward(MemberIndex(0));
+    fn priority_probes_do_not_starve_others() {
+        let prioritize =
+            |order: &mut ProbeOrder, _: &mut Pcg64, _| order.prioritize(MemberIndex(0));
         for (seed, n) in [(13, 2), (14, 10), (15, 57)] {
-            let longest = longest_wait(seed, n, urge);
+            let longest = longest_wait(seed, n, prioritize);
             assert!(longest < 4 * n, "seed {seed}, n {n}: {longest}");
         }
     }
 
     #[test]
-    fn removing_a_probed_member_skips_nobody() {
+    fn removing_probed_member_skips_no_other() {
         let mut rng = Pcg64::seed_from_u64(6);
         let mut order = order(&mut rng, 5);
         let first = order.next(&mut rng).unwrap();
@@ -429,12 +435,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_brought_forward_is_next_and_only_once() {
+    fn prioritized_member_is_probed_next_once() {
         let mut rng = Pcg64::seed_from_u64(7);
         let mut order = order(&mut rng, 4);
         let first = order.next(&mut rng).unwrap();
-        order.bring_forward(first);
-        order.bring_forward(first);
+        order.prioritize(first);
+        order.prioritize(first);
         assert_eq!(order.next(&mut rng), Some(first));
         let mut rest: Vec<_> = (0..3).map(|_| order.next(&mut rng).unwrap()).collect();
         rest.push(first);
@@ -443,32 +449,34 @@ mod tests {
     }
 
     #[test]
-    fn no_more_than_urgent_max_wait_out_of_turn() {
+    fn priority_probe_queue_is_bounded() {
         let mut rng = Pcg64::seed_from_u64(8);
-        let n = u32::try_from(URGENT_MAX).unwrap() + 1;
+        let n = u32::try_from(PRIORITY_PROBES_MAX).unwrap() + 1;
         let mut order = order(&mut rng, n);
         for row in 0..n {
-            order.bring_forward(MemberIndex(row));
+            order.prioritize(MemberIndex(row));
         }
-        assert_eq!(order.urgent.len(), URGENT_MAX);
+        assert_eq!(order.priority.len(), PRIORITY_PROBES_MAX);
     }
 
     #[test]
-    fn samples_are_distinct_and_fair() {
+    fn random_samples_are_distinct_and_uniform() {
         let mut rng = Pcg64::seed_from_u64(9);
         let order = order(&mut rng, 10);
-        let mut drawn = [0u32; 10];
+        let mut sampled = [0u32; 10];
         for _ in 0..10_000 {
             let mut sample = order.sample(&mut rng, 3);
-            sample.iter().for_each(|index| drawn[index.0 as usize] += 1);
+            sample
+                .iter()
+                .for_each(|index| sampled[index.0 as usize] += 1);
             sample.sort_unstable();
             sample.dedup();
             assert_eq!(sample.len(), 3);
         }
         // The expected count is 3,000. Six standard deviations are about 275.
         assert!(
-            drawn.iter().all(|count| count.abs_diff(3_000) < 275),
-            "{drawn:?}"
+            sampled.iter().all(|count| count.abs_diff(3_000) < 275),
+            "{sampled:?}"
         );
         assert_eq!(order.sample(&mut rng, 99).len(), 10);
         assert!(ProbeOrder::default().sample(&mut rng, 3).is_empty());

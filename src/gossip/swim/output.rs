@@ -1,9 +1,9 @@
-//! The types of the state machine's inputs and outputs, such as [`Action`], [`Event`], [`Timer`]
-//! and [`Stats`].
+//! The types of the state machine's inputs and outputs, such as [`SwimAction`], [`Event`], [`SwimTimer`]
+//! and [`SwimStats`].
 
 use std::time::Duration;
 
-use super::RoundTrips;
+use super::RttHistogram;
 use crate::member::{Generation, MemberId};
 use crate::wire::codec::DecodeError;
 
@@ -13,7 +13,7 @@ pub use crate::event::Event;
 /// every input and command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Action {
+pub enum SwimAction {
     /// Try a TCP connection to `to`, close it at once, and pass the outcome to
     /// [`super::Swim::handle_port`]. Give up after [`PORT_CHECK_TIMEOUT`].
     CheckPort {
@@ -24,7 +24,7 @@ pub enum Action {
         /// True if the only reason for this check is an accusation of death by another member. Then
         /// you may answer [`PortState::Open`] if a proven connection with `to` is open, because the
         /// host closes it when the process ends.
-        is_told: bool,
+        is_remote_accusation: bool,
     },
     /// Open a connection to `to` if there is none and there is room for one. When it closes, the
     /// process has probably ended. Report that with [`super::Swim::handle_link_lost`].
@@ -37,7 +37,7 @@ pub enum Action {
     /// Probe `to` over a connection, and dial if there is none. Pass the outcome to
     /// [`super::Swim::handle_fallback`]. The result of the whole probe waits for it, for at most
     /// one more probe interval.
-    Fallback {
+    FallbackProbe {
         /// The member to probe.
         to: MemberId,
         /// The number of the probe. The probe frame has the same number.
@@ -45,9 +45,9 @@ pub enum Action {
     },
     /// The tombstone of this member was dropped, because an operator ordered it. The node no longer
     /// knows the member. Do not look for it.
-    Dropped(MemberId),
+    TombstoneRemoved(MemberId),
     /// The tombstone of this member has expired. The node no longer knows the member.
-    Forgot(MemberId),
+    TombstoneExpired(MemberId),
     /// This node has said goodbye, and `acks` members have acknowledged it.
     LeaveFinished {
         /// The number of members that have acknowledged it.
@@ -66,12 +66,12 @@ pub enum Action {
     /// have ended.
     ProcessEnded(Event),
     /// Start a sync with this member, and call [`super::Swim::handle_sync_end`] when it is over.
-    PushPull {
+    StartSync {
         /// The other member.
         with: MemberId,
     },
     /// This node has reached this member at its address for the first time.
-    Reached(MemberId),
+    Validated(MemberId),
     /// Send one datagram, or a frame if either end has no datagram socket. Including header and
     /// tag, the datagram is at most `datagram_len_max` bytes long.
     Send {
@@ -92,7 +92,7 @@ pub enum Action {
 
 /// The reason for the next call of [`super::Swim::handle_timeout`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Timer {
+pub enum SwimTimer {
     /// The next gossip tick is due.
     Gossip,
     /// The goodbye is repeated or ends.
@@ -111,7 +111,7 @@ pub enum Timer {
     Tombstone,
 }
 
-/// The time after which a driver gives up an [`Action::CheckPort`].
+/// The time after which a driver gives up an [`SwimAction::CheckPort`].
 pub const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The answer of a member's host to a TCP connection, for [`super::Swim::handle_port`].
@@ -123,7 +123,7 @@ pub enum PortState {
     /// that is reset later does not count as refused.
     Refused,
     /// Any other result, such as no answer in time, or no route.
-    Silent,
+    NoResponse,
 }
 
 /// The way in which a proven connection with a member has ended without a goodbye, for
@@ -140,7 +140,7 @@ pub enum LinkEnd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FallbackOutcome {
     /// The member answered.
-    Answered {
+    Acked {
         /// The view hash of the member.
         view: u64,
     },
@@ -170,12 +170,12 @@ pub enum BodyError {
     Malformed(#[source] DecodeError),
     /// The generation of the sender differs from the known one. It is older, or not known yet. Only
     /// a counter has changed.
-    #[error("the sender's generation {got} is not the one held, {held}")]
-    OtherLife {
+    #[error("the sender's generation {got} is not the one held, {expected}")]
+    GenerationMismatch {
         /// The generation of the sender.
         got: Generation,
         /// The known generation.
-        held: Generation,
+        expected: Generation,
     },
     /// The sender is not a member. Only a counter has changed.
     #[error("the sender is no member")]
@@ -198,7 +198,7 @@ phalanx_time::debug_as_text! { ForgetError; }
 
 /// Counters since the start of the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
+pub struct SwimStats {
     /// Bodies that ended in an update that could not be decoded.
     pub bodies_malformed: u64,
     /// Bodies from unknown senders, or from another generation of a known one.
@@ -220,13 +220,13 @@ pub struct Stats {
     /// Requests of others to probe a member that were ignored, because too many such probes ran.
     pub relays_refused: u64,
     /// Round trips of this node's probes.
-    pub round_trips: RoundTrips,
+    pub round_trips: RttHistogram,
     /// Bodies sent, in datagrams or frames.
     pub sends: u64,
     /// Suspicions after a failed probe of this node.
     pub suspicions_raised: u64,
     /// Updates that changed something.
-    pub updates_news: u64,
+    pub updates_new: u64,
     /// Updates received.
     pub updates_received: u64,
 }

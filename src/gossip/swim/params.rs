@@ -1,4 +1,4 @@
-//! [`Params`] has all numbers that tune the state machine, and checks the relations between them.
+//! [`SwimConfig`] has all numbers that tune the state machine, and checks the relations between them.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use crate::wire::datagram;
 /// record fit into it.
 pub const DATAGRAM_LEN_MIN: usize = 576;
 
-/// The numbers that tune the state machine. [`Params::lan`] has Zeebe's defaults.
+/// The numbers that tune the state machine. [`SwimConfig::lan`] has Zeebe's defaults.
 ///
-/// Build it with `..Params::lan()`, because later versions add fields.
+/// Build it with `..SwimConfig::lan()`, because later versions add fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Params {
+pub struct SwimConfig {
     /// The highest local health score. The times of probes are multiplied by at most this number
     /// plus one. 0 turns local health off.
     pub awareness_max: u32,
@@ -39,7 +39,7 @@ pub struct Params {
     /// Send an update at once if no other one waited, so that it reaches all members after a few
     /// network delays. If this is off, as in the published protocols, each member keeps the update
     /// until its next gossip tick.
-    pub gossip_at_once: bool,
+    pub eager_gossip: bool,
     /// The number of random members to which a gossip tick sends updates.
     pub gossip_fanout: NonZeroUsize,
     /// The time between gossip ticks while updates wait to be sent.
@@ -48,7 +48,7 @@ pub struct Params {
     /// as sent once more, so that less known ones are sent sooner. While fewer updates wait, each
     /// member sends each update equally often, as in the published protocols, so that hardly any
     /// member misses one. With `usize::MAX`, received updates never count.
-    pub heard_counts_from: usize,
+    pub count_received_queue_min: usize,
     /// Send a suspect one additional datagram with the accusation at once.
     pub notify_suspect: bool,
     /// The time between probes, before it is multiplied by the local health score plus one.
@@ -80,10 +80,10 @@ pub struct Params {
     pub tombstone_ttl: Duration,
 }
 
-/// The reason why [`Params`] are not valid.
+/// The reason why [`SwimConfig`] are not valid.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum ParamsError {
+pub enum SwimConfigError {
     /// The limit for datagrams is too low for one record.
     #[error("datagram_len_max is {len}, less than {DATAGRAM_LEN_MIN}")]
     DatagramTooShort {
@@ -112,9 +112,9 @@ pub enum ParamsError {
     },
 }
 
-phalanx_time::debug_as_text! { ParamsError; }
+phalanx_time::debug_as_text! { SwimConfigError; }
 
-impl Params {
+impl SwimConfig {
     /// Returns the defaults for one local network. They are Zeebe's, with datagrams that have no
     /// tag.
     #[must_use]
@@ -126,10 +126,10 @@ impl Params {
             buddy: true,
             datagram_len_max: 1_400,
             failure_timeout: Duration::from_secs(10),
-            gossip_at_once: true,
+            eager_gossip: true,
             gossip_fanout: NonZeroUsize::new(2).expect("2 is not 0"),
             gossip_interval: Duration::from_millis(250),
-            heard_counts_from: 256,
+            count_received_queue_min: 256,
             notify_suspect: false,
             probe_interval: Duration::from_secs(1),
             probe_interval_timeouts: 3,
@@ -180,8 +180,8 @@ impl Params {
     ///
     /// # Errors
     ///
-    /// [`ParamsError`] for the first relation that is not true.
-    pub fn check(&self) -> Result<(), ParamsError> {
+    /// [`SwimConfigError`] for the first relation that is not true.
+    pub fn validate(&self) -> Result<(), SwimConfigError> {
         for (what, duration) in [
             ("failure_timeout", self.failure_timeout),
             ("gossip_interval", self.gossip_interval),
@@ -190,22 +190,22 @@ impl Params {
             ("sync_interval", self.sync_interval),
         ] {
             if duration.is_zero() {
-                return Err(ParamsError::Zero { what });
+                return Err(SwimConfigError::Zero { what });
             }
         }
         if self.suspicion_floor > self.failure_timeout {
-            return Err(ParamsError::FloorAboveCeiling {
+            return Err(SwimConfigError::FloorAboveCeiling {
                 floor: self.suspicion_floor,
                 ceiling: self.failure_timeout,
             });
         }
         if self.suspicion_confirmations > CONFIRMATIONS_MAX {
-            return Err(ParamsError::TooManyConfirmations {
+            return Err(SwimConfigError::TooManyConfirmations {
                 count: self.suspicion_confirmations,
             });
         }
         if self.datagram_len_max < DATAGRAM_LEN_MIN {
-            return Err(ParamsError::DatagramTooShort {
+            return Err(SwimConfigError::DatagramTooShort {
                 len: self.datagram_len_max,
             });
         }
@@ -215,7 +215,7 @@ impl Params {
     /// Returns how long the id of a member that died or left is reserved for its key, because the
     /// member may be restarting.
     #[must_use]
-    pub fn id_kept_for(&self) -> Duration {
+    pub fn id_reservation_time(&self) -> Duration {
         self.failure_timeout.saturating_mul(2)
     }
 
@@ -242,81 +242,81 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profiles_hold_together() {
-        for params in [Params::lan(), Params::local(), Params::wan()] {
-            assert_eq!(params.check(), Ok(()));
+    fn builtin_profiles_are_valid() {
+        for config in [SwimConfig::lan(), SwimConfig::local(), SwimConfig::wan()] {
+            assert_eq!(config.validate(), Ok(()));
         }
     }
 
     #[test]
-    fn broken_relations_are_named() {
-        let lan = Params::lan;
+    fn invalid_config_returns_specific_error() {
+        let lan = SwimConfig::lan;
         let floor = Duration::from_secs(11);
-        let rows: [(Params, ParamsError); 5] = [
+        let rows: [(SwimConfig, SwimConfigError); 5] = [
             (
-                Params {
+                SwimConfig {
                     probe_timeout: Duration::ZERO,
                     ..lan()
                 },
-                ParamsError::Zero {
+                SwimConfigError::Zero {
                     what: "probe_timeout",
                 },
             ),
             (
-                Params {
+                SwimConfig {
                     sync_interval: Duration::ZERO,
                     ..lan()
                 },
-                ParamsError::Zero {
+                SwimConfigError::Zero {
                     what: "sync_interval",
                 },
             ),
             (
-                Params {
+                SwimConfig {
                     suspicion_floor: floor,
                     ..lan()
                 },
-                ParamsError::FloorAboveCeiling {
+                SwimConfigError::FloorAboveCeiling {
                     floor,
                     ceiling: lan().failure_timeout,
                 },
             ),
             (
-                Params {
+                SwimConfig {
                     suspicion_confirmations: CONFIRMATIONS_MAX + 1,
                     ..lan()
                 },
-                ParamsError::TooManyConfirmations {
+                SwimConfigError::TooManyConfirmations {
                     count: CONFIRMATIONS_MAX + 1,
                 },
             ),
             (
-                Params {
+                SwimConfig {
                     datagram_len_max: DATAGRAM_LEN_MIN - 1,
                     ..lan()
                 },
-                ParamsError::DatagramTooShort {
+                SwimConfigError::DatagramTooShort {
                     len: DATAGRAM_LEN_MIN - 1,
                 },
             ),
         ];
-        for (params, expected) in rows {
-            assert_eq!(params.check(), Err(expected));
+        for (config, expected) in rows {
+            assert_eq!(config.validate(), Err(expected));
         }
     }
 
     #[test]
-    fn the_interval_makes_room_for_three_timeouts() {
-        let slow = Params {
+    fn probe_interval_is_at_least_three_timeouts() {
+        let slow = SwimConfig {
             probe_timeout: Duration::from_millis(500),
-            ..Params::lan()
+            ..SwimConfig::lan()
         };
         assert_eq!(
             slow.effective_probe_interval(),
             Duration::from_millis(1_500)
         );
         assert_eq!(
-            Params::lan().effective_probe_interval(),
+            SwimConfig::lan().effective_probe_interval(),
             Duration::from_secs(1)
         );
     }

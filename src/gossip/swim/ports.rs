@@ -31,8 +31,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::members::MemberIndex;
-use super::probing::{Finding, ProbeHandler};
-use super::{Action, LinkEnd, PortState, Swim};
+use super::probing::{ProbeHandler, ProbeResult};
+use super::{LinkEnd, PortState, Swim, SwimAction};
 use crate::member::Generation;
 use phalanx_time::Timestamp;
 
@@ -45,19 +45,19 @@ const PORT_CHECKS_MAX: usize = 256;
 pub(super) struct PortChecks {
     /// The checked members, by the numbers of the checks.
     running: BTreeMap<u64, MemberIndex>,
-    evidence: BTreeMap<MemberIndex, Evidence>,
+    evidence: BTreeMap<MemberIndex, ExitEvidence>,
 }
 
 /// The meaning of a refused port for a member.
 #[derive(Clone, Copy, Debug)]
-struct Evidence {
+struct ExitEvidence {
     generation: Generation,
     /// True if a refused port proves that the process has ended.
     is_proof: bool,
     until: Timestamp,
     /// The last probe number given out before. Only an answer to a later number shows that the
     /// member still runs.
-    number: u64,
+    seq: u64,
 }
 
 impl PortChecks {
@@ -70,10 +70,10 @@ impl PortChecks {
 
 // Inputs.
 impl Swim {
-    /// Takes the result of [`Action::CheckPort`].
+    /// Takes the result of [`SwimAction::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
-        let finding = self.probes(now).handle_port(check, state);
-        self.follow_finding(now, finding);
+        let result = self.probes(now).handle_port(check, state);
+        self.handle_probe_result(now, result);
         self.finish(now);
     }
 
@@ -87,9 +87,9 @@ impl Swim {
         end: Option<LinkEnd>,
     ) {
         if let Some(index) = self.view.members.find(member) {
-            self.order.bring_forward(index);
+            self.order.prioritize(index);
             if let Some(end) = end {
-                self.probes(now).note_link_end(index, generation, end);
+                self.probes(now).record_link_end(index, generation, end);
             }
             self.probes(now).check_port(index);
         }
@@ -98,31 +98,36 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
-    fn note_link_end(&mut self, member: MemberIndex, generation: Generation, end: LinkEnd) {
-        let is_held = self.sender.view.members.version(member).generation == generation;
-        let has_proof = self.evidence(member).is_some_and(|seen| seen.is_proof);
-        if is_held && (end == LinkEnd::Closed || !has_proof) {
-            let lasts = self.sender.context.params.failure_timeout;
-            self.note(member, end == LinkEnd::Closed, lasts);
+    fn record_link_end(&mut self, member: MemberIndex, generation: Generation, end: LinkEnd) {
+        let is_current = self.sender.view.members.version(member).generation == generation;
+        let has_proof = self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof);
+        if is_current && (end == LinkEnd::Closed || !has_proof) {
+            let ttl = self.sender.context.config.failure_timeout;
+            self.record_evidence(member, end == LinkEnd::Closed, ttl);
         }
     }
 
     /// Handles another member's accusation that this one is dead. If there is no evidence from a
     /// connection, this node checks the port.
-    pub(super) fn hear_of_death(&mut self, member: MemberIndex) {
+    pub(super) fn handle_death_accusation(&mut self, member: MemberIndex) {
         if self.evidence(member).is_none() {
-            let lasts = self.sender.context.params.effective_probe_interval();
-            self.note(member, true, lasts);
+            let ttl = self.sender.context.config.effective_probe_interval();
+            self.record_evidence(member, true, ttl);
             if self.start_port_check(member, true).is_none() {
-                self.probing.ports.evidence.remove(&member);
+                self.prober.ports.evidence.remove(&member);
             }
         }
     }
 
     /// Checks the port of a member again if there is evidence that its process has ended. Call this
     /// when a newer record has ended a suspicion.
-    pub(super) fn look_again(&mut self, member: MemberIndex) {
-        if self.evidence(member).is_some_and(|seen| seen.is_proof) {
+    pub(super) fn recheck_port(&mut self, member: MemberIndex) {
+        if self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof)
+        {
             self.check_port(member);
         }
     }
@@ -134,61 +139,67 @@ impl ProbeHandler<'_> {
     }
 
     /// Takes the result of a check.
-    pub(super) fn handle_port(&mut self, number: u64, state: PortState) -> Option<Finding> {
-        self.probing.probes.handle_port(number, state);
-        let member = self.probing.ports.running.remove(&number)?;
-        let is_proof = self.evidence(member).is_some_and(|seen| seen.is_proof);
+    pub(super) fn handle_port(&mut self, seq: u64, state: PortState) -> Option<ProbeResult> {
+        self.prober.probes.handle_port(seq, state);
+        let member = self.prober.ports.running.remove(&seq)?;
+        let is_proof = self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof);
         let is_live = self.sender.view.members.version(member).state.is_live();
         if state == PortState::Open {
-            self.note_life(member, number);
+            self.record_alive(member, seq);
         }
         let has_ended = state == PortState::Refused && is_proof && is_live;
-        has_ended.then_some(Finding::HasEnded(member))
+        has_ended.then_some(ProbeResult::ProcessEnded(member))
     }
 
     /// Records that a member still runs, because it has answered a message with this number. The
     /// number must come from the counter, because it is compared by size.
-    pub(super) fn note_life(&mut self, member: MemberIndex, number: u64) {
-        let seen = self.probing.ports.evidence.get(&member);
-        if seen.is_some_and(|seen| seen.is_proof && seen.number < number) {
-            let lasts = self.sender.context.params.effective_probe_interval();
-            self.note(member, false, lasts);
+    pub(super) fn record_alive(&mut self, member: MemberIndex, seq: u64) {
+        let evidence = self.prober.ports.evidence.get(&member);
+        if evidence.is_some_and(|evidence| evidence.is_proof && evidence.seq < seq) {
+            let ttl = self.sender.context.config.effective_probe_interval();
+            self.record_evidence(member, false, ttl);
         }
     }
 
-    fn note(&mut self, member: MemberIndex, is_proof: bool, lasts: Duration) {
-        let evidence = Evidence {
+    fn record_evidence(&mut self, member: MemberIndex, is_proof: bool, ttl: Duration) {
+        let evidence = ExitEvidence {
             generation: self.sender.view.members.version(member).generation,
             is_proof,
-            until: self.now + lasts,
-            number: self.probing.next_number(),
+            until: self.now + ttl,
+            seq: self.prober.next_seq(),
         };
-        self.probing.ports.evidence.insert(member, evidence);
+        self.prober.ports.evidence.insert(member, evidence);
     }
 
     /// Returns the evidence about the current generation of a member, if it is still valid.
-    fn evidence(&self, member: MemberIndex) -> Option<&Evidence> {
+    fn evidence(&self, member: MemberIndex) -> Option<&ExitEvidence> {
         let generation = self.sender.view.members.version(member).generation;
-        let seen = self.probing.ports.evidence.get(&member)?;
-        (seen.generation == generation && seen.until > self.now).then_some(seen)
+        let evidence = self.prober.ports.evidence.get(&member)?;
+        (evidence.generation == generation && evidence.until > self.now).then_some(evidence)
     }
 
-    fn start_port_check(&mut self, member: MemberIndex, is_told: bool) -> Option<u64> {
+    fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
         let (view, order) = (self.sender.view, &*self.order);
-        let voice = order.voice(member);
-        let running = self.probing.ports.running.values();
-        let of_voice = running.filter(|other| order.voice(**other) == voice);
-        let has_room = self.probing.ports.running.len() < PORT_CHECKS_MAX
-            && of_voice.count() < PORT_CHECKS_MAX / 4;
+        let key_group = order.key_group(member);
+        let running = self.prober.ports.running.values();
+        let in_group = running.filter(|other| order.key_group(**other) == key_group);
+        let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX
+            && in_group.count() < PORT_CHECKS_MAX / 4;
         let is_live = view.members.version(member).state.is_live();
-        if !is_live || view.local.has_left() || !has_room {
+        if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
-        let check = self.probing.next_number();
+        let check = self.prober.next_seq();
         let to = view.members.member(member).id().clone();
-        let action = Action::CheckPort { to, check, is_told };
+        let action = SwimAction::CheckPort {
+            to,
+            check,
+            is_remote_accusation,
+        };
         self.sender.context.push(action);
-        self.probing.ports.running.insert(check, member);
+        self.prober.ports.running.insert(check, member);
         Some(check)
     }
 }

@@ -1,4 +1,4 @@
-//! [`Probes`] has this node's own probes in flight (SWIM, DSN 2002, section 3.1; Lifeguard,
+//! [`InFlightProbes`] has this node's own probes in flight (SWIM, DSN 2002, section 3.1; Lifeguard,
 //! arXiv:1707.00788, section IV-A).
 //!
 //! ```text
@@ -25,7 +25,7 @@ use phalanx_time::Timestamp;
 #[derive(Clone, Debug)]
 pub(super) struct Probe {
     /// The number of the probe. No number is used twice in a generation.
-    pub(super) number: u64,
+    pub(super) seq: u64,
     pub(super) target: MemberIndex,
     pub(super) target_id: MemberId,
     /// The target's version when the probe started. An accusation is about this version.
@@ -33,49 +33,49 @@ pub(super) struct Probe {
     /// The members that were asked to probe the target. The next field has the number of that
     /// request.
     pub(super) relays: Vec<MemberIndex>,
-    relay_number: Option<u64>,
+    relay_nonce: Option<u64>,
     nacks: Vec<MemberIndex>,
-    relayed: bool,
+    has_relayed_ack: bool,
     /// When the ping was sent.
     started: Timestamp,
-    /// True if its sends are blocked. See [`super::context::Blocking`].
-    stuck: bool,
-    fallback: Fallback,
+    /// True if its sends are blocked. See [`super::context::BlockedTimers`].
+    is_paused: bool,
+    fallback: FallbackState,
     /// The check of the target's port, until it shows that a process listens there. While this is
     /// set, the probe does not wait for the fallback after the verdict is due.
     port_check: Option<u64>,
     /// True if it follows a roll call.
-    pub(super) is_called: bool,
-    ask_at: Timestamp,
-    verdict_at: Timestamp,
+    pub(super) follows_burst: bool,
+    indirect_at: Timestamp,
+    ends_at: Timestamp,
     /// The time from the request to relays until the verdict. It stays the same if the request is
     /// late. If it is `None`, the verdict is not delayed.
-    indirect: Option<Duration>,
+    indirect_timeout: Option<Duration>,
     /// The time after the verdict for which the probe waits for the fallback.
     interval: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fallback {
-    NotAsked,
-    Open,
-    Answered,
+enum FallbackState {
+    NotStarted,
+    Pending,
+    Acked,
     Failed,
     Refused,
 }
 
 /// A step that is due.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum ProbeStep {
     /// Ask relays, and start a probe over a connection.
-    Ask {
+    StartIndirect {
         /// The number of the probe.
-        number: u64,
+        seq: u64,
         /// The target of the probe.
         target: MemberIndex,
     },
     /// The probe is over.
-    Verdict(Probe),
+    Finished(Probe),
 }
 
 /// The outcome of a probe that is over.
@@ -100,40 +100,40 @@ pub(super) enum ProbeOutcome {
 impl Probe {
     pub(super) fn new(
         now: Timestamp,
-        number: u64,
+        seq: u64,
         (target, target_id): (MemberIndex, MemberId),
         version: MemberVersion,
         (timeout, interval): (Duration, Duration),
     ) -> Self {
         Self {
-            number,
+            seq,
             target,
             target_id,
             version,
             relays: Vec::new(),
-            relay_number: None,
+            relay_nonce: None,
             nacks: Vec::new(),
-            relayed: false,
+            has_relayed_ack: false,
             started: now,
-            stuck: false,
-            fallback: Fallback::NotAsked,
+            is_paused: false,
+            fallback: FallbackState::NotStarted,
             port_check: None,
-            is_called: false,
-            ask_at: now + timeout,
-            verdict_at: now + interval,
-            indirect: Some(interval.saturating_sub(timeout)),
+            follows_burst: false,
+            indirect_at: now + timeout,
+            ends_at: now + interval,
+            indirect_timeout: Some(interval.saturating_sub(timeout)),
             interval,
         }
     }
 
     /// Returns the outcome. Call this only if the target itself did not answer by datagram.
     pub(super) fn outcome(&self) -> ProbeOutcome {
-        if self.is_settled() {
+        if self.has_indirect_ack() {
             return ProbeOutcome::Indirect {
-                udp_unreachable: self.fallback == Fallback::Answered,
+                udp_unreachable: self.fallback == FallbackState::Acked,
             };
         }
-        if self.fallback == Fallback::Refused {
+        if self.fallback == FallbackState::Refused {
             return ProbeOutcome::Refused;
         }
         let missing = self.relays.len().saturating_sub(self.nacks.len());
@@ -149,8 +149,8 @@ impl Probe {
 
     /// Returns whether other members were asked to probe the target, because it did not answer in
     /// time.
-    pub(super) fn has_asked_others(&self) -> bool {
-        self.fallback != Fallback::NotAsked
+    pub(super) fn has_started_indirect(&self) -> bool {
+        self.fallback != FallbackState::NotStarted
     }
 
     /// Returns when the ping was sent.
@@ -163,17 +163,17 @@ impl Probe {
         now.saturating_since(self.started)
     }
 
-    fn is_settled(&self) -> bool {
-        self.relayed || self.fallback == Fallback::Answered
+    fn has_indirect_ack(&self) -> bool {
+        self.has_relayed_ack || self.fallback == FallbackState::Acked
     }
 
     fn deadline(&self) -> Timestamp {
         match self.fallback {
-            Fallback::NotAsked => self.ask_at,
-            Fallback::Open if !self.is_settled() && self.port_check.is_none() => {
-                self.verdict_at + self.interval
+            FallbackState::NotStarted => self.indirect_at,
+            FallbackState::Pending if !self.has_indirect_ack() && self.port_check.is_none() => {
+                self.ends_at + self.interval
             }
-            _ => self.verdict_at,
+            _ => self.ends_at,
         }
     }
 }
@@ -181,11 +181,11 @@ impl Probe {
 /// This node's probes in flight. There is one for each interval, and earlier ones whose fallback
 /// has no result yet.
 #[derive(Debug, Default)]
-pub(super) struct Probes {
+pub(super) struct InFlightProbes {
     in_flight: Vec<Probe>,
 }
 
-impl Probes {
+impl InFlightProbes {
     /// Adds a probe whose ping is sent now.
     pub(super) fn start(&mut self, probe: Probe) {
         self.in_flight.push(probe);
@@ -193,19 +193,19 @@ impl Probes {
 
     /// Takes an ack with this number. If it comes from the target itself, the probe ends and is
     /// returned. If it comes from a relay of the probe, the target counts as alive.
-    pub(super) fn handle_ack(&mut self, number: u64, from: MemberIndex) -> Option<Probe> {
-        if let Some(probe) = self.relayed(number) {
-            probe.relayed |= probe.relays.contains(&from);
+    pub(super) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<Probe> {
+        if let Some(probe) = self.find_by_relay_nonce(seq) {
+            probe.has_relayed_ack |= probe.relays.contains(&from);
             return None;
         }
-        let at = self.position(number)?;
-        let is_target = self.in_flight[at].target == from;
-        is_target.then(|| self.in_flight.remove(at))
+        let index = self.position(seq)?;
+        let is_target = self.in_flight[index].target == from;
+        is_target.then(|| self.in_flight.remove(index))
     }
 
     /// Takes a nack. It shows that a relay is alive, but has no answer from the target so far.
-    pub(super) fn handle_nack(&mut self, number: u64, from: MemberIndex) {
-        if let Some(probe) = self.relayed(number)
+    pub(super) fn handle_nack(&mut self, seq: u64, from: MemberIndex) {
+        if let Some(probe) = self.find_by_relay_nonce(seq)
             && probe.relays.contains(&from)
             && !probe.nacks.contains(&from)
         {
@@ -216,26 +216,26 @@ impl Probes {
     /// Takes the outcome of the probe over a connection. Returns the target if the outcome counts.
     pub(super) fn handle_fallback(
         &mut self,
-        number: u64,
+        seq: u64,
         outcome: FallbackOutcome,
     ) -> Option<MemberIndex> {
-        let at = self.position(number)?;
-        let probe = &mut self.in_flight[at];
-        if probe.fallback != Fallback::Open {
+        let index = self.position(seq)?;
+        let probe = &mut self.in_flight[index];
+        if probe.fallback != FallbackState::Pending {
             return None;
         }
         probe.fallback = match outcome {
-            FallbackOutcome::Answered { .. } => Fallback::Answered,
-            FallbackOutcome::Failed => Fallback::Failed,
-            FallbackOutcome::Refused => Fallback::Refused,
+            FallbackOutcome::Acked { .. } => FallbackState::Acked,
+            FallbackOutcome::Failed => FallbackState::Failed,
+            FallbackOutcome::Refused => FallbackState::Refused,
         };
         Some(probe.target)
     }
 
     /// Records the port check that runs for this probe.
-    pub(super) fn set_port_check(&mut self, number: u64, check: Option<u64>) {
-        if let Some(at) = self.position(number) {
-            self.in_flight[at].port_check = check;
+    pub(super) fn set_port_check(&mut self, seq: u64, check: Option<u64>) {
+        if let Some(index) = self.position(seq) {
+            self.in_flight[index].port_check = check;
         }
     }
 
@@ -258,55 +258,55 @@ impl Probes {
     pub(super) fn set_relays(
         &mut self,
         now: Timestamp,
-        number: u64,
-        (relay_number, relays): (u64, Vec<MemberIndex>),
+        seq: u64,
+        (relay_nonce, relays): (u64, Vec<MemberIndex>),
     ) {
-        if let Some(at) = self.position(number) {
-            let probe = &mut self.in_flight[at];
-            probe.fallback = Fallback::Open;
+        if let Some(index) = self.position(seq) {
+            let probe = &mut self.in_flight[index];
+            probe.fallback = FallbackState::Pending;
             probe.relays = relays;
-            probe.relay_number = Some(relay_number);
-            let verdict_at = probe.indirect.map(|indirect| now + indirect);
-            probe.verdict_at = verdict_at.unwrap_or_default().max(probe.verdict_at);
+            probe.relay_nonce = Some(relay_nonce);
+            let ends_at = probe.indirect_timeout.map(|indirect| now + indirect);
+            probe.ends_at = ends_at.unwrap_or_default().max(probe.ends_at);
         }
     }
 
     /// Pauses a probe whose sends are blocked.
-    pub(super) fn hold_up(&mut self, number: u64) {
-        if let Some(at) = self.position(number) {
-            self.in_flight[at].stuck = true;
+    pub(super) fn pause(&mut self, seq: u64) {
+        if let Some(index) = self.position(seq) {
+            self.in_flight[index].is_paused = true;
         }
     }
 
     /// Continues the paused probes. Neither they nor their fallbacks get additional time.
     pub(super) fn resume(&mut self) {
-        for probe in self.in_flight.iter_mut().filter(|probe| probe.stuck) {
-            probe.stuck = false;
-            probe.indirect = None;
+        for probe in self.in_flight.iter_mut().filter(|probe| probe.is_paused) {
+            probe.is_paused = false;
+            probe.indirect_timeout = None;
             probe.interval = Duration::ZERO;
         }
     }
 
     /// Returns the next step that is due by `now`.
-    pub(super) fn step(&mut self, now: Timestamp) -> Option<Step> {
-        let at = self
+    pub(super) fn step(&mut self, now: Timestamp) -> Option<ProbeStep> {
+        let index = self
             .in_flight
             .iter()
-            .position(|probe| !probe.stuck && probe.deadline() <= now)?;
-        let probe = &self.in_flight[at];
-        if probe.fallback == Fallback::NotAsked {
-            return Some(Step::Ask {
-                number: probe.number,
+            .position(|probe| !probe.is_paused && probe.deadline() <= now)?;
+        let probe = &self.in_flight[index];
+        if probe.fallback == FallbackState::NotStarted {
+            return Some(ProbeStep::StartIndirect {
+                seq: probe.seq,
                 target: probe.target,
             });
         }
-        Some(Step::Verdict(self.in_flight.remove(at)))
+        Some(ProbeStep::Finished(self.in_flight.remove(index)))
     }
 
     /// Returns the target of the probe whose request to relays has this number.
-    pub(super) fn relayed_target(&self, number: u64) -> Option<&MemberId> {
+    pub(super) fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
         let mut in_flight = self.in_flight.iter();
-        let probe = in_flight.find(|probe| probe.relay_number == Some(number))?;
+        let probe = in_flight.find(|probe| probe.relay_nonce == Some(seq))?;
         Some(&probe.target_id)
     }
 
@@ -330,19 +330,17 @@ impl Probes {
 
     /// Returns when the next step is due.
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let moving = self.in_flight.iter().filter(|probe| !probe.stuck);
-        moving.map(Probe::deadline).min()
+        let active = self.in_flight.iter().filter(|probe| !probe.is_paused);
+        active.map(Probe::deadline).min()
     }
 
-    fn relayed(&mut self, number: u64) -> Option<&mut Probe> {
+    fn find_by_relay_nonce(&mut self, seq: u64) -> Option<&mut Probe> {
         let mut in_flight = self.in_flight.iter_mut();
-        in_flight.find(|probe| probe.relay_number == Some(number))
+        in_flight.find(|probe| probe.relay_nonce == Some(seq))
     }
 
-    fn position(&self, number: u64) -> Option<usize> {
-        self.in_flight
-            .iter()
-            .position(|probe| probe.number == number)
+    fn position(&self, seq: u64) -> Option<usize> {
+        self.in_flight.iter().position(|probe| probe.seq == seq)
     }
 }
 
@@ -359,7 +357,7 @@ mod tests {
     }
 
     /// A probe that started at 0 with Zeebe's times, and asked its relays on time.
-    fn asked() -> Probes {
+    fn indirect_probe() -> InFlightProbes {
         let version = MemberVersion {
             generation: Generation::new(1),
             incarnation: Incarnation::FIRST,
@@ -367,15 +365,15 @@ mod tests {
         };
         let times = (Duration::from_millis(100), Duration::from_secs(1));
         let target = (TARGET, MemberId::new("1").unwrap());
-        let mut probes = Probes::default();
+        let mut probes = InFlightProbes::default();
         probes.start(Probe::new(Timestamp::ZERO, 7, target, version, times));
         assert_eq!(probes.next_timeout(), Some(millis(100)));
         assert!(probes.step(millis(99)).is_none());
-        let asks = probes.step(millis(100));
+        let step = probes.step(millis(100));
         assert!(matches!(
-            asks,
-            Some(Step::Ask {
-                number: 7,
+            step,
+            Some(ProbeStep::StartIndirect {
+                seq: 7,
                 target: TARGET
             })
         ));
@@ -383,16 +381,16 @@ mod tests {
         probes
     }
 
-    fn verdict(probes: &mut Probes, now: Timestamp) -> Option<ProbeOutcome> {
+    fn poll_outcome(probes: &mut InFlightProbes, now: Timestamp) -> Option<ProbeOutcome> {
         match probes.step(now)? {
-            Step::Verdict(probe) => Some(probe.outcome()),
-            Step::Ask { .. } => panic!("asked twice"),
+            ProbeStep::Finished(probe) => Some(probe.outcome()),
+            ProbeStep::StartIndirect { .. } => panic!("asked twice"),
         }
     }
 
     #[test]
-    fn the_targets_answer_ends_it_until_the_interval_does() {
-        let mut probes = asked();
+    fn direct_ack_ends_probe() {
+        let mut probes = indirect_probe();
         assert!(
             probes.handle_ack(8, TARGET).is_none(),
             "another probe's number"
@@ -403,23 +401,23 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_through_a_relay_settles_it_and_one_from_a_stranger_does_not() {
-        let mut probes = asked();
+    fn indirect_ack_counts_only_from_chosen_relay() {
+        let mut probes = indirect_probe();
         probes.handle_ack(70, MemberIndex(9));
         probes.handle_ack(7, RELAYS[1]);
         probes.handle_fallback(7, FallbackOutcome::Failed);
         assert_eq!(probes.relayed_target(7), None);
         assert!(probes.relayed_target(70).is_some());
         probes.handle_ack(70, RELAYS[0]);
-        assert!(verdict(&mut probes, millis(999)).is_none());
+        assert!(poll_outcome(&mut probes, millis(999)).is_none());
         let expected = ProbeOutcome::Indirect {
             udp_unreachable: false,
         };
-        assert_eq!(verdict(&mut probes, millis(1_000)), Some(expected));
+        assert_eq!(poll_outcome(&mut probes, millis(1_000)), Some(expected));
     }
 
     #[test]
-    fn missing_nacks_are_counted_once_each() {
+    fn missing_nacks_are_counted_per_relay() {
         for (nacks, nacks_missing) in [
             (&[][..], 2),
             (&[RELAYS[0]], 1),
@@ -427,14 +425,14 @@ mod tests {
             (&[MemberIndex(9)], 2),
             (&RELAYS, 0),
         ] {
-            let mut probes = asked();
+            let mut probes = indirect_probe();
             probes.handle_fallback(7, FallbackOutcome::Failed);
             nacks
                 .iter()
                 .for_each(|relay| probes.handle_nack(70, *relay));
             let expected = ProbeOutcome::Failed { nacks_missing };
             assert_eq!(
-                verdict(&mut probes, millis(1_000)),
+                poll_outcome(&mut probes, millis(1_000)),
                 Some(expected),
                 "{nacks:?}"
             );
@@ -442,23 +440,23 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_waits_for_an_open_fallback_but_not_for_ever() {
-        let mut probes = asked();
-        assert!(verdict(&mut probes, millis(1_999)).is_none());
+    fn probe_waits_one_interval_for_pending_fallback() {
+        let mut probes = indirect_probe();
+        assert!(poll_outcome(&mut probes, millis(1_999)).is_none());
         let failed = ProbeOutcome::Failed { nacks_missing: 2 };
-        assert_eq!(verdict(&mut probes, millis(2_000)), Some(failed));
+        assert_eq!(poll_outcome(&mut probes, millis(2_000)), Some(failed));
 
-        let mut probes = asked();
-        assert!(verdict(&mut probes, millis(1_500)).is_none());
+        let mut probes = indirect_probe();
+        assert!(poll_outcome(&mut probes, millis(1_500)).is_none());
         assert_eq!(
             probes.handle_fallback(7, FallbackOutcome::Failed),
             Some(TARGET)
         );
-        assert_eq!(verdict(&mut probes, millis(1_500)), Some(failed));
+        assert_eq!(poll_outcome(&mut probes, millis(1_500)), Some(failed));
 
-        let mut probes = asked();
+        let mut probes = indirect_probe();
         assert_eq!(
-            probes.handle_fallback(7, FallbackOutcome::Answered { view: 0 }),
+            probes.handle_fallback(7, FallbackOutcome::Acked { view: 0 }),
             Some(TARGET)
         );
         assert_eq!(
@@ -469,12 +467,12 @@ mod tests {
         let expected = ProbeOutcome::Indirect {
             udp_unreachable: true,
         };
-        assert_eq!(verdict(&mut probes, millis(1_000)), Some(expected));
+        assert_eq!(poll_outcome(&mut probes, millis(1_000)), Some(expected));
     }
 
     #[test]
-    fn relays_asked_late_get_the_time_they_would_have_had() {
-        let mut probes = asked();
+    fn late_ping_req_extends_probe_deadline() {
+        let mut probes = indirect_probe();
         probes.set_relays(millis(5_000), 7, (70, RELAYS.to_vec()));
         probes.handle_fallback(7, FallbackOutcome::Failed);
         assert_eq!(probes.next_timeout(), Some(millis(5_900)));

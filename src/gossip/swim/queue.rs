@@ -6,7 +6,7 @@
 //! a datagram, it waits for the next one.
 //!
 //! If this node receives an update that is in the queue, that counts as a transmission too
-//! ([`UpdateQueue::count_heard`]). So an update that most members know already is dropped early,
+//! ([`UpdateQueue::count_received`]). So an update that most members know already is dropped early,
 //! and others are sent more often. Demers et al. (PODC 1987, section 1.4) call this counters with
 //! feedback.
 
@@ -43,9 +43,9 @@ pub fn transmissions_max(n: usize) -> u32 {
 /// replaced update stays in its list until it is read, or until there are too many replaced ones.
 #[derive(Debug, Default)]
 pub struct UpdateQueue {
-    lists: Vec<VecDeque<Update>>,
-    /// The newest update about each member. The function [`place`] returns the index.
-    newest: Vec<Newest>,
+    lists: Vec<VecDeque<QueuedUpdate>>,
+    /// The newest update about each member. The function [`slot_of`] returns the index.
+    newest: Vec<LatestUpdate>,
     /// The number of waiting updates, without replaced ones.
     len: usize,
     pushed: u64,
@@ -54,19 +54,19 @@ pub struct UpdateQueue {
 }
 
 #[derive(Debug)]
-struct Update {
+struct QueuedUpdate {
     /// The number of the update. Newer updates have higher numbers.
-    number: u64,
+    seq: u64,
     about: MemberIndex,
     bytes: Arc<[u8]>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Newest {
+struct LatestUpdate {
     /// The number of the update, or 0 if none waits.
-    number: u64,
+    seq: u64,
     /// The number of times that this node has received the update while it waits.
-    heard: u32,
+    times_received: u32,
 }
 
 impl UpdateQueue {
@@ -74,31 +74,30 @@ impl UpdateQueue {
     pub(super) fn push(&mut self, about: MemberIndex, bytes: Arc<[u8]>) {
         self.remove(about);
         self.pushed += 1;
-        let (number, place) = (self.pushed, place(about));
-        if self.newest.len() <= place {
-            self.newest.resize(place + 1, Newest::default());
+        let (seq, slot) = (self.pushed, slot_of(about));
+        if self.newest.len() <= slot {
+            self.newest.resize(slot + 1, LatestUpdate::default());
         }
-        self.newest[place] = Newest { number, heard: 0 };
-        self.len += 1;
-        let update = Update {
-            number,
-            about,
-            bytes,
+        self.newest[slot] = LatestUpdate {
+            seq,
+            times_received: 0,
         };
+        self.len += 1;
+        let update = QueuedUpdate { seq, about, bytes };
         self.insert(0, update);
     }
 
     /// Counts that this node has received the queued update about a member from another member.
     /// This is a transmission less for this node, because the sender knows the update already.
-    pub(super) fn count_heard(&mut self, about: MemberIndex) {
-        if let Some(newest) = self.newest.get_mut(place(about)) {
-            newest.heard = newest.heard.saturating_add(1);
+    pub(super) fn count_received(&mut self, about: MemberIndex) {
+        if let Some(newest) = self.newest.get_mut(slot_of(about)) {
+            newest.times_received = newest.times_received.saturating_add(1);
         }
     }
 
     /// Removes the update about a member.
     pub(super) fn remove(&mut self, about: MemberIndex) {
-        self.replaced += usize::from(self.end(about));
+        self.replaced += usize::from(self.mark_replaced(about));
         if self.replaced > self.len() + REPLACED_EXTRA_MAX {
             for list in &mut self.lists {
                 list.retain(|update| update.is_newest(&self.newest));
@@ -108,46 +107,51 @@ impl UpdateQueue {
     }
 
     /// Marks the update about a member as replaced. Returns whether there was one.
-    fn end(&mut self, about: MemberIndex) -> bool {
-        let is_held = self.contains(about);
-        if is_held {
-            self.newest[place(about)].number = 0;
+    fn mark_replaced(&mut self, about: MemberIndex) -> bool {
+        let is_queued = self.contains(about);
+        if is_queued {
+            self.newest[slot_of(about)].seq = 0;
             self.len -= 1;
         }
-        is_held
+        is_queued
     }
 
     /// Writes updates into the last one of `bodies`, then into new bodies that begin with `start`,
-    /// within the limits of `room`. Returns whether some updates did not fit.
+    /// within the limits of `budget`. Returns whether some updates did not fit.
     ///
     /// It makes one pass, so that no update is written twice. Its cost depends on the number of
     /// written updates, not on the length of the queue.
-    pub(super) fn fill(&mut self, bodies: &mut Vec<Vec<u8>>, start: &[u8], room: Room) -> bool {
+    pub(super) fn fill(
+        &mut self,
+        bodies: &mut Vec<Vec<u8>>,
+        start: &[u8],
+        budget: UpdateBudget,
+    ) -> bool {
         if self.is_empty() {
             return false;
         }
         let (mut skipped, mut written) = (0, VecDeque::new());
-        let transmissions_max = room.transmissions_max as usize;
-        let lists = self.lists.len().min(room.sent_max as usize);
+        let transmissions_max = budget.transmissions_max as usize;
+        let lists = self.lists.len().min(budget.sent_max as usize);
         for transmissions in 0..lists {
             let list = &mut self.lists[transmissions];
             let (mut sent, mut too_long) = (VecDeque::new(), Vec::new());
             while skipped <= SKIPPED_MAX
                 && let Some(update) = list.pop_front()
             {
-                let newest = &mut self.newest[place(update.about)];
-                if newest.number != update.number {
+                let newest = &mut self.newest[slot_of(update.about)];
+                if newest.seq != update.seq {
                     self.replaced -= 1;
-                } else if !room.place(bodies, start, &update.bytes) {
+                } else if !budget.try_append(bodies, start, &update.bytes) {
                     too_long.push(update);
                     skipped += 1;
-                } else if transmissions + 1 + (newest.heard as usize) < transmissions_max {
+                } else if transmissions + 1 + (newest.times_received as usize) < transmissions_max {
                     if sent.is_empty() {
                         sent.reserve(LIST_LEN.min(list.len() + 1));
                     }
                     sent.push_back(update);
                 } else {
-                    newest.number = 0;
+                    newest.seq = 0;
                     self.len -= 1;
                 }
             }
@@ -166,7 +170,7 @@ impl UpdateQueue {
     }
 
     /// Moves updates, the newest first, to the list for this number of transmissions.
-    fn requeue(&mut self, transmissions: usize, updates: VecDeque<Update>) {
+    fn requeue(&mut self, transmissions: usize, updates: VecDeque<QueuedUpdate>) {
         match self.lists.get_mut(transmissions) {
             Some(list) if list.is_empty() && !updates.is_empty() => *list = updates,
             _ => {
@@ -180,15 +184,15 @@ impl UpdateQueue {
     }
 
     /// Inserts an update into the list for this number of transmissions, after the newer ones.
-    fn insert(&mut self, transmissions: usize, update: Update) {
+    fn insert(&mut self, transmissions: usize, update: QueuedUpdate) {
         if self.lists.len() <= transmissions {
             self.lists.resize_with(transmissions + 1, VecDeque::new);
         }
         let list = &mut self.lists[transmissions];
         match list.front() {
-            Some(newest) if newest.number > update.number => {
-                let place = list.partition_point(|other| other.number > update.number);
-                list.insert(place, update);
+            Some(newest) if newest.seq > update.seq => {
+                let slot = list.partition_point(|other| other.seq > update.seq);
+                list.insert(slot, update);
             }
             _ => list.push_front(update),
         }
@@ -217,7 +221,7 @@ impl UpdateQueue {
 
     /// Returns the highest number of transmissions of any update so far.
     #[must_use]
-    pub fn transmissions_most(&self) -> u32 {
+    pub fn highest_transmission_count(&self) -> u32 {
         u32::try_from(self.lists.len().saturating_sub(1)).unwrap_or(u32::MAX)
     }
 
@@ -229,8 +233,8 @@ impl UpdateQueue {
 
     /// Returns whether an update about a member waits.
     pub(super) fn contains(&self, about: MemberIndex) -> bool {
-        let newest = self.newest.get(place(about));
-        newest.is_some_and(|newest| newest.number > 0)
+        let newest = self.newest.get(slot_of(about));
+        newest.is_some_and(|newest| newest.seq > 0)
     }
 
     /// Returns the number of waiting updates.
@@ -240,21 +244,21 @@ impl UpdateQueue {
     }
 }
 
-impl Update {
+impl QueuedUpdate {
     /// Returns whether the update is valid, because no newer one has replaced it.
-    fn is_newest(&self, newest: &[Newest]) -> bool {
-        newest[place(self.about)].number == self.number
+    fn is_newest(&self, newest: &[LatestUpdate]) -> bool {
+        newest[slot_of(self.about)].seq == self.seq
     }
 }
 
 /// Returns the index of a member in [`UpdateQueue::newest`]. The local member has the index 0.
-const fn place(MemberIndex(row): MemberIndex) -> usize {
+const fn slot_of(MemberIndex(row): MemberIndex) -> usize {
     row.wrapping_add(1) as usize
 }
 
 /// The limits of [`UpdateQueue::fill`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct UpdateBudget {
     /// The most bodies, including the given ones.
     pub(super) bodies_max: usize,
     /// The longest body, in bytes.
@@ -267,10 +271,10 @@ pub(super) struct Room {
     pub(super) transmissions_max: u32,
 }
 
-impl Room {
+impl UpdateBudget {
     /// Appends an update to the last body, or to a new one that begins with `start`. Returns
     /// whether it fits.
-    fn place(self, bodies: &mut Vec<Vec<u8>>, start: &[u8], update: &[u8]) -> bool {
+    fn try_append(self, bodies: &mut Vec<Vec<u8>>, start: &[u8], update: &[u8]) -> bool {
         if let Some(last) = bodies.last_mut()
             && last.len() + update.len() <= self.len_max
         {
@@ -293,8 +297,8 @@ mod tests {
     use super::super::suspicion::ln;
     use super::*;
 
-    fn room(bodies_max: usize, len_max: usize) -> Room {
-        Room {
+    fn budget(bodies_max: usize, len_max: usize) -> UpdateBudget {
+        UpdateBudget {
             bodies_max,
             len_max,
             datagram_len_max: len_max,
@@ -307,14 +311,14 @@ mod tests {
         queue.push(MemberIndex(about), bytes.into());
     }
 
-    fn take(queue: &mut UpdateQueue, room: Room) -> Vec<Vec<u8>> {
+    fn take(queue: &mut UpdateQueue, budget: UpdateBudget) -> Vec<Vec<u8>> {
         let mut bodies = Vec::new();
-        queue.fill(&mut bodies, b"", room);
+        queue.fill(&mut bodies, b"", budget);
         bodies
     }
 
     #[test]
-    fn updates_are_sent_as_often_as_the_paper_says() {
+    fn retransmit_limit_matches_swim_paper() {
         // The expected numbers are 3 · ⌈ln(n + 1)⌉. The figures of the paper step at 19 → 20 and 53
         // → 54.
         for (n, expected) in [
@@ -342,97 +346,101 @@ mod tests {
     }
 
     #[test]
-    fn the_least_sent_go_first_and_the_newest_among_them() {
+    fn queue_sends_least_transmitted_then_newest_first() {
         let mut queue = UpdateQueue::default();
         for (about, bytes) in [(1, b"a"), (2, b"b"), (3, b"c")] {
             push(&mut queue, about, bytes);
         }
-        assert_eq!(take(&mut queue, room(1, 2)), [b"cb"]);
-        assert_eq!(take(&mut queue, room(1, 2)), [b"ac"]);
+        assert_eq!(take(&mut queue, budget(1, 2)), [b"cb"]);
+        assert_eq!(take(&mut queue, budget(1, 2)), [b"ac"]);
         push(&mut queue, 4, b"d");
-        assert_eq!(take(&mut queue, room(1, 3)), [b"dba"]);
+        assert_eq!(take(&mut queue, budget(1, 3)), [b"dba"]);
     }
 
     #[test]
-    fn newer_updates_replace_older_ones_which_do_not_pile_up() {
+    fn replaced_updates_do_not_accumulate() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"old");
-        take(&mut queue, room(1, 9));
+        take(&mut queue, budget(1, 9));
         for _ in 0..10_000 {
             push(&mut queue, 1, b"a");
             push(&mut queue, 2, b"b");
         }
         assert_eq!(queue.len(), 2);
-        let held: usize = queue.lists.iter().map(VecDeque::len).sum();
-        assert!(held <= 2 + 2 + REPLACED_EXTRA_MAX + 1, "{held}");
-        assert_eq!(take(&mut queue, room(1, 9)), [b"ba"]);
+        let stored: usize = queue.lists.iter().map(VecDeque::len).sum();
+        assert!(stored <= 2 + 2 + REPLACED_EXTRA_MAX + 1, "{stored}");
+        assert_eq!(take(&mut queue, budget(1, 9)), [b"ba"]);
     }
 
     #[test]
-    fn an_update_is_dropped_after_its_last_transmission() {
+    fn update_is_dropped_at_retransmit_limit() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"a");
         for sent in 0..9 {
-            assert_eq!(take(&mut queue, room(1, 9)), [b"a"], "transmission {sent}");
+            assert_eq!(
+                take(&mut queue, budget(1, 9)),
+                [b"a"],
+                "transmission {sent}"
+            );
         }
         assert!(queue.is_empty());
-        assert!(take(&mut queue, room(1, 9)).is_empty());
+        assert!(take(&mut queue, budget(1, 9)).is_empty());
     }
 
     #[test]
-    fn an_update_that_was_sent_often_waits_for_more_room() {
+    fn fill_skips_updates_sent_too_often() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"a");
-        let few = Room {
+        let few = UpdateBudget {
             sent_max: 4,
-            ..room(1, 9)
+            ..budget(1, 9)
         };
         let sent = (0..9).take_while(|_| !take(&mut queue, few).is_empty());
         assert_eq!(sent.count(), 4);
-        assert_eq!(take(&mut queue, room(1, 9)), [b"a"]);
+        assert_eq!(take(&mut queue, budget(1, 9)), [b"a"]);
         // The cluster has shrunk, so the update was sent too often already.
-        let shrunk = Room {
+        let shrunk = UpdateBudget {
             transmissions_max: 3,
-            ..room(1, 9)
+            ..budget(1, 9)
         };
         take(&mut queue, shrunk);
         assert!(queue.is_empty());
     }
 
     #[test]
-    fn what_is_heard_from_others_counts_as_sent_until_there_is_newer_news() {
+    fn received_duplicates_count_as_transmissions() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"old");
-        queue.count_heard(MemberIndex(1));
+        queue.count_received(MemberIndex(1));
         push(&mut queue, 1, b"a");
         for _ in 0..4 {
-            queue.count_heard(MemberIndex(1));
-            queue.count_heard(MemberIndex(2));
+            queue.count_received(MemberIndex(1));
+            queue.count_received(MemberIndex(2));
         }
-        let sent = (0..9).take_while(|_| !take(&mut queue, room(1, 9)).is_empty());
+        let sent = (0..9).take_while(|_| !take(&mut queue, budget(1, 9)).is_empty());
         assert_eq!(sent.count(), 5, "of nine");
         assert!(queue.is_empty());
     }
 
     #[test]
-    fn what_does_not_fit_waits_and_a_shorter_one_takes_its_place() {
+    fn oversized_update_yields_to_shorter_one() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"a");
         push(&mut queue, 2, b"long");
         let mut bodies = vec![b"m".to_vec()];
-        assert!(queue.fill(&mut bodies, b"m", room(1, 3)));
+        assert!(queue.fill(&mut bodies, b"m", budget(1, 3)));
         assert_eq!(bodies, [b"ma"]);
-        assert_eq!(take(&mut queue, room(1, 4)), [b"long"]);
+        assert_eq!(take(&mut queue, budget(1, 4)), [b"long"]);
     }
 
     #[test]
-    fn a_long_queue_spreads_over_several_bodies_without_repeating_itself() {
+    fn long_queue_fills_several_bodies_without_duplicates() {
         let mut queue = UpdateQueue::default();
         for about in 0..6u8 {
             push(&mut queue, u32::from(about), &[about]);
         }
         let mut bodies = Vec::new();
-        assert!(queue.fill(&mut bodies, b"-", room(2, 3)));
+        assert!(queue.fill(&mut bodies, b"-", budget(2, 3)));
         assert_eq!(bodies, [[b'-', 5, 4], [b'-', 3, 2]]);
     }
 }

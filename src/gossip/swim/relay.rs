@@ -1,4 +1,4 @@
-//! [`Relays`] has the probes that this node does for others (SWIM, DSN 2002, section 3.1).
+//! [`RelayedProbes`] has the probes that this node does for others (SWIM, DSN 2002, section 3.1).
 //!
 //! Each of these probes has a number of its own. If there is no answer after 80 % of the probe
 //! time-out, the asker gets a nack. It proves that the relay is alive (Lifeguard, arXiv:1707.00788,
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::members::MemberIndex;
-use super::order::Voice;
+use super::order::KeyGroup;
 use crate::member::Generation;
 use phalanx_time::Timestamp;
 
@@ -18,15 +18,15 @@ use phalanx_time::Timestamp;
 pub const RELAYS_MAX: usize = 256;
 /// The most of these probes for one voice, so that one voice cannot use up all places. A roll call
 /// needs half of them.
-const RELAYS_FOR_ONE_MAX: usize = 64;
+const RELAYS_PER_GROUP_MAX: usize = 64;
 
 /// A probe for another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Relay {
+pub(super) struct RelayRequest {
     /// The member that asked.
-    pub(super) asker: MemberIndex,
+    pub(super) requester: MemberIndex,
     /// The voice of the asker.
-    pub(super) voice: Voice,
+    pub(super) key_group: KeyGroup,
     /// The generation of the asker. The answer repeats it.
     pub(super) generation: Generation,
     /// The number in the request. The answer repeats it.
@@ -37,66 +37,66 @@ pub(super) struct Relay {
 /// A running probe for another member. Even after an answer, it keeps its place until the next
 /// deadline. Otherwise, a member could start any number of them.
 #[derive(Debug)]
-struct Running {
-    relay: Relay,
+struct RelayedProbe {
+    relay: RelayRequest,
     ends_at: Timestamp,
-    is_answered: bool,
+    is_acked: bool,
 }
 
 /// The probes that this node does for others, by this node's own numbers.
 #[derive(Debug, Default)]
-pub(super) struct Relays {
-    running: BTreeMap<u64, Running>,
+pub(super) struct RelayedProbes {
+    running: BTreeMap<u64, RelayedProbe>,
     deadlines: BTreeSet<(Timestamp, u64)>,
 }
 
-impl Relays {
+impl RelayedProbes {
     /// Starts a probe for another member. Returns whether there was room for it.
     pub(super) fn start(
         &mut self,
         now: Timestamp,
-        number: u64,
-        relay: Relay,
+        seq: u64,
+        relay: RelayRequest,
         (timeout, interval): (Duration, Duration),
     ) -> bool {
         let running = self.running.values();
-        let for_asker = running.filter(|running| running.relay.voice == relay.voice);
-        if self.running.len() >= RELAYS_MAX || for_asker.count() >= RELAYS_FOR_ONE_MAX {
+        let in_group = running.filter(|running| running.relay.key_group == relay.key_group);
+        if self.running.len() >= RELAYS_MAX || in_group.count() >= RELAYS_PER_GROUP_MAX {
             return false;
         }
-        let running = Running {
+        let running = RelayedProbe {
             relay,
             ends_at: now + interval,
-            is_answered: false,
+            is_acked: false,
         };
-        self.running.insert(number, running);
-        self.deadlines.insert((now + timeout * 4 / 5, number));
+        self.running.insert(seq, running);
+        self.deadlines.insert((now + timeout * 4 / 5, seq));
         true
     }
 
     /// Takes an answer. If it is the first one from the target, returns the request to which it
     /// belongs.
-    pub(super) fn handle_ack(&mut self, number: u64, from: MemberIndex) -> Option<Relay> {
-        let running = self.running.get_mut(&number)?;
-        let is_answer = running.relay.target == from && !running.is_answered;
-        running.is_answered |= is_answer;
-        is_answer.then_some(running.relay)
+    pub(super) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<RelayRequest> {
+        let running = self.running.get_mut(&seq)?;
+        let is_first_ack = running.relay.target == from && !running.is_acked;
+        running.is_acked |= is_first_ack;
+        is_first_ack.then_some(running.relay)
     }
 
     /// Returns a request for which a nack is due by `now`. Removes the probes whose time is over.
-    pub(super) fn nack_one(&mut self, now: Timestamp) -> Option<Relay> {
-        while let Some(&(deadline, number)) = self.deadlines.first() {
+    pub(super) fn poll_nack(&mut self, now: Timestamp) -> Option<RelayRequest> {
+        while let Some(&(deadline, seq)) = self.deadlines.first() {
             if deadline > now {
                 return None;
             }
             self.deadlines.pop_first();
-            match self.running.get(&number) {
-                Some(running) if !running.is_answered && running.ends_at > deadline => {
-                    self.deadlines.insert((running.ends_at, number));
+            match self.running.get(&seq) {
+                Some(running) if !running.is_acked && running.ends_at > deadline => {
+                    self.deadlines.insert((running.ends_at, seq));
                     return Some(running.relay);
                 }
                 _ => {
-                    self.running.remove(&number);
+                    self.running.remove(&seq);
                 }
             }
         }
@@ -106,9 +106,9 @@ impl Relays {
     /// Removes a forgotten member.
     pub(super) fn forget(&mut self, index: MemberIndex) {
         self.running
-            .retain(|_, running| running.relay.asker != index && running.relay.target != index);
+            .retain(|_, running| running.relay.requester != index && running.relay.target != index);
         self.deadlines
-            .retain(|(_, number)| self.running.contains_key(number));
+            .retain(|(_, seq)| self.running.contains_key(seq));
     }
 
     /// Returns when the next nack is due or the next probe ends.
@@ -123,10 +123,10 @@ mod tests {
 
     const TIMES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 
-    fn relay(target: u32) -> Relay {
-        Relay {
-            asker: MemberIndex(1),
-            voice: Voice::Member(1),
+    fn relay(target: u32) -> RelayRequest {
+        RelayRequest {
+            requester: MemberIndex(1),
+            key_group: KeyGroup::Member(1),
             generation: Generation::new(5),
             probe: 77,
             target: MemberIndex(target),
@@ -134,49 +134,49 @@ mod tests {
     }
 
     #[test]
-    fn a_nack_is_due_at_four_fifths_of_the_timeout_and_a_late_answer_still_counts() {
-        let mut relays = Relays::default();
+    fn relay_sends_nack_then_forwards_late_ack() {
+        let mut relays = RelayedProbes::default();
         assert!(relays.start(Timestamp::ZERO, 3, relay(2), TIMES));
         assert_eq!(relays.next_timeout(), Some(Timestamp::from_millis(80)));
-        assert_eq!(relays.nack_one(Timestamp::from_millis(79)), None);
-        assert_eq!(relays.nack_one(Timestamp::from_millis(80)), Some(relay(2)));
-        assert_eq!(relays.nack_one(Timestamp::from_millis(999)), None);
+        assert_eq!(relays.poll_nack(Timestamp::from_millis(79)), None);
+        assert_eq!(relays.poll_nack(Timestamp::from_millis(80)), Some(relay(2)));
+        assert_eq!(relays.poll_nack(Timestamp::from_millis(999)), None);
         assert_eq!(relays.handle_ack(3, MemberIndex(9)), None, "not the target");
         assert_eq!(relays.handle_ack(3, MemberIndex(2)), Some(relay(2)));
         assert_eq!(relays.handle_ack(3, MemberIndex(2)), None, "twice");
     }
 
     #[test]
-    fn it_ends_with_the_interval() {
-        let mut relays = Relays::default();
+    fn relayed_probe_expires_after_interval() {
+        let mut relays = RelayedProbes::default();
         relays.start(Timestamp::ZERO, 3, relay(2), TIMES);
-        assert_eq!(relays.nack_one(Timestamp::from_secs(1)), Some(relay(2)));
-        assert_eq!(relays.nack_one(Timestamp::from_secs(1)), None);
+        assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), Some(relay(2)));
+        assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), None);
         assert_eq!(relays.handle_ack(3, MemberIndex(2)), None);
         assert_eq!(relays.next_timeout(), None);
     }
 
     #[test]
-    fn no_more_than_relays_max_run_at_a_time_and_a_quarter_for_one_member() {
-        let mut relays = Relays::default();
-        let of = |asker: u32| Relay {
-            asker: MemberIndex(asker),
-            voice: Voice::Member(asker),
+    fn relayed_probes_are_limited_overall_and_per_member() {
+        let mut relays = RelayedProbes::default();
+        let of = |requester: u32| RelayRequest {
+            requester: MemberIndex(requester),
+            key_group: KeyGroup::Member(requester),
             ..relay(99)
         };
-        for number in 0..RELAYS_MAX {
-            let asker = of((number / RELAYS_FOR_ONE_MAX) as u32);
-            assert!(relays.start(Timestamp::ZERO, number as u64, asker, TIMES));
-            let has_room = number + 1 < RELAYS_FOR_ONE_MAX;
+        for seq in 0..RELAYS_MAX {
+            let requester = of((seq / RELAYS_PER_GROUP_MAX) as u32);
+            assert!(relays.start(Timestamp::ZERO, seq as u64, requester, TIMES));
+            let has_capacity = seq + 1 < RELAYS_PER_GROUP_MAX;
             assert_eq!(
                 relays.start(Timestamp::ZERO, u64::MAX, of(0), TIMES),
-                has_room,
-                "{number}"
+                has_capacity,
+                "{seq}"
             );
             // An answer does not free the place of its probe at once.
-            relays.handle_ack(number as u64, MemberIndex(99));
+            relays.handle_ack(seq as u64, MemberIndex(99));
             relays.running.remove(&u64::MAX);
-            relays.deadlines.retain(|(_, number)| *number != u64::MAX);
+            relays.deadlines.retain(|(_, seq)| *seq != u64::MAX);
         }
         assert!(!relays.start(Timestamp::ZERO, 9_999, of(9), TIMES));
         relays.forget(MemberIndex(1));

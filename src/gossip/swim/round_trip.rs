@@ -1,4 +1,4 @@
-//! [`RoundTrips`] and [`PairHealth`] measure how long answers to this node's probes take. These
+//! [`RttHistogram`] and [`PeerProbeStats`] measure how long answers to this node's probes take. These
 //! figures are for operators only and have no effect on the protocol.
 
 use std::collections::BTreeMap;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::member::MemberId;
 
-/// The upper bounds of the classes of [`RoundTrips`]. One more class is for longer round trips.
-pub const ROUND_TRIP_BOUNDS: [Duration; 14] = [
+/// The upper bounds of the classes of [`RttHistogram`]. One more class is for longer round trips.
+pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_micros(100),
     Duration::from_micros(250),
     Duration::from_micros(500),
@@ -28,16 +28,16 @@ pub const ROUND_TRIP_BOUNDS: [Duration; 14] = [
 /// by datagram, or requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct RoundTrips {
+pub struct RttHistogram {
     /// The number of round trips in each class. A class goes from the bound before it up to and
-    /// including the bound at the same index of [`ROUND_TRIP_BOUNDS`]. The last class is for round
+    /// including the bound at the same index of [`RTT_BUCKET_BOUNDS`]. The last class is for round
     /// trips longer than all bounds.
-    pub counts: [u64; ROUND_TRIP_BOUNDS.len() + 1],
+    pub counts: [u64; RTT_BUCKET_BOUNDS.len() + 1],
     /// The sum of all round trips.
     pub sum: Duration,
 }
 
-impl RoundTrips {
+impl RttHistogram {
     /// Returns the number of round trips.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -45,16 +45,16 @@ impl RoundTrips {
     }
 
     /// Counts one round trip.
-    pub fn note(&mut self, round_trip: Duration) {
-        let class = ROUND_TRIP_BOUNDS.partition_point(|bound| *bound < round_trip);
-        self.counts[class] += 1;
+    pub fn record(&mut self, round_trip: Duration) {
+        let bucket = RTT_BUCKET_BOUNDS.partition_point(|bound| *bound < round_trip);
+        self.counts[bucket] += 1;
         self.sum = self.sum.saturating_add(round_trip);
     }
 }
 
 /// The results of this node's probes of one member, since the member is in the view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PairHealth {
+pub struct PeerProbeStats {
     /// The number of probes that have ended.
     pub probes: u64,
     /// The number of these that the member itself did not answer by datagram.
@@ -65,23 +65,23 @@ pub struct PairHealth {
 
 /// The results of this node's probes, by member.
 #[derive(Debug, Default)]
-pub(super) struct Pairs(BTreeMap<MemberId, PairHealth>);
+pub(super) struct ProbeStats(BTreeMap<MemberId, PeerProbeStats>);
 
-impl Pairs {
+impl ProbeStats {
     /// Counts a probe that has ended. `round_trip` is `None` if the target itself did not answer by
     /// datagram.
-    pub(super) fn count(&mut self, target: &MemberId, round_trip: Option<Duration>) {
-        let pair = self.0.entry(target.clone()).or_default();
-        pair.probes += 1;
-        pair.lost += u64::from(round_trip.is_none());
-        pair.round_trip = round_trip.or(pair.round_trip);
+    pub(super) fn record(&mut self, target: &MemberId, round_trip: Option<Duration>) {
+        let peer = self.0.entry(target.clone()).or_default();
+        peer.probes += 1;
+        peer.lost += u64::from(round_trip.is_none());
+        peer.round_trip = round_trip.or(peer.round_trip);
     }
 
     pub(super) fn forget(&mut self, member: &MemberId) {
         self.0.remove(member);
     }
 
-    pub(super) fn get(&self, member: &str) -> Option<PairHealth> {
+    pub(super) fn get(&self, member: &str) -> Option<PeerProbeStats> {
         self.0.get(member).copied()
     }
 }
@@ -91,9 +91,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_trip_is_counted_in_the_first_class_that_holds_it() {
-        let mut trips = RoundTrips::default();
-        for (micros, class) in [
+    fn rtt_histogram_uses_smallest_matching_bucket() {
+        let mut histogram = RttHistogram::default();
+        for (micros, bucket) in [
             (0, 0),
             (100, 0),
             (101, 1),
@@ -101,27 +101,27 @@ mod tests {
             (2_500_000, 13),
             (9_000_000, 14),
         ] {
-            let before = trips.counts[class];
-            trips.note(Duration::from_micros(micros));
-            assert_eq!(trips.counts[class], before + 1, "{micros} µs");
+            let before = histogram.counts[bucket];
+            histogram.record(Duration::from_micros(micros));
+            assert_eq!(histogram.counts[bucket], before + 1, "{micros} µs");
         }
-        assert_eq!(trips.count(), 6);
-        assert_eq!(trips.sum, Duration::from_micros(11_501_201));
+        assert_eq!(histogram.count(), 6);
+        assert_eq!(histogram.sum, Duration::from_micros(11_501_201));
     }
 
     #[test]
-    fn pairs_are_kept_until_the_member_is_forgotten() {
-        let (mut pairs, member) = (Pairs::default(), MemberId::new("1").unwrap());
-        assert_eq!(pairs.get("1"), None);
-        pairs.count(&member, Some(Duration::from_millis(2)));
-        pairs.count(&member, None);
-        let health = PairHealth {
+    fn probe_stats_last_until_member_is_forgotten() {
+        let (mut stats, member) = (ProbeStats::default(), MemberId::new("1").unwrap());
+        assert_eq!(stats.get("1"), None);
+        stats.record(&member, Some(Duration::from_millis(2)));
+        stats.record(&member, None);
+        let expected = PeerProbeStats {
             probes: 2,
             lost: 1,
             round_trip: Some(Duration::from_millis(2)),
         };
-        assert_eq!(pairs.get("1"), Some(health));
-        pairs.forget(&member);
-        assert_eq!(pairs.get("1"), None);
+        assert_eq!(stats.get("1"), Some(expected));
+        stats.forget(&member);
+        assert_eq!(stats.get("1"), None);
     }
 }

@@ -33,7 +33,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Params;
+use super::SwimConfig;
 use super::members::MemberIndex;
 use crate::member::MemberId;
 use phalanx_time::Timestamp;
@@ -46,45 +46,45 @@ pub(super) const CHECK_PINGS: u32 = 3;
 
 /// The duration of suspicions in a cluster of a given size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Curve {
+pub(super) struct SuspicionTimeout {
     ceiling: Duration,
     floor: Duration,
     confirmations_max: u32,
     /// The time between the pings of the final check.
-    ping_pause: Duration,
+    ping_interval: Duration,
 }
 
-impl Curve {
+impl SuspicionTimeout {
     /// Returns the curve for `n` live voices, including this node's own.
-    pub(super) fn new(params: &Params, n: usize) -> Self {
-        let ceiling = params.failure_timeout;
+    pub(super) fn new(config: &SwimConfig, n: usize) -> Self {
+        let ceiling = config.failure_timeout;
         let members = u64::try_from(n).unwrap_or(u64::MAX);
-        let spread = params
+        let spread = config
             .effective_probe_interval()
             .mul_f64(3.0 * log10(members).max(1.0));
         let others = u32::try_from(n.saturating_sub(2)).unwrap_or(u32::MAX);
-        let floor = params.suspicion_floor.max(spread).min(ceiling);
-        let willing = match others {
+        let floor = config.suspicion_floor.max(spread).min(ceiling);
+        let confirmers = match others {
             0 | 1 => others,
             _ => others - 1,
         };
-        let counts_confirmations = params.suspicion_confirmations > 0;
+        let counts_confirmations = config.suspicion_confirmations > 0;
         Self {
             ceiling: match others {
                 0 if counts_confirmations => floor,
                 _ => ceiling,
             },
             floor,
-            confirmations_max: params
+            confirmations_max: config
                 .suspicion_confirmations
-                .min(willing)
+                .min(confirmers)
                 .min(CONFIRMATIONS_MAX),
-            ping_pause: params.probe_timeout,
+            ping_interval: config.probe_timeout,
         }
     }
 
     /// Returns the duration of a suspicion with this many confirmations.
-    pub(super) fn timeout(&self, confirmations: u32) -> Duration {
+    pub(super) fn duration(&self, confirmations: u32) -> Duration {
         let k = u64::from(self.confirmations_max);
         let c = u64::from(confirmations).min(k);
         if c == 0 {
@@ -101,7 +101,7 @@ impl Curve {
 /// The suspicion of one version of one member.
 #[derive(Debug)]
 pub(super) struct Suspicion {
-    curve: Curve,
+    timeout: SuspicionTimeout,
     start: Timestamp,
     /// The member that raised the suspicion.
     accuser: MemberId,
@@ -118,30 +118,30 @@ pub(super) struct Suspicion {
 
 /// The next step of a suspicion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum SuspicionStep {
     /// The next ping of the final check.
     Ping {
         suspect: MemberIndex,
         is_first: bool,
     },
     /// The suspicion has ended without a refutation.
-    Death(MemberIndex),
+    DeclareDead(MemberIndex),
 }
 
 impl Suspicion {
     /// Returns whether further confirmations have no effect.
     fn is_full(&self) -> bool {
-        self.confirmed_by.len() >= self.curve.confirmations_max as usize
+        self.confirmed_by.len() >= self.timeout.confirmations_max as usize
     }
 
     /// Returns whether another accusation by this member has no effect.
     fn is_known(&self, accuser: &str) -> bool {
-        self.is_full() || self.has(accuser)
+        self.is_full() || self.has_accuser(accuser)
     }
 
-    fn has(&self, accuser: &str) -> bool {
+    fn has_accuser(&self, accuser: &str) -> bool {
         let mut accusers = std::iter::once(&self.accuser).chain(&self.confirmed_by);
-        accusers.any(|held| held.as_str() == accuser)
+        accusers.any(|known| known.as_str() == accuser)
     }
 
     /// Returns when it ends if it is not refuted. Late pings can delay this end: see
@@ -151,16 +151,16 @@ impl Suspicion {
             return self.start;
         }
         let confirmations = u32::try_from(self.confirmed_by.len());
-        self.start + self.curve.timeout(confirmations.unwrap_or(u32::MAX))
+        self.start + self.timeout.duration(confirmations.unwrap_or(u32::MAX))
     }
 
     /// Returns when the next ping or the end is due.
     fn deadline(&self) -> Timestamp {
-        let next_at = self.last_ping_at + self.curve.ping_pause;
+        let next_at = self.last_ping_at + self.timeout.ping_interval;
         match self.pings {
             0 => self
                 .start
-                .max(self.end() - self.curve.ping_pause * CHECK_PINGS),
+                .max(self.end() - self.timeout.ping_interval * CHECK_PINGS),
             CHECK_PINGS => self.end().max(next_at),
             _ => next_at,
         }
@@ -181,11 +181,11 @@ impl Suspicions {
         now: Timestamp,
         index: MemberIndex,
         accuser: MemberId,
-        curve: Curve,
+        timeout: SuspicionTimeout,
     ) {
         self.cancel(index);
         let suspicion = Suspicion {
-            curve,
+            timeout,
             start: now,
             accuser,
             confirmed_by: Vec::new(),
@@ -228,10 +228,10 @@ impl Suspicions {
     }
 
     /// Records that the process of a suspect has ended. Returns whether that was news.
-    pub(super) fn prove(&mut self, index: MemberIndex) -> bool {
-        let is_news = !self.is_proven(index);
+    pub(super) fn set_proven(&mut self, index: MemberIndex) -> bool {
+        let is_changed = !self.is_proven(index);
         self.change(index, |suspicion| suspicion.is_proven = true);
-        is_news
+        is_changed
     }
 
     /// Returns whether the process of a suspect is known to have ended.
@@ -251,22 +251,22 @@ impl Suspicions {
         *self = Self::default();
     }
 
-    /// Returns the next step that is due by `now`. If it is [`Due::Death`], the caller must cancel
+    /// Returns the next step that is due by `now`. If it is [`SuspicionStep::DeclareDead`], the caller must cancel
     /// the suspicion.
-    pub(super) fn step(&mut self, now: Timestamp) -> Option<Due> {
+    pub(super) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
         let &(deadline, index) = self.deadlines.first()?;
         if deadline > now {
             return None;
         }
         let pings = self.get(index)?.pings;
         if pings == CHECK_PINGS {
-            return Some(Due::Death(index));
+            return Some(SuspicionStep::DeclareDead(index));
         }
         self.change(index, |suspicion| {
             suspicion.pings += 1;
             suspicion.last_ping_at = now;
         });
-        Some(Due::Ping {
+        Some(SuspicionStep::Ping {
             suspect: index,
             is_first: pings == 0,
         })
@@ -355,12 +355,12 @@ mod tests {
     }
 
     /// Returns the curve of a cluster in which a suspicion counts `k` confirmations.
-    fn curve(k: usize) -> Curve {
-        Curve::new(&Params::lan(), if k < 2 { k + 2 } else { k + 3 })
+    fn timeout_for(k: usize) -> SuspicionTimeout {
+        SuspicionTimeout::new(&SwimConfig::lan(), if k < 2 { k + 2 } else { k + 3 })
     }
 
     #[test]
-    fn timeouts_follow_lifeguards_curve() {
+    fn suspicion_timeout_matches_lifeguard_formula() {
         // With a ceiling of 10 s and a floor of 3 s, this is 10 − 7 · ln(c + 1) / ln(k + 1). The
         // numbers are in ms and were calculated by hand.
         let table: [(usize, &[u64]); 4] = [
@@ -374,19 +374,21 @@ mod tests {
         ];
         for (k, row) in table {
             for (c, expected) in row.iter().enumerate() {
-                let got = curve(k).timeout(u32::try_from(c).unwrap()).as_millis();
+                let got = timeout_for(k)
+                    .duration(u32::try_from(c).unwrap())
+                    .as_millis();
                 assert_eq!(got, u128::from(*expected), "k = {k}, c = {c}");
             }
             assert_eq!(
-                curve(k).timeout(CONFIRMATIONS_MAX),
-                curve(k).timeout(u32::try_from(k).unwrap()),
+                timeout_for(k).duration(CONFIRMATIONS_MAX),
+                timeout_for(k).duration(u32::try_from(k).unwrap()),
                 "k = {k}: more than k count as k"
             );
         }
     }
 
     #[test]
-    fn the_floor_grows_with_the_cluster_up_to_the_ceiling() {
+    fn minimum_suspicion_timeout_grows_with_cluster_size() {
         // Each row has n and the floor in ms, which is 3 · max(1, log10 n) · 1 s, at most 10 s.
         for (n, expected) in [
             (3, 3_000),
@@ -397,32 +399,34 @@ mod tests {
             (2_000, 9_903),
             (10_000, 10_000),
         ] {
-            let got = Curve::new(&Params::lan(), n).floor.as_millis();
+            let got = SuspicionTimeout::new(&SwimConfig::lan(), n)
+                .floor
+                .as_millis();
             assert_eq!(got, expected, "n = {n}");
         }
     }
 
     #[test]
-    fn published_experiments_can_be_set() {
+    fn config_reproduces_lifeguard_paper_timeouts() {
         // These are the values of Lifeguard, section V, with alpha = 5, beta = 6 and n = 128. The
         // shortest duration is 5 · log10 128 · 1 s, the longest is six times that, and k is 3.
         let floor = Duration::from_millis(10_536);
-        let params = Params {
+        let config = SwimConfig {
             suspicion_floor: floor,
             failure_timeout: floor * 6,
-            ..Params::lan()
+            ..SwimConfig::lan()
         };
-        let curve = Curve::new(&params, 128);
-        let got: Vec<_> = (0..4).map(|c| curve.timeout(c).as_millis()).collect();
+        let timeout = SuspicionTimeout::new(&config, 128);
+        let got: Vec<_> = (0..4).map(|c| timeout.duration(c).as_millis()).collect();
         // 63,216 − 52,680 · (0, 0.5, 0.79248, 1)
         assert_eq!(got, [63_216, 36_876, 21_468, 10_536]);
     }
 
     #[test]
-    fn confirmations_are_distinct_accusers_and_at_most_k() {
+    fn confirmations_count_distinct_accusers_up_to_limit() {
         let mut suspicions = Suspicions::default();
         let member = MemberIndex(7);
-        suspicions.start(Timestamp::ZERO, member, id("1"), curve(2));
+        suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
         assert!(!suspicions.confirm(member, &id("1")), "the accuser itself");
         assert!(suspicions.confirm(member, &id("2")));
         assert!(!suspicions.confirm(member, &id("2")), "twice");
@@ -435,12 +439,12 @@ mod tests {
     }
 
     /// Takes all further steps on time, and returns each with its time in ms.
-    fn steps(suspicions: &mut Suspicions) -> Vec<(u64, Due)> {
+    fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
         let mut steps = Vec::new();
         while let Some(at) = suspicions.next_timeout() {
             assert_eq!(suspicions.step(at - Duration::from_micros(1)), None);
             let step = suspicions.step(at).unwrap();
-            if let Due::Death(member) = step {
+            if let SuspicionStep::DeclareDead(member) = step {
                 suspicions.cancel(member);
             }
             steps.push((at.as_millis(), step));
@@ -449,17 +453,22 @@ mod tests {
     }
 
     /// The steps of the final check of member 7, with pings at these times in ms.
-    fn pings_and_death(at: [u64; 4]) -> Vec<(u64, Due)> {
+    fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
         let suspect = MemberIndex(7);
-        let ping = |is_first| Due::Ping { suspect, is_first };
-        let steps = [ping(true), ping(false), ping(false), Due::Death(suspect)];
+        let ping = |is_first| SuspicionStep::Ping { suspect, is_first };
+        let steps = [
+            ping(true),
+            ping(false),
+            ping(false),
+            SuspicionStep::DeclareDead(suspect),
+        ];
         at.into_iter().zip(steps).collect()
     }
 
     #[test]
-    fn a_suspect_is_pinged_three_times_before_its_suspicion_ends() {
+    fn suspect_is_pinged_three_times_before_death() {
         let mut suspicions = Suspicions::default();
-        suspicions.start(Timestamp::ZERO, MemberIndex(7), id("1"), curve(2));
+        suspicions.start(Timestamp::ZERO, MemberIndex(7), id("1"), timeout_for(2));
         assert_eq!(
             steps(&mut suspicions),
             pings_and_death([9_700, 9_800, 9_900, 10_000])
@@ -467,19 +476,19 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_begins_the_final_check_at_once_and_cuts_it_no_shorter() {
+    fn proven_exit_starts_final_pings_immediately() {
         let member = MemberIndex(7);
         let mut suspicions = Suspicions::default();
-        suspicions.start(Timestamp::from_secs(1), member, id("1"), curve(2));
-        assert!(suspicions.prove(member));
-        assert!(!suspicions.prove(member), "twice");
+        suspicions.start(Timestamp::from_secs(1), member, id("1"), timeout_for(2));
+        assert!(suspicions.set_proven(member));
+        assert!(!suspicions.set_proven(member), "twice");
         let expected = pings_and_death([1_000, 1_100, 1_200, 1_300]);
         assert_eq!(steps(&mut suspicions), expected);
 
         // A confirmation also counts while the final check runs.
-        suspicions.start(Timestamp::ZERO, member, id("1"), curve(2));
+        suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
         suspicions.step(Timestamp::from_millis(9_700)).unwrap();
-        suspicions.prove(member);
+        suspicions.set_proven(member);
         let steps: Vec<_> = steps(&mut suspicions)
             .into_iter()
             .map(|(at, _)| at)
@@ -488,14 +497,14 @@ mod tests {
     }
 
     #[test]
-    fn a_late_wake_moves_every_deadline() {
+    fn postpone_shifts_all_suspicion_deadlines() {
         let mut suspicions = Suspicions::default();
         for (member, secs) in [(1, 0), (2, 1)] {
             suspicions.start(
                 Timestamp::from_secs(secs),
                 MemberIndex(member),
                 id("9"),
-                curve(1),
+                timeout_for(1),
             );
         }
         suspicions.postpone(Duration::from_secs(30));
@@ -514,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn agrees_with_the_platform_to_the_last_digits() {
+    fn ln_matches_std() {
         for x in [1u64, 2, 3, 4, 10, 19, 20, 53, 54, 1_000, 65_537, 1 << 40] {
             let expected = (x as f64).ln();
             assert!(

@@ -1,13 +1,13 @@
-//! [`Untrusted`] has the members that other nodes trust and this node does not. They are in no
+//! [`UntrustedMembers`] has the members that other nodes trust and this node does not. They are in no
 //! member list, get no messages and cause no events. But they count in this node's view hash and
 //! are in its digests. Otherwise, each comparison with a node that trusts them would find a
 //! difference, and no sync could remove it.
 
 use std::collections::BTreeMap;
 
-use crate::member::{MemberId, MemberRecord, MemberVersion, Participation};
+use crate::member::{Lifecycle, MemberId, MemberRecord, MemberVersion};
 use crate::wire::frame::DigestEntry;
-use crate::wire::hash::{id_hash, view_term};
+use crate::wire::hash::{id_hash, view_hash_term};
 
 /// The most untrusted members that are stored. Further ones do not count in the view hash, so views
 /// seem to differ.
@@ -15,13 +15,13 @@ pub const UNTRUSTED_MAX: usize = 1_024;
 
 /// The members that this node does not trust.
 #[derive(Debug, Default)]
-pub(super) struct Untrusted {
+pub(super) struct UntrustedMembers {
     by_id: BTreeMap<MemberId, MemberRecord>,
     by_hash: BTreeMap<u64, MemberId>,
-    terms: u64,
+    view_hash: u64,
 }
 
-impl Untrusted {
+impl UntrustedMembers {
     /// Returns the known version of the member with this [`id_hash`].
     pub(super) fn version_of_hash(&self, hash: u64) -> Option<MemberVersion> {
         let id = self.by_hash.get(&hash)?;
@@ -37,8 +37,8 @@ impl Untrusted {
     }
 
     /// Returns the sum of their terms in the view hash.
-    pub(super) const fn terms(&self) -> u64 {
-        self.terms
+    pub(super) const fn view_hash(&self) -> u64 {
+        self.view_hash
     }
 
     pub(super) fn digest(&self) -> impl Iterator<Item = DigestEntry> {
@@ -50,9 +50,9 @@ impl Untrusted {
     }
 
     /// Removes a member that is dead or forgotten at this version, as another member says.
-    pub(super) fn end(&mut self, id: &str, version: &MemberVersion) {
-        let held = self.version(id);
-        if held.is_some_and(|held| version.supersedes(&held)) {
+    pub(super) fn remove_if_superseded(&mut self, id: &str, version: &MemberVersion) {
+        let current = self.version(id);
+        if current.is_some_and(|current| version.supersedes(&current)) {
             self.remove(id);
         }
     }
@@ -60,23 +60,23 @@ impl Untrusted {
     pub(super) fn remove(&mut self, id: &str) {
         if let Some(record) = self.by_id.remove(id) {
             self.by_hash.remove(&id_hash(id));
-            self.terms = self.terms.wrapping_sub(view_term(&record));
+            self.view_hash = self.view_hash.wrapping_sub(view_hash_term(&record));
         }
     }
 
     /// Takes over the record of an untrusted member, if it is newer than the known one and than the
-    /// version `held` in the member table.
-    pub(super) fn update(&mut self, record: MemberRecord, held: Option<MemberVersion>) {
+    /// version `current` in the member table.
+    pub(super) fn update(&mut self, record: MemberRecord, current: Option<MemberVersion>) {
         let version = record.version();
         let known = self.version(record.id.as_str());
-        let is_news = [held, known]
+        let is_newer = [current, known]
             .into_iter()
             .flatten()
-            .all(|held| version.supersedes(&held));
-        match record.participation {
-            _ if !is_news => {}
-            Participation::Left => self.remove(record.id.as_str()),
-            Participation::Active | Participation::Retiring => self.insert(record),
+            .all(|current| version.supersedes(&current));
+        match record.lifecycle {
+            _ if !is_newer => {}
+            Lifecycle::Left => self.remove(record.id.as_str()),
+            Lifecycle::Active | Lifecycle::Draining => self.insert(record),
         }
     }
 
@@ -87,7 +87,7 @@ impl Untrusted {
     pub(super) fn insert(&mut self, record: MemberRecord) {
         self.remove(record.id.as_str());
         if self.by_id.len() < UNTRUSTED_MAX {
-            self.terms = self.terms.wrapping_add(view_term(&record));
+            self.view_hash = self.view_hash.wrapping_add(view_hash_term(&record));
             let id = record.id.clone();
             self.by_hash.insert(id_hash(id.as_str()), id.clone());
             self.by_id.insert(id, record);

@@ -1,4 +1,4 @@
-//! [`View`] is this node's view of the cluster. It tells which updates are news, and how the views
+//! [`MembershipView`] is this node's view of the cluster. It tells which updates are news, and how the views
 //! of two members differ.
 //!
 //! # Sync
@@ -24,16 +24,16 @@ use foldhash::HashSet;
 use super::local::LocalRecord;
 use super::members::{Member, MemberIndex, MemberTable};
 use super::suspicion::Suspicions;
-use super::untrusted::Untrusted;
+use super::untrusted::UntrustedMembers;
 use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};
-use crate::wire::frame::{DigestEntry, PageEntry, WANTED_MEMBERS_MAX, WireVerdict};
-use crate::wire::message::Updates;
+use crate::wire::frame::{DigestEntry, PageEntry, WANTED_MEMBERS_MAX, WireAccusationKind};
+use crate::wire::message::UpdateIter;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
 use phalanx_time::Timestamp;
 
-/// The difference between two views, as [`View::compare`] returns it.
+/// The difference between two views, as [`MembershipView::compare`] returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
+pub struct ViewDiff {
     /// The id hashes of the members that are missing or older in this view.
     pub want: Vec<u64>,
     /// The entries that are missing or older in the other view, including tombstones that supersede
@@ -43,21 +43,21 @@ pub struct Difference {
 
 /// This node's view of all members, including itself. See the documentation of this module.
 #[derive(Debug)]
-pub struct View {
+pub struct MembershipView {
     pub(super) local: LocalRecord,
     pub(super) members: MemberTable,
     pub(super) suspicions: Suspicions,
-    pub(super) untrusted: Untrusted,
+    pub(super) untrusted: UntrustedMembers,
 }
 
-impl View {
+impl MembershipView {
     /// Creates a view in which this node is alone.
     pub(super) fn new(now: Timestamp, local: MemberRecord) -> Self {
         Self {
             local: LocalRecord::new(now, local),
             members: MemberTable::default(),
             suspicions: Suspicions::default(),
-            untrusted: Untrusted::default(),
+            untrusted: UntrustedMembers::default(),
         }
     }
 
@@ -68,19 +68,19 @@ impl View {
     }
 
     /// Returns the number of live members that this node has reached, including itself. See
-    /// [`Member::is_reached`].
+    /// [`Member::is_validated`].
     #[must_use]
-    pub fn reached_len(&self) -> usize {
-        self.members.reached_len() + 1
+    pub fn validated_len(&self) -> usize {
+        self.members.validated_len() + 1
     }
 
     /// Returns the hash of the live members' versions. Equal views have equal hashes.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        let local = self.local_if_here().map_or(0, Member::term);
-        let others = self.members.live_terms();
+        let local = self.local_unless_left().map_or(0, Member::hash_term);
+        let others = self.members.live_hash();
         others
-            .wrapping_add(self.untrusted.terms())
+            .wrapping_add(self.untrusted.view_hash())
             .wrapping_add(local)
     }
 
@@ -101,41 +101,40 @@ impl View {
     /// counts, so the answer is never larger than this view. It wants at most
     /// [`WANTED_MEMBERS_MAX`] members, and the next sync gets the rest.
     #[must_use]
-    pub fn compare(&self, theirs: &[DigestEntry]) -> Difference {
-        let mut difference = Difference::default();
+    pub fn compare(&self, theirs: &[DigestEntry]) -> ViewDiff {
+        let mut diff = ViewDiff::default();
         let local = self.local.member();
         let by_hash = self.members.by_hash();
-        let mut theirs_has = HashSet::default();
-        let mut theirs_has_us = false;
+        let mut in_digest = HashSet::default();
+        let mut digest_has_local = false;
         let mut seen = HashSet::default();
         for entry in theirs.iter().filter(|entry| seen.insert(entry.id)) {
             let held = if entry.id == local.id_hash() {
-                theirs_has_us = true;
+                digest_has_local = true;
                 local
             } else if let Some(known) = self.untrusted.version_of_hash(entry.id) {
-                if stated(entry).supersedes(&known) {
-                    difference.want.push(entry.id);
+                if digest_version(entry).supersedes(&known) {
+                    diff.want.push(entry.id);
                 }
                 continue;
             } else if let Some(index) = by_hash.get(&entry.id) {
-                theirs_has.insert(*index);
+                in_digest.insert(*index);
                 self.members.member(*index)
             } else {
-                difference.want.push(entry.id);
+                diff.want.push(entry.id);
                 continue;
             };
-            compare_entry(held, entry, &mut difference);
+            compare_entry(held, entry, &mut diff);
         }
-        difference.want.truncate(WANTED_MEMBERS_MAX);
-        if !theirs_has_us {
-            difference.give.push(page_entry(local));
+        diff.want.truncate(WANTED_MEMBERS_MAX);
+        if !digest_has_local {
+            diff.give.push(page_entry(local));
         }
         let live = self.members.live();
-        let lacking = live.filter(|(index, _)| !theirs_has.contains(index));
-        difference
-            .give
+        let lacking = live.filter(|(index, _)| !in_digest.contains(index));
+        diff.give
             .extend(lacking.map(|(_, member)| page_entry(member)));
-        difference
+        diff
     }
 
     /// Returns the entries of the live members with these id hashes, in the same order. Each member
@@ -159,20 +158,23 @@ impl View {
     /// Returns only this node's entry, for a join through a member that has sent its own view.
     #[must_use]
     pub fn own_page(&self) -> Vec<PageEntry> {
-        self.local_if_here().map(page_entry).into_iter().collect()
+        self.local_unless_left()
+            .map(page_entry)
+            .into_iter()
+            .collect()
     }
 
     /// Returns the entries of all live members for a join, beginning with this node.
     #[must_use]
-    pub fn whole(&self) -> Vec<PageEntry> {
+    pub fn all_entries(&self) -> Vec<PageEntry> {
         self.live().map(page_entry).collect()
     }
 
     /// Returns whether a record of this version would change the view. If not, you need not verify
     /// its signature.
     #[must_use]
-    pub fn is_news(&self, id: &str, version: &MemberVersion) -> bool {
-        self.is_news_of(id, self.members.find(id), version)
+    pub fn is_newer(&self, id: &str, version: &MemberVersion) -> bool {
+        self.is_newer_at(id, self.members.find(id), version)
     }
 
     /// Returns the accusers of a suspect, beginning with the first one.
@@ -189,17 +191,19 @@ impl View {
 
     /// Skips the next update if its bytes are equal to the record of a known member. This is the
     /// case for most updates, and a comparison of bytes is much faster than decoding.
-    pub(super) fn skip_held(&self, updates: &mut Updates<'_>) -> Option<MemberIndex> {
+    pub(super) fn skip_known_record(&self, updates: &mut UpdateIter<'_>) -> Option<MemberIndex> {
         let (record, id) = updates.peek()?;
-        let index = self.members.find_held(id, record)?;
-        updates.pass(record.len());
+        let index = self.members.find_by_encoding(id, record)?;
+        updates.advance(record.len());
         Some(index)
     }
 
     /// Returns whether an update has no news about the member in this row.
     pub(super) fn is_known(&self, update: &UpdateRef<'_>, index: Option<MemberIndex>) -> bool {
         match (update, index) {
-            (UpdateRef::Record(record), _) => !self.is_news_of(record.id, index, &record.version()),
+            (UpdateRef::Record(record), _) => {
+                !self.is_newer_at(record.id, index, &record.version())
+            }
             (UpdateRef::Accusation(accusation), Some(index)) => {
                 self.is_known_accusation(accusation, index)
             }
@@ -209,25 +213,25 @@ impl View {
 
     /// Returns whether another member's update has exactly the version in this view. Then the other
     /// member probably passes it on too.
-    pub(super) fn is_held_exactly(&self, index: MemberIndex, version: MemberVersion) -> bool {
+    pub(super) fn is_current_version(&self, index: MemberIndex, version: MemberVersion) -> bool {
         // While further confirmations count, each one must reach the other members.
         let is_final = version.state != MemberState::Suspect || self.suspicions.is_full(index);
         is_final && version == self.members.version(index)
     }
 
-    fn is_news_of(&self, id: &str, index: Option<MemberIndex>, version: &MemberVersion) -> bool {
+    fn is_newer_at(&self, id: &str, index: Option<MemberIndex>, version: &MemberVersion) -> bool {
         if id == self.local.id().as_str() {
-            let held = self.local.member().version();
+            let current = self.local.member().version();
             return !self.local.has_left()
                 && (version.generation, version.incarnation)
-                    >= (held.generation, held.incarnation);
+                    >= (current.generation, current.incarnation);
         }
         let known = self.untrusted.version(id);
         if known.is_some_and(|known| !version.supersedes(&known)) {
             return false;
         }
         match index {
-            _ if version.generation.is_last() => false,
+            _ if version.generation.is_max() => false,
             None => version.state != MemberState::Left,
             Some(index) => version.supersedes(&self.members.version(index)),
         }
@@ -235,16 +239,16 @@ impl View {
 
     /// Returns whether an accusation has no effect. See [`super::apply`].
     fn is_known_accusation(&self, accusation: &AccusationRef<'_>, index: MemberIndex) -> bool {
-        let (held, stated) = (self.members.version(index), accusation.version());
+        let (current, remote) = (self.members.version(index), accusation.version());
         // An order to forget can also concern members that are dead or have left.
-        let is_order = accusation.verdict == AccusationKind::Forgotten;
-        if is_order || !self.untrusted.is_empty() {
+        let is_forget_request = accusation.kind == AccusationKind::Forgotten;
+        if is_forget_request || !self.untrusted.is_empty() {
             return false;
         }
-        if !stated.is_about(&held) {
+        if !remote.is_same_incarnation(&current) {
             return true;
         }
-        match (stated.state, held.state) {
+        match (remote.state, current.state) {
             (_, MemberState::Dead | MemberState::Left) => true,
             (MemberState::Suspect, MemberState::Suspect) => {
                 self.suspicions.is_known(index, accusation.accuser)
@@ -256,32 +260,32 @@ impl View {
     /// Returns the live members, beginning with this node.
     fn live(&self) -> impl Iterator<Item = &Member> {
         let others = self.members.live().map(|(_, member)| member);
-        self.local_if_here().into_iter().chain(others)
+        self.local_unless_left().into_iter().chain(others)
     }
 
-    fn local_if_here(&self) -> Option<&Member> {
+    fn local_unless_left(&self) -> Option<&Member> {
         (!self.local.has_left()).then_some(self.local.member())
     }
 }
 
-/// Compares one member with its entry in the other view's digest, and adds it to `difference` if
+/// Compares one member with its entry in the other view's digest, and adds it to `diff` if
 /// one of them is newer.
-fn compare_entry(held: &Member, entry: &DigestEntry, difference: &mut Difference) {
-    let ours = held.version();
+fn compare_entry(member: &Member, entry: &DigestEntry, diff: &mut ViewDiff) {
+    let ours = member.version();
     let theirs = MemberVersion {
         // A digest has only live members, and does not say which of them are suspect.
         state: ours.state.min(MemberState::Suspect),
-        ..stated(entry)
+        ..digest_version(entry)
     };
     if theirs.supersedes(&ours) {
-        difference.want.push(entry.id);
+        diff.want.push(entry.id);
     } else if ours.supersedes(&theirs) {
-        difference.give.push(page_entry(held));
+        diff.give.push(page_entry(member));
     }
 }
 
 /// Returns the version that a digest entry states.
-const fn stated(entry: &DigestEntry) -> MemberVersion {
+const fn digest_version(entry: &DigestEntry) -> MemberVersion {
     MemberVersion {
         generation: Generation::new(entry.generation),
         incarnation: Incarnation::new(entry.incarnation),
@@ -294,9 +298,9 @@ const fn stated(entry: &DigestEntry) -> MemberVersion {
 pub(super) fn page_entry(member: &Member) -> PageEntry {
     PageEntry {
         record: member.encoded().to_vec(),
-        verdict: match member.state() {
-            MemberState::Suspect => Some(WireVerdict::Suspect),
-            MemberState::Dead => Some(WireVerdict::Dead),
+        accusation: match member.state() {
+            MemberState::Suspect => Some(WireAccusationKind::Suspect),
+            MemberState::Dead => Some(WireAccusationKind::Dead),
             _ => None,
         },
     }

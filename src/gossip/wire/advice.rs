@@ -1,13 +1,13 @@
-//! [`Advice`] explains each refusal code to people, and gives a remedy.
+//! [`RefusalHelp`] explains each refusal code to people, and gives a remedy.
 //!
 //! Both ends of a connection print the same words, so the words never say "this node".
 
-use super::refusal::Code;
+use super::refusal::RefusalCode;
 
 /// The meaning of a refusal code, and a remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Advice {
+pub struct RefusalHelp {
     /// The cause as the end of a sentence, such as `a certificate has expired`.
     pub meaning: &'static str,
     /// The remedy.
@@ -16,7 +16,7 @@ pub struct Advice {
     command: Option<&'static str>,
 }
 
-impl Advice {
+impl RefusalHelp {
     /// Returns the remedy and the command that shows the cause.
     #[must_use]
     pub fn remedy_and_command(self) -> String {
@@ -33,12 +33,12 @@ impl Advice {
     }
 }
 
-impl Code {
+impl RefusalCode {
     /// Returns the meaning of the code for people, and a remedy.
     #[must_use]
-    pub const fn advice(self) -> Advice {
+    pub const fn help(self) -> RefusalHelp {
         let (meaning, remedy, command) = row(self);
-        Advice {
+        RefusalHelp {
             meaning,
             remedy,
             command,
@@ -52,8 +52,8 @@ const DATES: Option<&str> = Some("date -u; phalanx certs inspect CHAIN.pem");
 const CHAIN: Option<&str> = Some("phalanx certs inspect CHAIN.pem");
 
 /// Returns meaning, remedy and command. A new code does not compile without a row here.
-const fn row(code: Code) -> (&'static str, &'static str, Option<&'static str>) {
-    use Code as C;
+const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static str>) {
+    use RefusalCode as C;
     match code {
         C::Unspecified => (
             "this version does not know the reason",
@@ -295,12 +295,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_has_a_meaning_of_its_own_that_holds_for_both_sides() {
+    fn refusal_help_is_unique_and_side_neutral() {
         let mut meanings = BTreeSet::new();
-        for code in Code::ALL {
-            let Advice {
+        for code in RefusalCode::ALL {
+            let RefusalHelp {
                 meaning, remedy, ..
-            } = code.advice();
+            } = code.help();
             assert!(meanings.insert(meaning), "{code}: {meaning}");
             assert!(!remedy.is_empty(), "{code}");
             for text in [meaning, remedy] {

@@ -13,16 +13,16 @@ use bincode::de::BorrowDecoder;
 use bincode::enc::Encoder;
 use bincode::{BorrowDecode, Encode, error};
 
-use super::refusal::Code;
+use super::refusal::RefusalCode;
 use crate::member::{Generation, MemberId};
 
 /// The most memory that decoding one value may use, in bytes. It is 8 times the size of the largest
 /// frame.
-pub const DECODE_CLAIM_MAX: usize = 8 * super::frame::FRAME_LEN_MAX;
+pub const DECODE_MEMORY_MAX: usize = 8 * super::frame::FRAME_LEN_MAX;
 
-type Limited = Configuration<LittleEndian, Varint, Limit<DECODE_CLAIM_MAX>>;
+type LimitedConfig = Configuration<LittleEndian, Varint, Limit<DECODE_MEMORY_MAX>>;
 
-const CONFIG: Limited = bincode::config::standard().with_limit::<DECODE_CLAIM_MAX>();
+const CONFIG: LimitedConfig = bincode::config::standard().with_limit::<DECODE_MEMORY_MAX>();
 
 /// The reason why bytes cannot be decoded. The sender is at fault. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,20 +79,20 @@ pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(
 
 /// Returns the start of a text, up to `len_max` bytes. It never cuts a character.
 #[must_use]
-pub fn start_of(text: &str, len_max: usize) -> &str {
+pub fn truncate_str(text: &str, len_max: usize) -> &str {
     let ends = (0..=len_max.min(text.len())).rev();
     let mut ends = ends.filter(|end| text.is_char_boundary(*end));
     &text[..ends.next().unwrap_or_default()]
 }
 
 /// A code is encoded as its number.
-impl Encode for Code {
+impl Encode for RefusalCode {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
         self.number().encode(encoder)
     }
 }
 
-impl<'de, Context> BorrowDecode<'de, Context> for Code {
+impl<'de, Context> BorrowDecode<'de, Context> for RefusalCode {
     fn borrow_decode<D: BorrowDecoder<'de, Context = Context>>(
         decoder: &mut D,
     ) -> Result<Self, error::DecodeError> {
@@ -125,9 +125,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_cut_between_two_characters() {
+    fn truncation_respects_char_boundaries() {
         for (len_max, start) in [(0, ""), (1, "a"), (2, "a"), (3, "aé"), (9, "aéb")] {
-            assert_eq!(start_of("aéb", len_max), start);
+            assert_eq!(truncate_str("aéb", len_max), start);
         }
     }
 }

@@ -29,12 +29,12 @@ pub struct CorrelationId([u8; 4]);
 const CLIENT_RANDOM: std::ops::Range<usize> = 11..43;
 /// The number of bytes from the beginning of a connection that are enough to find its id. The
 /// longest hello fits into them.
-pub const BEGINNING_LEN: usize = 1_024;
+pub const CONNECTION_PREFIX_LEN: usize = 1_024;
 
 impl CorrelationId {
     /// Calculates the id from random bytes.
     #[must_use]
-    pub fn of(random: &[u8]) -> Self {
+    pub fn from_random(random: &[u8]) -> Self {
         let hash = sha256(&[b"Phalanx correlation v1", random].concat());
         Self(*hash.first_chunk().expect("32 bytes hold 4"))
     }
@@ -42,20 +42,20 @@ impl CorrelationId {
     /// Returns the id of a connection whose dialer begins with these bytes. Returns `None` if they
     /// are neither a ClientHello nor a [`Frame::Hello`], or too few.
     #[must_use]
-    pub fn of_beginning(bytes: &[u8]) -> Option<Self> {
-        Self::of_client_hello(bytes).or_else(|| Self::of_frame(bytes))
+    pub fn from_prefix(bytes: &[u8]) -> Option<Self> {
+        Self::from_client_hello(bytes).or_else(|| Self::from_frame(bytes))
     }
 
-    /// Does the same as [`CorrelationId::of_beginning`], but only for TLS.
+    /// Does the same as [`CorrelationId::from_prefix`], but only for TLS.
     #[must_use]
-    pub fn of_client_hello(bytes: &[u8]) -> Option<Self> {
+    pub fn from_client_hello(bytes: &[u8]) -> Option<Self> {
         // This is true for a handshake record that begins with a ClientHello.
-        let is_one = bytes.first() == Some(&0x16) && bytes.get(5) == Some(&1);
-        let random = bytes.get(CLIENT_RANDOM).filter(|_| is_one)?;
-        Some(Self::of(random))
+        let is_client_hello = bytes.first() == Some(&0x16) && bytes.get(5) == Some(&1);
+        let random = bytes.get(CLIENT_RANDOM).filter(|_| is_client_hello)?;
+        Some(Self::from_random(random))
     }
 
-    fn of_frame(bytes: &[u8]) -> Option<Self> {
+    fn from_frame(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_first_chunk::<FRAME_HEADER_LEN>()?;
         let header = FrameHeader::decode(header).ok()?;
         let payload = rest.get(..header.len)?;
@@ -77,22 +77,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_hello_is_known_by_its_random_bytes_alone() {
+    fn correlation_id_derives_from_client_hello_random() {
         let mut record = vec![0x16, 3, 1, 0, 200, 1, 0, 0, 196, 3, 3];
         record.extend([7; 32]);
-        let expected = Some(CorrelationId::of(&[7; 32]));
-        assert_eq!(CorrelationId::of_beginning(&record[..42]), None, "too few");
-        assert_eq!(CorrelationId::of_beginning(&record), expected);
+        let expected = Some(CorrelationId::from_random(&[7; 32]));
+        assert_eq!(CorrelationId::from_prefix(&record[..42]), None, "too few");
+        assert_eq!(CorrelationId::from_prefix(&record), expected);
         record.extend([9; 100]);
-        assert_eq!(CorrelationId::of_beginning(&record), expected);
+        assert_eq!(CorrelationId::from_prefix(&record), expected);
         record[5] = 2;
-        assert_eq!(CorrelationId::of_beginning(&record), None, "a ServerHello");
+        assert_eq!(CorrelationId::from_prefix(&record), None, "a ServerHello");
     }
 
     #[test]
-    fn it_is_eight_digits() {
+    fn correlation_id_displays_eight_hex_digits() {
         // printf 'Phalanx correlation v1' | sha256sum
-        assert_eq!(CorrelationId::of(&[]).to_string(), "32ad3686");
+        assert_eq!(CorrelationId::from_random(&[]).to_string(), "32ad3686");
         assert_eq!(CorrelationId([0, 0, 0, 0x1a]).to_string(), "0000001a");
     }
 }

@@ -16,7 +16,7 @@
 //! Integers are big endian. The receiver checks the header and the tag before it decodes the body.
 
 use super::codec::DecodeError;
-use super::update::checked_id;
+use super::update::validate_id;
 use crate::member::Generation;
 
 /// The version of this layout.
@@ -34,7 +34,7 @@ pub struct KeyId(pub u64);
 
 /// The nodes for which a datagram is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DatagramGroup {
+pub enum DatagramScope {
     /// All members of a cluster without TLS. This is the hash of the cluster name.
     Plain(u64),
     /// All nodes with this gossip key.
@@ -50,7 +50,7 @@ pub enum DatagramGroup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DatagramHeader<'a> {
     /// The nodes for which the datagram is valid.
-    pub group: DatagramGroup,
+    pub scope: DatagramScope,
     /// The member id of the sender.
     pub sender: &'a str,
     /// The generation of the sender.
@@ -82,12 +82,12 @@ pub fn overhead(sender: &str, recipient: &str, tagged: bool) -> usize {
 
 /// Appends the header to `out`. Append the body next, and then the tag over everything.
 pub fn encode_header(header: &DatagramHeader<'_>, out: &mut Vec<u8>) {
-    let (mode, group, newest) = match header.group {
-        DatagramGroup::Plain(cluster) => (MODE_PLAIN, cluster, 0),
-        DatagramGroup::Tagged { key, newest } => (MODE_TAGGED, key.0, newest.0),
+    let (mode, scope, newest) = match header.scope {
+        DatagramScope::Plain(cluster) => (MODE_PLAIN, cluster, 0),
+        DatagramScope::Tagged { key, newest } => (MODE_TAGGED, key.0, newest.0),
     };
     out.extend_from_slice(&[DATAGRAM_VERSION, mode]);
-    let numbers = [group, newest, header.generation.get(), header.sequence];
+    let numbers = [scope, newest, header.generation.get(), header.sequence];
     out.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
     for id in [header.sender, header.recipient] {
         out.push(u8::try_from(id.len()).expect("member ids have at most 64 bytes"));
@@ -105,9 +105,9 @@ pub fn parse(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
     let mut rest = bytes;
     let fixed = take(&mut rest, FIXED_LEN).ok_or(malformed)?;
     let number = |at: usize| u64::from_be_bytes(fixed[at..at + 8].try_into().expect("eight bytes"));
-    let group = match (fixed[0], fixed[1]) {
-        (DATAGRAM_VERSION, MODE_PLAIN) if number(10) == 0 => DatagramGroup::Plain(number(2)),
-        (DATAGRAM_VERSION, MODE_TAGGED) => DatagramGroup::Tagged {
+    let scope = match (fixed[0], fixed[1]) {
+        (DATAGRAM_VERSION, MODE_PLAIN) if number(10) == 0 => DatagramScope::Plain(number(2)),
+        (DATAGRAM_VERSION, MODE_TAGGED) => DatagramScope::Tagged {
             key: KeyId(number(2)),
             newest: KeyId(number(10)),
         },
@@ -116,7 +116,7 @@ pub fn parse(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
     let sender = take_id(&mut rest)?;
     let recipient = take_id(&mut rest)?;
     let header = DatagramHeader {
-        group,
+        scope,
         sender,
         generation: match number(18) {
             generation if generation <= Generation::MAX.get() => Generation::new(generation),
@@ -125,7 +125,7 @@ pub fn parse(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
         recipient,
         sequence: number(26),
     };
-    if let DatagramGroup::Plain(_) = group {
+    if let DatagramScope::Plain(_) = scope {
         return Ok(Datagram {
             header,
             body: rest,
@@ -152,7 +152,7 @@ fn take_id<'a>(rest: &mut &'a [u8]) -> Result<&'a str, DecodeError> {
     let malformed = DecodeError::Malformed { what: "datagram" };
     let len = take(rest, 1).ok_or(malformed)?[0];
     let id = take(rest, usize::from(len)).ok_or(malformed)?;
-    checked_id(str::from_utf8(id).map_err(|_| malformed)?)
+    validate_id(str::from_utf8(id).map_err(|_| malformed)?)
 }
 
 #[cfg(test)]
@@ -161,9 +161,9 @@ mod tests {
 
     use super::*;
 
-    fn header(group: DatagramGroup) -> DatagramHeader<'static> {
+    fn header(scope: DatagramScope) -> DatagramHeader<'static> {
         DatagramHeader {
-            group,
+            scope,
             sender: "0",
             generation: Generation::new(5),
             recipient: "gateway",
@@ -172,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_datagram_comes_back_as_it_was_sent() {
-        let sent = header(DatagramGroup::Plain(42));
+    fn plain_datagram_round_trips() {
+        let sent = header(DatagramScope::Plain(42));
         let mut bytes = Vec::new();
         encode_header(&sent, &mut bytes);
         assert_eq!(bytes.len(), overhead("0", "gateway", false));
@@ -187,8 +187,8 @@ mod tests {
     }
 
     #[test]
-    fn a_tagged_datagram_comes_back_with_what_the_tag_covers() {
-        let sent = header(DatagramGroup::Tagged {
+    fn tagged_datagram_round_trips() {
+        let sent = header(DatagramScope::Tagged {
             key: KeyId(1),
             newest: KeyId(2),
         });
@@ -206,9 +206,9 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_of_the_header_is_refused() {
+    fn truncated_datagram_header_is_rejected() {
         let mut bytes = Vec::new();
-        encode_header(&header(DatagramGroup::Plain(42)), &mut bytes);
+        encode_header(&header(DatagramScope::Plain(42)), &mut bytes);
         for len in 0..bytes.len() {
             assert!(parse(&bytes[..len]).is_err(), "{len} bytes");
         }
@@ -216,7 +216,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
+        fn datagram_parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
             let _ = parse(&bytes);
         }
     }

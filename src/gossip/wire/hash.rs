@@ -43,7 +43,7 @@ pub fn cluster_hash(cluster: &str) -> u64 {
 /// terms. So a change of one member needs only one subtraction and one addition, and the order of
 /// the members does not matter.
 #[must_use]
-pub fn view_term(record: &MemberRecord) -> u64 {
+pub fn view_hash_term(record: &MemberRecord) -> u64 {
     // One call with all bytes is three times as fast as a `Context`, which allocates memory.
     let id = record.id.as_str().as_bytes();
     let mut bytes = [0; VERSION_LEN + MEMBER_ID_LEN_MAX];
@@ -63,21 +63,21 @@ mod tests {
     use crate::wire::update::tests::record;
 
     #[test]
-    fn hashes_are_the_first_bytes_of_sha256() {
+    fn id_hash_is_sha256_prefix() {
         // printf 0 | sha256sum
         assert_eq!(id_hash("0"), 0x5fec_eb66_ffc8_6f38);
         assert_ne!(cluster_hash("0"), id_hash("0"));
     }
 
     #[test]
-    fn a_term_is_the_hash_of_generation_incarnation_and_id() {
+    fn view_hash_covers_generation_incarnation_and_id() {
         let id = "x".repeat(MEMBER_ID_LEN_MAX);
         for id in ["0", &id] {
             let record = record(id);
             let generation = record.generation.get().to_be_bytes();
             let incarnation = record.incarnation.get().to_be_bytes();
             let hash = sha256(&[&generation[..], &incarnation, id.as_bytes()].concat());
-            assert_eq!(view_term(&record), first_eight(&hash));
+            assert_eq!(view_hash_term(&record), first_eight(&hash));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Hello`] and [`Introduction`], with which the two ends of a connection say who they are, and
+//! [`Hello`] and [`SignedIdentity`], with which the two ends of a connection say who they are, and
 //! the statements that they sign.
 
 use bincode::{BorrowDecode, Encode};
@@ -6,7 +6,7 @@ use bincode::{BorrowDecode, Encode};
 use super::codec::{self, DecodeError};
 use super::correlation::CorrelationId;
 use super::hash::sha256;
-use crate::member::{Generation, IntroductionTag, Lineage, MemberId, ProtocolRange};
+use crate::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, ProtocolRange};
 
 /// The most certificates in an introduction.
 pub const CHAIN_LEN_MAX: usize = 16;
@@ -21,19 +21,19 @@ pub struct JoinId(pub [u8; 16]);
 
 /// The hash that stands for an introduction. It is SHA-256 over fields, chain and signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
-pub struct IntroductionHash(pub [u8; 32]);
+pub struct IdentityHash(pub [u8; 32]);
 
-impl IntroductionHash {
+impl IdentityHash {
     /// Returns the first half of the hash, which records contain.
     #[must_use]
-    pub fn tag(&self) -> IntroductionTag {
-        IntroductionTag(*self.0.first_chunk().expect("32 bytes hold 16"))
+    pub fn digest(&self) -> IdentityDigest {
+        IdentityDigest(*self.0.first_chunk().expect("32 bytes hold 16"))
     }
 }
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub enum Purpose {
+pub enum LinkPurpose {
     /// The dialer asks to join the cluster of the listener.
     Join,
     /// A contact point connects back to a joining node at the address that the node advertises.
@@ -44,7 +44,7 @@ pub enum Purpose {
     Messages,
 }
 
-impl Purpose {
+impl LinkPurpose {
     /// Returns the name in logs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -73,7 +73,7 @@ pub struct Hello {
     /// The generation of the sender.
     pub generation: Generation,
     /// The hash of the sender's introduction, or `None` without TLS.
-    pub introduction: Option<IntroductionHash>,
+    pub identity: Option<IdentityHash>,
     /// The ids of the sender's gossip keys.
     pub key_ids: Vec<u64>,
     /// New random bytes.
@@ -83,9 +83,9 @@ pub struct Hello {
     /// point.
     pub echo: Option<[u8; 32]>,
     /// The purpose of the connection. The listener repeats it.
-    pub purpose: Purpose,
+    pub purpose: LinkPurpose,
     /// The cluster of the sender, or `None` if it has never met another member.
-    pub lineage: Option<Lineage>,
+    pub origin: Option<ClusterOrigin>,
 }
 
 impl Hello {
@@ -98,7 +98,7 @@ impl Hello {
     /// Returns the id of a connection without TLS on which the dialer has sent this hello.
     #[must_use]
     pub fn correlation(&self) -> CorrelationId {
-        CorrelationId::of(&self.nonce)
+        CorrelationId::from_random(&self.nonce)
     }
 
     /// Decodes a hello.
@@ -109,11 +109,11 @@ impl Hello {
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let hello: Self = codec::decode("hello", bytes)?;
         let is_short = |name: &String| name.len() <= CLUSTER_NAME_LEN_MAX;
-        let is_sound = hello.protocols.min <= hello.protocols.max
+        let is_valid = hello.protocols.min <= hello.protocols.max
             && hello.key_ids.len() <= KEY_IDS_MAX
             && is_short(&hello.cluster)
             && hello.cluster_id.as_ref().is_none_or(is_short);
-        match is_sound {
+        match is_valid {
             true => Ok(hello),
             false => Err(DecodeError::Malformed { what: "hello" }),
         }
@@ -205,7 +205,7 @@ pub fn token_statement(
 
 /// The content of an introduction. It is signed with the key of the member's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct IntroductionFields {
+pub struct IdentityClaims {
     /// The cluster's name.
     pub cluster: String,
     /// The configured id of the cluster, if there is one.
@@ -230,7 +230,7 @@ pub struct IntroductionFields {
     pub quic: Option<u16>,
 }
 
-impl IntroductionFields {
+impl IdentityClaims {
     /// Returns the bytes that are signed.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -244,10 +244,10 @@ impl IntroductionFields {
     /// [`DecodeError`] if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let what = "introduction";
-        let fields: Self = codec::decode(what, bytes)?;
-        match fields.quic {
+        let claims: Self = codec::decode(what, bytes)?;
+        match claims.quic {
             Some(0) => Err(DecodeError::Malformed { what }),
-            _ => Ok(fields),
+            _ => Ok(claims),
         }
     }
 }
@@ -255,9 +255,9 @@ impl IntroductionFields {
 /// The signed message in which a member says who it is. It is public. To prove itself on a
 /// connection, the member also needs a signature over [`proof_statement`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct Introduction {
-    /// The encoded [`IntroductionFields`]. These bytes are signed.
-    pub fields: Vec<u8>,
+pub struct SignedIdentity {
+    /// The encoded [`IdentityClaims`]. These bytes are signed.
+    pub claims: Vec<u8>,
     /// The certificate chain, beginning with the member's own certificate. Each is in DER.
     pub chain: Vec<Vec<u8>>,
     /// The number of the TLS 1.3 signature scheme, from the IANA registry.
@@ -266,7 +266,7 @@ pub struct Introduction {
     pub signature: Vec<u8>,
 }
 
-impl Introduction {
+impl SignedIdentity {
     /// Returns its encoded length in bytes.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
@@ -275,8 +275,8 @@ impl Introduction {
 
     /// Returns the hash that stands for it.
     #[must_use]
-    pub fn hash(&self) -> IntroductionHash {
-        IntroductionHash(sha256(&codec::encode(self)))
+    pub fn hash(&self) -> IdentityHash {
+        IdentityHash(sha256(&codec::encode(self)))
     }
 }
 
@@ -292,26 +292,26 @@ pub(super) mod tests {
             tls: true,
             id: MemberId::new("1").unwrap(),
             generation: Generation::new(3),
-            introduction: Some(IntroductionHash([4; 32])),
+            identity: Some(IdentityHash([4; 32])),
             key_ids: vec![5, 6],
             nonce: [7; 32],
             echo: Some([8; 32]),
-            purpose: Purpose::DialBack(JoinId([9; 16])),
-            lineage: Some(Lineage([10; 16])),
+            purpose: LinkPurpose::DialBack(JoinId([9; 16])),
+            origin: Some(ClusterOrigin([10; 16])),
         }
     }
 
     #[test]
-    fn a_hello_comes_back_as_it_was_sent() {
+    fn hello_round_trips() {
         let sent = hello();
         let bytes = sent.encode();
         assert_eq!(Hello::decode(&bytes).unwrap(), sent);
         assert!(bytes.ends_with(&[[1].as_slice(), &[10; 16]].concat()));
-        let crowded = Hello {
+        let too_many_keys = Hello {
             key_ids: vec![0; KEY_IDS_MAX + 1],
             ..sent.clone()
         };
-        assert!(Hello::decode(&crowded.encode()).is_err());
+        assert!(Hello::decode(&too_many_keys.encode()).is_err());
         let long = Hello {
             cluster: "x".repeat(CLUSTER_NAME_LEN_MAX + 1),
             ..sent
@@ -319,8 +319,8 @@ pub(super) mod tests {
         assert!(Hello::decode(&long.encode()).is_err());
     }
 
-    pub(in crate::wire) fn fields() -> IntroductionFields {
-        IntroductionFields {
+    pub(in crate::wire) fn claims() -> IdentityClaims {
+        IdentityClaims {
             cluster: "zeebe-cluster".to_owned(),
             cluster_id: None,
             id: MemberId::new("1").unwrap(),
@@ -335,19 +335,19 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_fields_of_an_introduction_come_back_as_they_were_signed() {
-        let sent = fields();
+    fn identity_claims_round_trip() {
+        let sent = claims();
         let bytes = sent.encode();
-        assert_eq!(IntroductionFields::decode(&bytes).unwrap(), sent);
+        assert_eq!(IdentityClaims::decode(&bytes).unwrap(), sent);
         assert_eq!(
             bytes[bytes.len() - 4..],
             [1, 251, 0x87, 0x67],
             "the port comes last"
         );
-        let none = IntroductionFields { quic: None, ..sent };
-        assert_eq!(IntroductionFields::decode(&none.encode()).unwrap(), none);
+        let none = IdentityClaims { quic: None, ..sent };
+        assert_eq!(IdentityClaims::decode(&none.encode()).unwrap(), none);
         for (port, wrong) in [(Some(0), "no port"), (Some(1), "cut")] {
-            let mut bytes = IntroductionFields {
+            let mut bytes = IdentityClaims {
                 quic: port,
                 ..none.clone()
             }
@@ -355,12 +355,12 @@ pub(super) mod tests {
             if port == Some(1) {
                 bytes.pop();
             }
-            assert!(IntroductionFields::decode(&bytes).is_err(), "{wrong}");
+            assert!(IdentityClaims::decode(&bytes).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn a_proof_is_bound_to_side_connection_and_hello() {
+    fn proof_is_bound_to_side_exporter_and_hello() {
         let statements = [
             proof_statement(Side::Dialer, &[1; 32], b"hello"),
             proof_statement(Side::Listener, &[1; 32], b"hello"),

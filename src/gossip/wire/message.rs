@@ -16,20 +16,20 @@
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
-use super::update::{RECORD, UpdateRef, checked_id, decode_update};
+use super::update::{RECORD, UpdateRef, decode_update, validate_id};
 use crate::member::Generation;
 
-/// The length of a [`Proof`] in bytes.
-pub const PROOF_LEN: usize = 16;
+/// The length of a [`AckMac`] in bytes.
+pub const ACK_MAC_LEN: usize = 16;
 /// A proof that the target of a probe has received the number of the probe. A relay cannot forge
 /// it.
-pub type Proof = [u8; PROOF_LEN];
+pub type AckMac = [u8; ACK_MAC_LEN];
 
 /// The member for which a relay probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct Asked<'a> {
+pub struct ProbeOrigin<'a> {
     /// The member id of the prober.
-    pub by: &'a str,
+    pub requester: &'a str,
     /// The number from the prober's request.
     pub probe: u64,
 }
@@ -47,7 +47,7 @@ pub enum GossipMessage<'a> {
         /// The view hash of the sender.
         view: u64,
         /// The target's proof for the member that asked a relay. It exists only with TLS.
-        proof: Option<Proof>,
+        mac: Option<AckMac>,
     },
     /// No message, only updates.
     Gossip,
@@ -66,7 +66,7 @@ pub enum GossipMessage<'a> {
         /// The view hash of the sender.
         view: u64,
         /// The member that has asked for this ping, if the sender is a relay.
-        asked: Option<Asked<'a>>,
+        origin: Option<ProbeOrigin<'a>>,
     },
     /// A request to ping another member.
     PingReq {
@@ -107,8 +107,8 @@ impl MessageKind {
     pub fn of(body: &[u8]) -> Option<Self> {
         // The number of a variant takes one byte, because there are fewer than 251.
         match usize::from(*body.first()?) {
-            PING_FOR => Some(Self::Ping),
-            ACK_FOR => Some(Self::Ack),
+            RELAYED_PING => Some(Self::Ping),
+            ACK_WITH_MAC => Some(Self::Ack),
             number => Self::ALL.get(number).copied(),
         }
     }
@@ -148,12 +148,20 @@ impl<'a> GossipBody<'a> {
             WireMessage::Ping { probe, view } => GossipMessage::Ping {
                 probe,
                 view,
-                asked: None,
+                origin: None,
             },
-            WireMessage::PingFor { probe, view, asked } => {
-                checked_id(asked.by)?;
-                let asked = Some(asked);
-                GossipMessage::Ping { probe, view, asked }
+            WireMessage::RelayedPing {
+                probe,
+                view,
+                origin,
+            } => {
+                validate_id(origin.requester)?;
+                let origin = Some(origin);
+                GossipMessage::Ping {
+                    probe,
+                    view,
+                    origin,
+                }
             }
             WireMessage::Ack {
                 probe,
@@ -163,22 +171,22 @@ impl<'a> GossipBody<'a> {
                 probe,
                 generation,
                 view,
-                proof: None,
+                mac: None,
             },
-            WireMessage::AckFor {
+            WireMessage::AckWithMac {
                 probe,
                 generation,
                 view,
-                proof,
+                mac,
             } => GossipMessage::Ack {
                 probe,
                 generation,
                 view,
-                proof: Some(proof),
+                mac: Some(mac),
             },
             WireMessage::PingReq { probe, target } => GossipMessage::PingReq {
                 probe,
-                target: checked_id(target)?,
+                target: validate_id(target)?,
             },
             WireMessage::Nack { probe, generation } => GossipMessage::Nack { probe, generation },
         };
@@ -191,18 +199,18 @@ impl<'a> GossipBody<'a> {
     /// Returns the updates in order. If an update is invalid, the iterator returns an error and
     /// ends. The updates before it still count.
     #[must_use]
-    pub fn updates(&self) -> Updates<'a> {
-        Updates { rest: self.updates }
+    pub fn updates(&self) -> UpdateIter<'a> {
+        UpdateIter { rest: self.updates }
     }
 }
 
 /// The updates of one body. See [`GossipBody::updates`].
 #[derive(Clone, Debug)]
-pub struct Updates<'a> {
+pub struct UpdateIter<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Updates<'a> {
+impl<'a> UpdateIter<'a> {
     /// If the next update is a record, returns its bytes and its member id. This does not decode
     /// the record, so both may be invalid.
     pub(crate) fn peek(&self) -> Option<(&'a [u8], &'a [u8])> {
@@ -216,12 +224,12 @@ impl<'a> Updates<'a> {
     }
 
     /// Skips the next update, which has this many bytes.
-    pub(crate) fn pass(&mut self, len: usize) {
+    pub(crate) fn advance(&mut self, len: usize) {
         self.rest = &self.rest[len..];
     }
 }
 
-impl<'a> Iterator for Updates<'a> {
+impl<'a> Iterator for UpdateIter<'a> {
     type Item = Result<UpdateRef<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -245,26 +253,34 @@ impl<'a> Iterator for Updates<'a> {
 pub fn encode_message(message: &GossipMessage<'_>, out: &mut Vec<u8>) {
     let wire = match *message {
         GossipMessage::Gossip => WireMessage::Gossip,
-        GossipMessage::Ping { probe, view, asked } => match asked {
+        GossipMessage::Ping {
+            probe,
+            view,
+            origin,
+        } => match origin {
             None => WireMessage::Ping { probe, view },
-            Some(asked) => WireMessage::PingFor { probe, view, asked },
+            Some(origin) => WireMessage::RelayedPing {
+                probe,
+                view,
+                origin,
+            },
         },
         GossipMessage::Ack {
             probe,
             generation,
             view,
-            proof,
-        } => match proof {
+            mac,
+        } => match mac {
             None => WireMessage::Ack {
                 probe,
                 generation,
                 view,
             },
-            Some(proof) => WireMessage::AckFor {
+            Some(mac) => WireMessage::AckWithMac {
                 probe,
                 generation,
                 view,
-                proof,
+                mac,
             },
         },
         GossipMessage::PingReq { probe, target } => WireMessage::PingReq { probe, target },
@@ -274,8 +290,8 @@ pub fn encode_message(message: &GossipMessage<'_>, out: &mut Vec<u8>) {
 }
 
 /// The numbers of the variants that are the second one of a kind.
-const PING_FOR: usize = 5;
-const ACK_FOR: usize = 6;
+const RELAYED_PING: usize = 5;
+const ACK_WITH_MAC: usize = 6;
 
 #[derive(Encode, BorrowDecode)]
 enum WireMessage<'a> {
@@ -299,17 +315,17 @@ enum WireMessage<'a> {
     },
     /// A ping that another member has asked for. It has its own variant, so that other pings are
     /// shorter.
-    PingFor {
+    RelayedPing {
         probe: u64,
         view: u64,
-        asked: Asked<'a>,
+        origin: ProbeOrigin<'a>,
     },
     /// An ack with a proof.
-    AckFor {
+    AckWithMac {
         probe: u64,
         generation: Generation,
         view: u64,
-        proof: Proof,
+        mac: AckMac,
     },
 }
 
@@ -322,14 +338,14 @@ pub(super) mod tests {
     use crate::wire::update::{SIGNATURE_LEN, encode_record, tests::record};
 
     #[test]
-    fn the_owner_of_a_record_is_seen_before_the_record_is_decoded() {
+    fn peek_returns_member_id_without_decoding() {
         let longest = record(&"x".repeat(MEMBER_ID_LEN_MAX));
         let mut body = vec![MessageKind::Gossip as u8];
         body.extend(encode_record(&longest, &[9; SIGNATURE_LEN]));
         let mut updates = GossipBody::decode(&body).unwrap().updates();
         let (bytes, owner) = updates.peek().unwrap();
         assert_eq!((bytes, owner), (&body[1..], longest.id.as_str().as_bytes()));
-        updates.pass(bytes.len());
+        updates.advance(bytes.len());
         assert!(updates.peek().is_none() && updates.next().is_none());
     }
 
@@ -340,8 +356,8 @@ pub(super) mod tests {
             GossipMessage::Ping {
                 probe: 1,
                 view: u64::MAX,
-                asked: Some(Asked {
-                    by: "gateway",
+                origin: Some(ProbeOrigin {
+                    requester: "gateway",
                     probe: u64::MAX,
                 }),
             },
@@ -349,7 +365,7 @@ pub(super) mod tests {
                 probe: 2,
                 generation,
                 view: 0,
-                proof: Some([7; PROOF_LEN]),
+                mac: Some([7; ACK_MAC_LEN]),
             },
             GossipMessage::PingReq {
                 probe: 3,
@@ -363,7 +379,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn every_message_comes_back_with_the_updates_behind_it() {
+    fn every_message_round_trips_with_updates() {
         for message in every_message() {
             let mut bytes = Vec::new();
             encode_message(&message, &mut bytes);
@@ -391,7 +407,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_broken_update_ends_the_iteration_after_those_before_it() {
+    fn malformed_update_ends_iteration() {
         let mut bytes = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut bytes);
         bytes.extend(encode_record(&record("1"), &[]));
@@ -403,7 +419,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn decoding_a_body_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+        fn gossip_body_decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
             if let Ok(body) = GossipBody::decode(&bytes) {
                 body.updates().for_each(drop);
             }

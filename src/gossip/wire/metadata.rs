@@ -1,4 +1,4 @@
-//! [`SealedMetadata`] is metadata in the form in which nodes send it. Records contain only a hash
+//! [`SaltedMetadata`] is metadata in the form in which nodes send it. Records contain only a hash
 //! of it.
 //!
 //! Everybody can read records, because gossip is not encrypted. For this reason, a record has only
@@ -10,17 +10,17 @@ use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
 use super::hash::sha256;
-use crate::member::{METADATA_ENTRIES_MAX, Metadata, MetadataTag};
+use crate::member::{METADATA_ENTRIES_MAX, Metadata, MetadataDigest};
 
 /// Encoded metadata with its salt. It keeps the received bytes, because the hash in the record
 /// covers exactly these.
 #[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct SealedMetadata {
+pub struct SaltedMetadata {
     salt: [u8; 32],
     content: Vec<u8>,
 }
 
-impl SealedMetadata {
+impl SaltedMetadata {
     /// Encodes metadata. Use a new random salt each time.
     #[must_use]
     pub fn new(salt: [u8; 32], metadata: &Metadata) -> Self {
@@ -33,12 +33,12 @@ impl SealedMetadata {
 
     /// Returns the hash that records contain.
     #[must_use]
-    pub fn tag(&self) -> MetadataTag {
+    pub fn digest(&self) -> MetadataDigest {
         let mut covered = Vec::with_capacity(64 + self.content.len());
         covered.extend(b"Phalanx metadata v1");
         covered.extend(self.salt);
         covered.extend(&self.content);
-        MetadataTag(*sha256(&covered).first_chunk().expect("32 bytes hold 16"))
+        MetadataDigest(*sha256(&covered).first_chunk().expect("32 bytes hold 16"))
     }
 
     /// Decodes the metadata.
@@ -47,7 +47,7 @@ impl SealedMetadata {
     ///
     /// [`DecodeError`] if the bytes are not metadata, repeat a key, or exceed a limit of
     /// [`Metadata`].
-    pub fn open(&self) -> Result<Metadata, DecodeError> {
+    pub fn decode(&self) -> Result<Metadata, DecodeError> {
         const WHAT: &str = "metadata";
         let malformed = DecodeError::Malformed { what: WHAT };
         let entries: Vec<(&str, &[u8])> = codec::decode(WHAT, &self.content)?;
@@ -72,7 +72,7 @@ impl SealedMetadata {
     }
 }
 
-impl std::fmt::Debug for SealedMetadata {
+impl std::fmt::Debug for SaltedMetadata {
     /// Leaves out the content and the salt.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "SealedMetadata({} bytes)", self.content.len())
@@ -92,18 +92,18 @@ mod tests {
     }
 
     #[test]
-    fn metadata_comes_back_as_it_was_sealed_under_a_tag_of_its_own() {
-        let sealed = SealedMetadata::new([1; 32], &metadata("a"));
-        assert_eq!(sealed.open().unwrap(), metadata("a"));
-        let other_content = SealedMetadata::new([1; 32], &metadata("b"));
-        let other_salt = SealedMetadata::new([2; 32], &metadata("a"));
-        assert_ne!(sealed.tag(), other_content.tag());
-        assert_ne!(sealed.tag(), other_salt.tag());
-        assert!(!format!("{sealed:?}").contains("zone"));
+    fn metadata_round_trips_with_salted_digest() {
+        let salted = SaltedMetadata::new([1; 32], &metadata("a"));
+        assert_eq!(salted.decode().unwrap(), metadata("a"));
+        let other_content = SaltedMetadata::new([1; 32], &metadata("b"));
+        let other_salt = SaltedMetadata::new([2; 32], &metadata("a"));
+        assert_ne!(salted.digest(), other_content.digest());
+        assert_ne!(salted.digest(), other_salt.digest());
+        assert!(!format!("{salted:?}").contains("zone"));
     }
 
     #[test]
-    fn what_passes_a_limit_is_no_metadata() {
+    fn decoding_rejects_oversized_or_malformed_metadata() {
         let long = vec![0_u8; METADATA_LEN_MAX];
         let many: Vec<_> = (0..=METADATA_ENTRIES_MAX).map(|n| n.to_string()).collect();
         let contents = [
@@ -114,11 +114,11 @@ mod tests {
             b"\x00trailing".to_vec(),
         ];
         for content in contents {
-            let sealed = SealedMetadata {
+            let salted = SaltedMetadata {
                 salt: [0; 32],
                 content,
             };
-            assert!(sealed.open().is_err());
+            assert!(salted.decode().is_err());
         }
     }
 }

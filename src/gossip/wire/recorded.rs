@@ -9,35 +9,35 @@ use std::fmt::Write;
 use std::path::Path;
 use std::{env, fs};
 
-use super::datagram::{DatagramGroup, DatagramHeader, KeyId, encode_header};
+use super::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
 use super::frame::tests::one_of_each;
 use super::hash::sha256;
-use super::hello::tests::{fields, hello};
+use super::hello::tests::{claims, hello};
 use super::message::encode_message;
 use super::message::tests::every_message;
 use super::update::tests::record;
 use super::update::{AccusationKind, AccusationRef, encode_accusation, encode_record};
-use crate::member::{Generation, Incarnation, Participation};
+use crate::member::{Generation, Incarnation, Lifecycle};
 
 /// The most bytes of a message that the file has. For a longer message, it has the hash of the
 /// rest.
 const SHOWN_MAX: usize = 160;
 
-fn recorded() -> Vec<(String, Vec<u8>)> {
+fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all: Vec<(String, Vec<u8>)> = Vec::new();
     let mut add = |name: String, bytes: Vec<u8>| all.push((name, bytes));
-    for (name, group) in [
-        ("plain", DatagramGroup::Plain(1)),
+    for (name, scope) in [
+        ("plain", DatagramScope::Plain(1)),
         (
             "tagged",
-            DatagramGroup::Tagged {
+            DatagramScope::Tagged {
                 key: KeyId(1),
                 newest: KeyId(2),
             },
         ),
     ] {
         let header = DatagramHeader {
-            group,
+            scope,
             sender: "0",
             generation: Generation::new(1_700_000_000_000),
             recipient: "gateway",
@@ -54,17 +54,13 @@ fn recorded() -> Vec<(String, Vec<u8>)> {
         let name = name.split([' ', '(']).next().expect("a name");
         add(format!("message {name}"), bytes);
     }
-    for participation in [
-        Participation::Active,
-        Participation::Retiring,
-        Participation::Left,
-    ] {
+    for lifecycle in [Lifecycle::Active, Lifecycle::Draining, Lifecycle::Left] {
         let mut record = record("1");
-        record.participation = participation;
+        record.lifecycle = lifecycle;
         let bytes = encode_record(&record, &[7; 64]);
-        add(format!("record {participation:?}"), bytes);
+        add(format!("record {lifecycle:?}"), bytes);
     }
-    for verdict in [
+    for kind in [
         AccusationKind::Suspect,
         AccusationKind::Dead,
         AccusationKind::Forgotten,
@@ -73,16 +69,16 @@ fn recorded() -> Vec<(String, Vec<u8>)> {
             id: "1",
             generation: Generation::new(1_700_000_000_000),
             incarnation: Incarnation::new(300),
-            verdict,
+            kind,
             accuser: "2",
         };
         add(
-            format!("accusation {verdict:?}"),
+            format!("accusation {kind:?}"),
             encode_accusation(&accusation),
         );
     }
     add("hello".to_owned(), hello().encode());
-    add("introduction fields".to_owned(), fields().encode());
+    add("introduction fields".to_owned(), claims().encode());
     for frame in one_of_each() {
         add(format!("frame {}", frame.name()), frame.encode().unwrap());
     }
@@ -105,22 +101,22 @@ fn line(name: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn everything_that_travels_has_the_bytes_that_are_recorded() {
-    let lines = recorded();
-    let now: String = lines
+fn wire_format_matches_golden_file() {
+    let lines = samples();
+    let actual: String = lines
         .iter()
         .map(|(name, bytes)| line(name, bytes))
         .collect();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("wire/recorded.txt");
     if env::var_os("UPDATE_BYTES").is_some() {
-        fs::write(&file, &now).unwrap();
+        fs::write(&file, &actual).unwrap();
     }
-    let before = fs::read_to_string(&file).unwrap();
-    for (now, before) in now.lines().zip(before.lines()) {
+    let expected = fs::read_to_string(&file).unwrap();
+    for (actual, expected) in actual.lines().zip(expected.lines()) {
         assert_eq!(
-            now, before,
+            actual, expected,
             "the wire format has changed: see the top of this file"
         );
     }
-    assert_eq!(now.lines().count(), before.lines().count());
+    assert_eq!(actual.lines().count(), expected.lines().count());
 }

@@ -1,4 +1,4 @@
-//! [`Code`] is the reason for a refusal of a connection, a join or a message. It has the same name
+//! [`RefusalCode`] is the reason for a refusal of a connection, a join or a message. It has the same name
 //! in logs, JSON, metrics, exit messages and docs.
 
 use std::fmt;
@@ -10,11 +10,11 @@ macro_rules! codes {
         /// The reason for a refusal. Nodes send the number, and people read the name.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[non_exhaustive]
-        pub enum Code {
+        pub enum RefusalCode {
             $( $(#[$doc])+ $name, )+
         }
 
-        impl Code {
+        impl RefusalCode {
             /// Every code, by number.
             pub const ALL: &'static [Self] = &[$( Self::$name, )+];
 
@@ -24,7 +24,7 @@ macro_rules! codes {
                 match self { $( Self::$name => $number, )+ }
             }
 
-            /// Returns the code with this number, or [`Code::Unspecified`] if this version does not
+            /// Returns the code with this number, or [`RefusalCode::Unspecified`] if this version does not
             /// know it.
             #[must_use]
             pub const fn from_number(number: u16) -> Self {
@@ -46,7 +46,7 @@ macro_rules! codes {
             /// Returns the code with the right remedy. If there is a permanent cause, it is that
             /// code.
             #[must_use]
-            pub const fn to_mend(self, cause: Option<Self>) -> Self {
+            pub const fn root_cause(self, cause: Option<Self>) -> Self {
                 match cause {
                     Some(cause) if cause.is_permanent() => cause,
                     _ => self,
@@ -156,7 +156,7 @@ codes! {
     AddressMismatch = 45 permanent,
 }
 
-impl fmt::Display for Code {
+impl fmt::Display for RefusalCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -167,11 +167,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_codes_map_one_to_one() {
-        for (number, code) in Code::ALL.iter().enumerate() {
+    fn refusal_codes_map_one_to_one_to_numbers() {
+        for (number, code) in RefusalCode::ALL.iter().enumerate() {
             assert_eq!(usize::from(code.number()), number, "{code}");
-            assert_eq!(Code::from_number(code.number()), *code);
+            assert_eq!(RefusalCode::from_number(code.number()), *code);
         }
-        assert_eq!(Code::from_number(u16::MAX), Code::Unspecified);
+        assert_eq!(RefusalCode::from_number(u16::MAX), RefusalCode::Unspecified);
     }
 }

@@ -11,8 +11,8 @@ use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
 use crate::member::{
-    Generation, Incarnation, IntroductionTag, MemberId, MemberRecord, MemberState, MemberVersion,
-    MetadataStamp, Participation, ProtocolRange, Role,
+    Generation, IdentityDigest, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState,
+    MemberVersion, MetadataVersion, ProtocolRange, Role,
 };
 
 /// The length of an Ed25519 signature, in bytes.
@@ -30,7 +30,7 @@ pub enum UpdateRef<'a> {
 impl<'a> UpdateRef<'a> {
     /// Returns the id of the member that it is about.
     #[must_use]
-    pub const fn about(&self) -> &'a str {
+    pub const fn member_id(&self) -> &'a str {
         match self {
             Self::Accusation(accusation) => accusation.id,
             Self::Record(record) => record.id,
@@ -57,7 +57,7 @@ pub struct RecordRef<'a> {
     /// The version of the record within the generation.
     pub incarnation: Incarnation,
     /// The participation of the member.
-    pub participation: Participation,
+    pub lifecycle: Lifecycle,
     /// The advertised address.
     pub addr: SocketAddr,
     /// True if the member has a UDP socket.
@@ -67,9 +67,9 @@ pub struct RecordRef<'a> {
     /// The protocol versions that the member supports.
     pub protocols: ProtocolRange,
     /// The version and hash of the member's metadata.
-    pub metadata: MetadataStamp,
+    pub metadata: MetadataVersion,
     /// The hash of the member's introduction, or `None` without TLS.
-    pub introduction: Option<IntroductionTag>,
+    pub identity: Option<IdentityDigest>,
     /// The signed bytes.
     pub body: &'a [u8],
     /// The member's signature over `body`. It is empty or has [`SIGNATURE_LEN`] bytes.
@@ -85,29 +85,29 @@ impl RecordRef<'_> {
         MemberVersion {
             generation: self.generation,
             incarnation: self.incarnation,
-            state: self.participation.state(),
+            state: self.lifecycle.state(),
         }
     }
 
     /// Copies the record.
     #[must_use]
     pub fn to_record(&self) -> MemberRecord {
-        self.to_record_of(MemberId::new(self.id).expect("checked when decoded"))
+        self.to_record_with_id(MemberId::new(self.id).expect("checked when decoded"))
     }
 
     /// Copies the record, but takes `id` instead of a new copy of the id.
-    pub(crate) fn to_record_of(&self, id: MemberId) -> MemberRecord {
+    pub(crate) fn to_record_with_id(&self, id: MemberId) -> MemberRecord {
         MemberRecord {
             id,
             generation: self.generation,
             incarnation: self.incarnation,
-            participation: self.participation,
+            lifecycle: self.lifecycle,
             addr: self.addr,
             udp: self.udp,
             role: self.role,
             protocols: self.protocols,
             metadata: self.metadata,
-            introduction: self.introduction,
+            identity: self.identity,
         }
     }
 }
@@ -145,7 +145,7 @@ pub struct AccusationRef<'a> {
     /// The accused incarnation.
     pub incarnation: Incarnation,
     /// The kind of the accusation.
-    pub verdict: AccusationKind,
+    pub kind: AccusationKind,
     /// The id of the member that accuses. It is a valid [`MemberId`].
     pub accuser: &'a str,
 }
@@ -157,7 +157,7 @@ impl AccusationRef<'_> {
         MemberVersion {
             generation: self.generation,
             incarnation: self.incarnation,
-            state: self.verdict.state(),
+            state: self.kind.state(),
         }
     }
 }
@@ -188,7 +188,7 @@ pub fn encode_accusation(accusation: &AccusationRef<'_>) -> Vec<u8> {
         incarnation: accusation.incarnation,
         accuser: accusation.accuser,
     };
-    codec::encode(&match accusation.verdict {
+    codec::encode(&match accusation.kind {
         AccusationKind::Suspect => WireUpdate::Suspect(wire),
         AccusationKind::Dead => WireUpdate::Dead(wire),
         AccusationKind::Forgotten => WireUpdate::Forgotten(wire),
@@ -218,9 +218,9 @@ pub fn decode_update(bytes: &[u8]) -> Result<(UpdateRef<'_>, usize), DecodeError
         WireUpdate::Record { body, signature } => {
             UpdateRef::Record(record_ref(body, signature, &bytes[..used])?)
         }
-        WireUpdate::Suspect(wire) => wire.checked(AccusationKind::Suspect)?,
-        WireUpdate::Dead(wire) => wire.checked(AccusationKind::Dead)?,
-        WireUpdate::Forgotten(wire) => wire.checked(AccusationKind::Forgotten)?,
+        WireUpdate::Suspect(wire) => wire.validate(AccusationKind::Suspect)?,
+        WireUpdate::Dead(wire) => wire.validate(AccusationKind::Dead)?,
+        WireUpdate::Forgotten(wire) => wire.validate(AccusationKind::Forgotten)?,
     };
     Ok((update, used))
 }
@@ -264,13 +264,13 @@ struct WireAccusation<'a> {
 }
 
 impl<'a> WireAccusation<'a> {
-    fn checked(self, verdict: AccusationKind) -> Result<UpdateRef<'a>, DecodeError> {
+    fn validate(self, kind: AccusationKind) -> Result<UpdateRef<'a>, DecodeError> {
         Ok(UpdateRef::Accusation(AccusationRef {
-            id: checked_id(self.id)?,
+            id: validate_id(self.id)?,
             generation: self.generation,
             incarnation: self.incarnation,
-            verdict,
-            accuser: checked_id(self.accuser)?,
+            kind,
+            accuser: validate_id(self.accuser)?,
         }))
     }
 }
@@ -284,29 +284,29 @@ fn record_ref<'a>(
         id,
         generation,
         incarnation,
-        participation,
+        lifecycle,
         addr,
         udp,
         is_gateway,
         protocols,
         metadata,
-        introduction,
+        identity,
     ) = codec::decode::<(_, _, _, u8, SocketAddr, _, bool, ProtocolRange, _, _)>("record", body)?;
-    let is_sound = (signature.is_empty() || signature.len() == SIGNATURE_LEN)
+    let is_valid = (signature.is_empty() || signature.len() == SIGNATURE_LEN)
         && protocols.min <= protocols.max
         && addr.port() != 0
         && !addr.ip().is_unspecified();
-    let participation = match participation {
-        0 if is_sound => Participation::Active,
-        1 if is_sound => Participation::Retiring,
-        2 if is_sound => Participation::Left,
+    let lifecycle = match lifecycle {
+        0 if is_valid => Lifecycle::Active,
+        1 if is_valid => Lifecycle::Draining,
+        2 if is_valid => Lifecycle::Left,
         _ => return Err(DecodeError::Malformed { what: "record" }),
     };
     Ok(RecordRef {
-        id: checked_id(id)?,
+        id: validate_id(id)?,
         generation,
         incarnation,
-        participation,
+        lifecycle,
         addr,
         udp,
         role: match is_gateway {
@@ -315,15 +315,15 @@ fn record_ref<'a>(
         },
         protocols,
         metadata,
-        introduction,
+        identity,
         body,
         signature,
         encoded,
     })
 }
 
-pub(super) fn checked_id(id: &str) -> Result<&str, DecodeError> {
-    MemberId::check(id)
+pub(super) fn validate_id(id: &str) -> Result<&str, DecodeError> {
+    MemberId::validate(id)
         .map(|()| id)
         .map_err(|_| DecodeError::Malformed { what: "member id" })
 }
@@ -333,7 +333,7 @@ pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::member::MetadataTag;
+    use crate::member::MetadataDigest;
 
     /// The same fields as an encoded record, but every value can be set, including invalid ones.
     #[derive(Encode)]
@@ -341,15 +341,15 @@ pub(crate) mod tests {
         id: &'a str,
         generation: u64,
         incarnation: u32,
-        participation: u8,
+        lifecycle: u8,
         addr: SocketAddr,
         udp: bool,
         gateway: bool,
         protocol_min: u8,
         protocol_max: u8,
         metadata_version: u64,
-        metadata_commitment: Option<[u8; 16]>,
-        introduction: Option<[u8; 16]>,
+        metadata_digest: Option<[u8; 16]>,
+        identity: Option<[u8; 16]>,
     }
 
     pub(crate) fn record(id: &str) -> MemberRecord {
@@ -357,28 +357,28 @@ pub(crate) mod tests {
             id: MemberId::new(id).unwrap(),
             generation: Generation::new(1_700_000_000_000),
             incarnation: Incarnation::new(3),
-            participation: Participation::Active,
+            lifecycle: Lifecycle::Active,
             addr: "10.0.0.7:26502".parse().unwrap(),
             udp: true,
             role: Role::Broker,
             protocols: ProtocolRange::CURRENT,
-            metadata: MetadataStamp::default(),
-            introduction: None,
+            metadata: MetadataVersion::default(),
+            identity: None,
         }
     }
 
     #[test]
-    fn a_record_comes_back_as_it_was_sent() {
+    fn record_round_trips() {
         let mut sent = record("gateway-1");
         sent.role = Role::Gateway;
-        sent.participation = Participation::Left;
+        sent.lifecycle = Lifecycle::Left;
         sent.udp = false;
         sent.addr = "[fd77::1]:9".parse().unwrap();
-        sent.metadata = MetadataStamp {
+        sent.metadata = MetadataVersion {
             version: 9,
-            commitment: Some(MetadataTag([7; 16])),
+            digest: Some(MetadataDigest([7; 16])),
         };
-        sent.introduction = Some(IntroductionTag([5; 16]));
+        sent.identity = Some(IdentityDigest([5; 16]));
         let bytes = encode_record(&sent, &[9; SIGNATURE_LEN]);
         let received = decode_record(&bytes).unwrap();
         assert_eq!(received.to_record(), sent);
@@ -388,8 +388,8 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_accusation_comes_back_as_it_was_sent() {
-        for verdict in [
+    fn accusation_round_trips() {
+        for kind in [
             AccusationKind::Suspect,
             AccusationKind::Dead,
             AccusationKind::Forgotten,
@@ -398,7 +398,7 @@ pub(crate) mod tests {
                 id: "1",
                 generation: Generation::new(8),
                 incarnation: Incarnation::MAX,
-                verdict,
+                kind,
                 accuser: "2",
             };
             let bytes = encode_accusation(&sent);
@@ -410,16 +410,16 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_plain_record_with_a_short_id_takes_about_thirty_bytes() {
+    fn unsigned_record_takes_about_thirty_bytes() {
         let len = encode_record(&record("17"), &[]).len();
         assert!((25..=35).contains(&len), "{len} bytes");
     }
 
     #[test]
-    fn refuses_what_no_member_could_say() {
-        type Spoil = fn(&mut WireRecord<'_>);
-        let cases: [(&str, Spoil); 7] = [
-            ("an unknown state", |wire| wire.participation = 3),
+    fn decoding_rejects_invalid_record_fields() {
+        type Corrupt = fn(&mut WireRecord<'_>);
+        let cases: [(&str, Corrupt); 7] = [
+            ("an unknown state", |wire| wire.lifecycle = 3),
             ("empty id", |wire| wire.id = ""),
             ("a space in the id", |wire| wire.id = "a b"),
             ("generation above 2^53", |wire| {
@@ -431,20 +431,20 @@ pub(crate) mod tests {
             }),
             ("an empty protocol range", |wire| wire.protocol_min = 2),
         ];
-        for (what, spoil) in cases {
+        for (what, corrupt) in cases {
             let mut wire = WireRecord {
                 id: "1",
                 generation: 1,
                 incarnation: 0,
-                participation: 0,
+                lifecycle: 0,
                 addr: "10.0.0.7:26502".parse().unwrap(),
                 udp: true,
                 gateway: false,
                 protocol_min: 1,
                 protocol_max: 1,
                 metadata_version: 0,
-                metadata_commitment: None,
-                introduction: None,
+                metadata_digest: None,
+                identity: None,
             };
             let update = |wire: &WireRecord<'_>| {
                 codec::encode(&WireUpdate::Record {
@@ -453,7 +453,7 @@ pub(crate) mod tests {
                 })
             };
             assert!(decode_record(&update(&wire)).is_ok());
-            spoil(&mut wire);
+            corrupt(&mut wire);
             assert!(decode_record(&update(&wire)).is_err(), "{what}");
         }
         let short = codec::encode(&WireUpdate::Record {
@@ -465,7 +465,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn decoding_an_update_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn update_decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode_update(&bytes);
         }
     }

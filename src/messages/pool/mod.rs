@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::error::{Delivery, MessageError};
+use crate::error::{DeliveryStatus, MessageError};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::LinkId;
 use phalanx_protocol::membership::{ConnectError, Membership};
 use phalanx_time::Timestamp;
@@ -15,16 +15,16 @@ use phalanx_time::Timestamp;
 /// sent.
 const RETRIES_MAX: u32 = 2;
 /// The most callers that wait for a connection to one member. Further ones are refused as
-/// [`Code::Busy`].
-const CALLERS_MAX: usize = 4_096;
+/// [`RefusalCode::Busy`].
+const WAITERS_MAX: usize = 4_096;
 /// The pause before a member is dialled again after it refused the connection for a temporary
 /// reason.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The pause before a member is dialled again to replace a connection with a former certificate.
-const REPLACE_PAUSE: Duration = Duration::from_secs(10);
+const REPLACE_DELAY: Duration = Duration::from_secs(10);
 /// The time that a node has to tell others that it leaves, if its open requests have used all their
 /// time.
-const FAREWELL_MIN: Duration = Duration::from_millis(500);
+const LEAVE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Chooses for one node the connection for a message to a member.
 ///
@@ -51,25 +51,25 @@ pub struct ConnectionPool {
     /// The member at the other end of each connection that is open or being opened.
     links: BTreeMap<LinkId, MemberId>,
     /// The number of connections of the node with itself.
-    local_made: u64,
+    loopback_count: u64,
     /// The certificate that the node presents now.
-    certificate: Presented,
+    certificate: CertFingerprint,
     /// True after the node has decided to begin nothing more.
     is_stopped: bool,
     /// The reason why the node has stopped, for callers.
-    reason: String,
+    stop_reason: String,
     /// The time at which the node leaves, even if there are open calls.
-    leaves_by: Option<Timestamp>,
+    leave_deadline: Option<Timestamp>,
     outputs: VecDeque<PoolOutput>,
 }
 
 /// The SHA-256 of a certificate that the node presents. It is `None` without TLS, and on a
 /// connection of the node with itself.
-pub type Presented = Option<[u8; 32]>;
+pub type CertFingerprint = Option<[u8; 32]>;
 
 /// The name of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ConnectionId {
+pub enum PoolConnectionId {
     /// A connection of the node with itself, in memory.
     Local(u64),
     /// A connection with another member. It has the core's name.
@@ -79,38 +79,38 @@ pub enum ConnectionId {
 /// A caller that waits for a connection. The program around the pool chooses the number, which is
 /// different for each waiting caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Caller {
+pub struct PoolWaiter {
     /// The time until which the caller waits.
     pub deadline: Timestamp,
     /// The number that distinguishes callers with the same deadline.
-    pub number: u64,
+    pub id: u64,
 }
 
 /// An output for the program that drives the pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PoolOutput {
     /// Give a caller its connection, or the reason why there is none.
-    Answer {
+    Checkout {
         /// The caller, which no longer waits.
-        caller: Caller,
+        waiter: PoolWaiter,
         /// Check [`Session::is_open`](crate::Session::is_open) before using the connection. If it
         /// is closed, call [`ConnectionPool::handle_unusable`], then [`ConnectionPool::connect`]
         /// again.
-        result: Result<ConnectionId, MessageError>,
+        result: Result<PoolConnectionId, MessageError>,
     },
     /// End a connection with [`Session::close`](crate::Session::close).
-    Close(ConnectionId, Code),
-    /// End a connection with [`Session::drain`](crate::Session::drain).
-    Drain(ConnectionId),
+    Close(PoolConnectionId, RefusalCode),
+    /// End a connection with [`Session::shutdown`](crate::Session::shutdown).
+    Shutdown(PoolConnectionId),
     /// Do something that needs the node itself.
-    Node(NodeTask),
+    Node(PoolNodeTask),
 }
 
 /// A task that needs the node itself, and not only its connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeTask {
+pub enum PoolNodeTask {
     /// Connect the node with itself, and call [`ConnectionPool::handle_opened`] with this name.
-    ConnectLocally(ConnectionId),
+    ConnectLocally(PoolConnectionId),
     /// Call [`ConnectionPool::dial`] for this member.
     Dial(MemberId),
     /// Call [`Membership::leave`] with this deadline.
@@ -120,71 +120,76 @@ pub enum NodeTask {
 /// The connections to one member.
 #[derive(Debug, Default)]
 struct MemberConnections {
-    open: Vec<Open>,
-    dial: Dial,
-    callers: BTreeSet<Caller>,
+    open: Vec<OpenConnection>,
+    dial: DialState,
+    waiters: BTreeSet<PoolWaiter>,
 }
 
 #[derive(Debug)]
-struct Open {
-    id: ConnectionId,
+struct OpenConnection {
+    id: PoolConnectionId,
     /// The certificate that the node presented in the handshake.
-    certificate: Presented,
+    certificate: CertFingerprint,
     is_usable: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Dial {
+enum DialState {
     #[default]
     Idle,
     /// The member will be dialled again at this time, if a caller still needs that.
-    Paused(Timestamp),
+    Backoff(Timestamp),
     /// A dial has begun.
-    UnderWay,
+    InFlight,
 }
 
 // Called on behalf of callers.
 impl ConnectionPool {
     /// Creates the pool of a node that presents the certificate with this SHA-256.
     #[must_use]
-    pub fn new(local: MemberId, certificate: Presented) -> Self {
+    pub fn new(local: MemberId, certificate: CertFingerprint) -> Self {
         Self {
             local,
             members: BTreeMap::new(),
             links: BTreeMap::new(),
-            local_made: 0,
+            loopback_count: 0,
             certificate,
             is_stopped: false,
-            reason: String::new(),
-            leaves_by: None,
+            stop_reason: String::new(),
+            leave_deadline: None,
             outputs: VecDeque::new(),
         }
     }
 
-    /// Asks for a connection to a member. [`PoolOutput::Answer`] follows, not later than the
+    /// Asks for a connection to a member. [`PoolOutput::Checkout`] follows, not later than the
     /// caller's deadline.
-    pub fn connect(&mut self, to: &MemberId, caller: Caller) {
+    pub fn connect(&mut self, to: &MemberId, waiter: PoolWaiter) {
         if self.is_stopped {
-            return self.refuse(caller, self.stopped(Delivery::NotSent));
+            return self.refuse(waiter, self.stopped_error(DeliveryStatus::NotSent));
         }
         let prefers_accepted = *to < self.local;
-        let held = self.members.entry(to.clone()).or_default();
-        if let Some(best) = held.best(prefers_accepted) {
+        let member = self.members.entry(to.clone()).or_default();
+        if let Some(best) = member.preferred(prefers_accepted) {
             let result = Ok(best);
             self.outputs
-                .push_back(PoolOutput::Answer { caller, result });
-        } else if held.callers.len() >= CALLERS_MAX {
-            self.refuse(caller, MessageError::Refused { code: Code::Busy });
+                .push_back(PoolOutput::Checkout { waiter, result });
+        } else if member.waiters.len() >= WAITERS_MAX {
+            self.refuse(
+                waiter,
+                MessageError::Refused {
+                    code: RefusalCode::Busy,
+                },
+            );
         } else {
-            held.callers.insert(caller);
-            self.want_dial(to);
+            member.waiters.insert(waiter);
+            self.start_dial(to);
         }
     }
 
     /// Removes a caller that waits for a connection to a member.
-    pub fn give_up(&mut self, to: &MemberId, caller: Caller) {
-        if let Some(held) = self.members.get_mut(to) {
-            held.callers.remove(&caller);
+    pub fn cancel(&mut self, to: &MemberId, waiter: PoolWaiter) {
+        if let Some(member) = self.members.get_mut(to) {
+            member.waiters.remove(&waiter);
         }
     }
 
@@ -194,16 +199,18 @@ impl ConnectionPool {
     /// # Errors
     ///
     /// Returns the result for the caller.
-    pub fn judge(&self, error: MessageError, retries: &mut u32) -> Result<(), MessageError> {
+    pub fn check_retry(&self, error: MessageError, retries: &mut u32) -> Result<(), MessageError> {
         match error {
-            MessageError::Closed { delivery, .. } if self.is_stopped => Err(self.stopped(delivery)),
+            MessageError::Closed { delivery, .. } if self.is_stopped => {
+                Err(self.stopped_error(delivery))
+            }
             // This member would also close the next connection.
             MessageError::Closed {
-                code: code @ Code::Leaving,
-                delivery: Delivery::NotSent,
+                code: code @ RefusalCode::Leaving,
+                delivery: DeliveryStatus::NotSent,
             } => Err(MessageError::Refused { code }),
             MessageError::Closed {
-                delivery: Delivery::NotSent,
+                delivery: DeliveryStatus::NotSent,
                 ..
             } if *retries < RETRIES_MAX => {
                 *retries += 1;
@@ -215,108 +222,115 @@ impl ConnectionPool {
 
     /// Returns how many callers wait for a connection.
     #[must_use]
-    pub fn callers(&self) -> usize {
-        self.members.values().map(|held| held.callers.len()).sum()
+    pub fn waiter_count(&self) -> usize {
+        self.members
+            .values()
+            .map(|member| member.waiters.len())
+            .sum()
     }
 }
 
 // Called by the program around the pool.
 impl ConnectionPool {
-    /// Makes the core dial a member, as [`NodeTask::Dial`] asks.
+    /// Makes the core dial a member, as [`PoolNodeTask::Dial`] asks.
     pub fn dial(&mut self, now: Timestamp, to: &MemberId, core: &mut Membership) {
-        let dialled = core.connect(now, to);
-        self.handle_dialled(now, to, dialled);
+        let dialed = core.connect(now, to);
+        self.handle_dialed(now, to, dialed);
     }
 
-    fn handle_dialled(
+    fn handle_dialed(
         &mut self,
         now: Timestamp,
         to: &MemberId,
-        dialled: Result<LinkId, ConnectError>,
+        dialed: Result<LinkId, ConnectError>,
     ) {
         let refused = |code| MessageError::Refused { code };
-        let error = match dialled {
+        let error = match dialed {
             Ok(link) => {
                 self.links.insert(link, to.clone());
                 return;
             }
             Err(ConnectError::NotAMember) => MessageError::NotAMember,
             // The node does not take part yet. A node that leaves makes no connections.
-            Err(ConnectError::NotRunning) => refused(Code::JoinFirst),
-            Err(ConnectError::NeverReached) => MessageError::from_dial(Code::Unreachable),
-            Err(ConnectError::TooMany) => refused(Code::Busy),
+            Err(ConnectError::NotRunning) => refused(RefusalCode::JoinFirst),
+            Err(ConnectError::AddressNotValidated) => {
+                MessageError::from_dial(RefusalCode::Unreachable)
+            }
+            Err(ConnectError::TooMany) => refused(RefusalCode::Busy),
         };
-        self.dial_ended(now, to, &error);
+        self.fail_dial(now, to, &error);
     }
 
     /// Records that a dial has failed, or that its connection was lost before it carried data.
-    pub fn handle_dial_failed(&mut self, now: Timestamp, link: LinkId, code: Code) {
+    pub fn handle_dial_failed(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
         if let Some(to) = self.links.remove(&link) {
-            self.dial_ended(now, &to, &MessageError::from_dial(code));
+            self.fail_dial(now, &to, &MessageError::from_dial(code));
         }
     }
 
     /// Begins to use a connection. Its session must already exist. `leaf` is the certificate that
     /// the node presented in the handshake. The node may have got a new one since then.
-    pub fn handle_opened(&mut self, to: &MemberId, id: ConnectionId, leaf: Presented) {
+    pub fn handle_opened(&mut self, to: &MemberId, id: PoolConnectionId, leaf: CertFingerprint) {
         if self.is_stopped {
-            return self.outputs.push_back(PoolOutput::Close(id, Code::Leaving));
+            return self
+                .outputs
+                .push_back(PoolOutput::Close(id, RefusalCode::Leaving));
         }
-        let is_dialled = match id {
-            ConnectionId::Local(_) => true,
-            ConnectionId::Remote(link) => {
+        let is_dialed = match id {
+            PoolConnectionId::Local(_) => true,
+            PoolConnectionId::Remote(link) => {
                 self.links.insert(link, to.clone());
                 link.is_dialed()
             }
         };
-        let held = self.members.entry(to.clone()).or_default();
-        held.open.push(Open {
+        let member = self.members.entry(to.clone()).or_default();
+        member.open.push(OpenConnection {
             id,
             certificate: leaf,
             is_usable: true,
         });
-        for caller in std::mem::take(&mut held.callers) {
+        for waiter in std::mem::take(&mut member.waiters) {
             let result = Ok(id);
             self.outputs
-                .push_back(PoolOutput::Answer { caller, result });
+                .push_back(PoolOutput::Checkout { waiter, result });
         }
-        if is_dialled {
-            held.dial = Dial::Idle;
+        if is_dialed {
+            member.dial = DialState::Idle;
         }
-        if held.is_outdated(self.certificate) {
-            return self.want_dial(to);
+        if member.is_outdated(self.certificate) {
+            return self.start_dial(to);
         }
         // The member does not know which certificate is the present one, so it would go on using
         // these connections.
-        for open in &mut held.open {
+        for open in &mut member.open {
             if open.is_usable && open.is_outdated(self.certificate) {
                 open.is_usable = false;
-                self.outputs.push_back(PoolOutput::Drain(open.id));
+                self.outputs.push_back(PoolOutput::Shutdown(open.id));
             }
         }
     }
 
     /// Records that a connection accepts nothing new, so that no caller gets it.
-    pub fn handle_unusable(&mut self, to: &MemberId, id: ConnectionId) {
-        let held = self.members.get_mut(to);
-        let open = held.and_then(|held| held.open.iter_mut().find(|open| open.id == id));
+    pub fn handle_unusable(&mut self, to: &MemberId, id: PoolConnectionId) {
+        let member = self.members.get_mut(to);
+        let open = member.and_then(|member| member.open.iter_mut().find(|open| open.id == id));
         if let Some(open) = open {
             open.is_usable = false;
         }
     }
 
     /// Records that a connection has ended.
-    pub fn handle_closed(&mut self, id: ConnectionId) {
+    pub fn handle_closed(&mut self, id: PoolConnectionId) {
         let to = match id {
-            ConnectionId::Local(_) => Some(self.local.clone()),
-            ConnectionId::Remote(link) => self.links.remove(&link),
+            PoolConnectionId::Local(_) => Some(self.local.clone()),
+            PoolConnectionId::Remote(link) => self.links.remove(&link),
         };
         if let Some(to) = to {
-            if let Some(held) = self.members.get_mut(&to) {
-                held.open.retain(|open| open.id != id);
+            if let Some(member) = self.members.get_mut(&to) {
+                member.open.retain(|open| open.id != id);
             }
-            self.forget_if_unused(&to);
-            self.leave_if_drained();
+            self.remove_if_unused(&to);
+            self.leave_if_shut_down();
         }
     }
 
@@ -326,71 +340,74 @@ impl ConnectionPool {
         let Some(to) = self.links.get(&link) else {
             return false;
         };
-        let id = ConnectionId::Remote(link);
-        let held = self.members.get_mut(to);
-        let Some(open) = held.and_then(|held| held.open.iter_mut().find(|open| open.id == id))
+        let id = PoolConnectionId::Remote(link);
+        let member = self.members.get_mut(to);
+        let Some(open) =
+            member.and_then(|member| member.open.iter_mut().find(|open| open.id == id))
         else {
             return false;
         };
         open.is_usable = false;
-        self.outputs
-            .push_back(PoolOutput::Close(id, core.certificates().standing(to)));
+        self.outputs.push_back(PoolOutput::Close(
+            id,
+            core.certificates().disconnect_reason(to),
+        ));
         true
     }
 
     /// Records the certificate that the node presents from now on. If the certificate has changed,
     /// each present connection is replaced, and ends when its requests and streams have ended.
-    pub fn show_certificate(&mut self, certificate: [u8; 32]) {
+    pub fn set_certificate(&mut self, certificate: [u8; 32]) {
         if self.certificate.replace(certificate) == Some(certificate) {
             return;
         }
         let members = self.members.iter();
-        let outdated = members.filter(|(_, held)| held.is_outdated(self.certificate));
+        let outdated = members.filter(|(_, member)| member.is_outdated(self.certificate));
         let outdated: Vec<_> = outdated.map(|(to, _)| to.clone()).collect();
         for to in outdated {
-            self.want_dial(&to);
+            self.start_dial(&to);
         }
     }
 
-    /// Asks the node to leave at the deadline. After [`ConnectionPool::drain`], it asks earlier if
+    /// Asks the node to leave at the deadline. After [`ConnectionPool::shutdown`], it asks earlier if
     /// all requests and streams have ended. The earliest deadline counts.
     pub fn leave(&mut self, deadline: Timestamp) {
-        let former = self.leaves_by.unwrap_or(deadline);
-        self.leaves_by = Some(deadline.min(former));
+        let previous = self.leave_deadline.unwrap_or(deadline);
+        self.leave_deadline = Some(deadline.min(previous));
     }
 
     /// Begins nothing more, and ends each connection when its requests and streams have ended.
-    pub fn drain(&mut self) {
+    pub fn shutdown(&mut self) {
         self.refuse_all();
-        let open = self.members.values().flat_map(|held| &held.open);
+        let open = self.members.values().flat_map(|member| &member.open);
         self.outputs
-            .extend(open.map(|open| PoolOutput::Drain(open.id)));
-        self.leave_if_drained();
+            .extend(open.map(|open| PoolOutput::Shutdown(open.id)));
+        self.leave_if_shut_down();
     }
 
     /// Begins nothing more, and closes all connections with this code. Callers get the first reason
     /// that is not empty.
-    pub fn stop(&mut self, code: Code, reason: String) {
-        if self.reason.is_empty() {
-            self.reason = reason;
+    pub fn stop(&mut self, code: RefusalCode, reason: String) {
+        if self.stop_reason.is_empty() {
+            self.stop_reason = reason;
         }
         self.refuse_all();
-        self.leaves_by = None;
-        let open = self.members.values().flat_map(|held| &held.open);
+        self.leave_deadline = None;
+        let open = self.members.values().flat_map(|member| &member.open);
         let closed = open.map(|open| PoolOutput::Close(open.id, code));
         self.outputs.extend(closed);
     }
 
     /// Does the work that is due. Callers time out, and members are dialled again.
     pub fn handle_timeout(&mut self, now: Timestamp) {
-        let is_due = |held: &MemberConnections| held.next_timeout().is_some_and(|at| at <= now);
-        let members = self.members.iter().filter(|(_, held)| is_due(held));
+        let is_due = |member: &MemberConnections| member.next_timeout().is_some_and(|at| at <= now);
+        let members = self.members.iter().filter(|(_, member)| is_due(member));
         let due: Vec<_> = members.map(|(to, _)| to.clone()).collect();
         for to in due {
             self.handle_member_timeout(now, &to);
         }
-        if self.leaves_by.is_some_and(|deadline| deadline <= now) {
-            self.say_goodbye();
+        if self.leave_deadline.is_some_and(|deadline| deadline <= now) {
+            self.request_leave();
         }
     }
 
@@ -401,7 +418,7 @@ impl ConnectionPool {
             .members
             .values()
             .filter_map(MemberConnections::next_timeout);
-        members.chain(self.leaves_by).min()
+        members.chain(self.leave_deadline).min()
     }
 
     /// Returns the next output. Call it after each input until it returns `None`.
@@ -412,114 +429,114 @@ impl ConnectionPool {
 
 impl ConnectionPool {
     /// Dials a member, unless a dial has already begun.
-    fn want_dial(&mut self, to: &MemberId) {
-        let Some(held) = self.members.get_mut(to) else {
+    fn start_dial(&mut self, to: &MemberId) {
+        let Some(member) = self.members.get_mut(to) else {
             return;
         };
-        if held.dial == Dial::UnderWay {
+        if member.dial == DialState::InFlight {
             return;
         }
-        held.dial = Dial::UnderWay;
+        member.dial = DialState::InFlight;
         let task = if *to == self.local {
-            self.local_made += 1;
-            NodeTask::ConnectLocally(ConnectionId::Local(self.local_made))
+            self.loopback_count += 1;
+            PoolNodeTask::ConnectLocally(PoolConnectionId::Local(self.loopback_count))
         } else {
-            NodeTask::Dial(to.clone())
+            PoolNodeTask::Dial(to.clone())
         };
         self.outputs.push_back(PoolOutput::Node(task));
     }
 
     /// Handles a failed dial. Callers wait for the next dial if the reason is temporary and they
     /// have enough time.
-    fn dial_ended(&mut self, now: Timestamp, to: &MemberId, error: &MessageError) {
-        let Some(held) = self.members.get_mut(to) else {
+    fn fail_dial(&mut self, now: Timestamp, to: &MemberId, error: &MessageError) {
+        let Some(member) = self.members.get_mut(to) else {
             return;
         };
-        let again = now + RETRY_PAUSE;
-        let patient = match error {
+        let retry_at = now + RETRY_DELAY;
+        let retrying = match error {
             MessageError::Refused {
-                code: Code::Busy | Code::JoinFirst,
-            } => held.take_later(again),
+                code: RefusalCode::Busy | RefusalCode::JoinFirst,
+            } => member.split_off_after(retry_at),
             _ => BTreeSet::new(),
         };
-        held.dial = if !patient.is_empty() {
-            Dial::Paused(again)
-        } else if held.is_outdated(self.certificate) {
-            Dial::Paused(now + REPLACE_PAUSE)
+        member.dial = if !retrying.is_empty() {
+            DialState::Backoff(retry_at)
+        } else if member.is_outdated(self.certificate) {
+            DialState::Backoff(now + REPLACE_DELAY)
         } else {
-            Dial::Idle
+            DialState::Idle
         };
-        for caller in std::mem::replace(&mut held.callers, patient) {
+        for waiter in std::mem::replace(&mut member.waiters, retrying) {
             let result = Err(error.clone());
             self.outputs
-                .push_back(PoolOutput::Answer { caller, result });
+                .push_back(PoolOutput::Checkout { waiter, result });
         }
-        self.forget_if_unused(to);
+        self.remove_if_unused(to);
     }
 
     fn handle_member_timeout(&mut self, now: Timestamp, to: &MemberId) {
-        let Some(held) = self.members.get_mut(to) else {
+        let Some(member) = self.members.get_mut(to) else {
             return;
         };
-        let waiting = held.take_later(now);
-        for caller in std::mem::replace(&mut held.callers, waiting) {
-            let delivery = Delivery::NotSent;
+        let waiting = member.split_off_after(now);
+        for waiter in std::mem::replace(&mut member.waiters, waiting) {
+            let delivery = DeliveryStatus::NotSent;
             let result = Err(MessageError::TimedOut { delivery });
             self.outputs
-                .push_back(PoolOutput::Answer { caller, result });
+                .push_back(PoolOutput::Checkout { waiter, result });
         }
-        if matches!(held.dial, Dial::Paused(until) if until <= now) {
-            held.dial = Dial::Idle;
-            if !held.callers.is_empty() || held.is_outdated(self.certificate) {
-                self.want_dial(to);
+        if matches!(member.dial, DialState::Backoff(until) if until <= now) {
+            member.dial = DialState::Idle;
+            if !member.waiters.is_empty() || member.is_outdated(self.certificate) {
+                self.start_dial(to);
             }
         }
-        self.forget_if_unused(to);
+        self.remove_if_unused(to);
     }
 
-    fn refuse(&mut self, caller: Caller, error: MessageError) {
+    fn refuse(&mut self, waiter: PoolWaiter, error: MessageError) {
         let result = Err(error);
         self.outputs
-            .push_back(PoolOutput::Answer { caller, result });
+            .push_back(PoolOutput::Checkout { waiter, result });
     }
 
     fn refuse_all(&mut self) {
         self.is_stopped = true;
-        let error = self.stopped(Delivery::NotSent);
-        for held in self.members.values_mut() {
-            for caller in std::mem::take(&mut held.callers) {
+        let error = self.stopped_error(DeliveryStatus::NotSent);
+        for member in self.members.values_mut() {
+            for waiter in std::mem::take(&mut member.waiters) {
                 let result = Err(error.clone());
                 self.outputs
-                    .push_back(PoolOutput::Answer { caller, result });
+                    .push_back(PoolOutput::Checkout { waiter, result });
             }
         }
     }
 
-    fn forget_if_unused(&mut self, to: &MemberId) {
+    fn remove_if_unused(&mut self, to: &MemberId) {
         if self
             .members
             .get(to)
-            .is_some_and(MemberConnections::are_unused)
+            .is_some_and(MemberConnections::is_unused)
         {
             self.members.remove(to);
         }
     }
 
-    fn leave_if_drained(&mut self) {
-        if self.is_stopped && self.members.values().all(|held| held.open.is_empty()) {
-            self.say_goodbye();
+    fn leave_if_shut_down(&mut self) {
+        if self.is_stopped && self.members.values().all(|member| member.open.is_empty()) {
+            self.request_leave();
         }
     }
 
-    fn say_goodbye(&mut self) {
-        if let Some(deadline) = self.leaves_by.take() {
-            let task = NodeTask::Leave(deadline + FAREWELL_MIN);
+    fn request_leave(&mut self) {
+        if let Some(deadline) = self.leave_deadline.take() {
+            let task = PoolNodeTask::Leave(deadline + LEAVE_TIMEOUT_MIN);
             self.outputs.push_back(PoolOutput::Node(task));
         }
     }
 
-    fn stopped(&self, delivery: Delivery) -> MessageError {
-        let reason = self.reason.clone();
+    fn stopped_error(&self, delivery: DeliveryStatus) -> MessageError {
+        let reason = self.stop_reason.clone();
         MessageError::NodeStopped { delivery, reason }
     }
 }
@@ -527,48 +544,49 @@ impl ConnectionPool {
 impl MemberConnections {
     /// Returns the connection that callers should use. The ids of both members decide which end's
     /// dials are preferred, so that both ends choose the same connection.
-    fn best(&self, prefers_accepted: bool) -> Option<ConnectionId> {
+    fn preferred(&self, prefers_accepted: bool) -> Option<PoolConnectionId> {
         let usable = self.open.iter().filter(|open| open.is_usable);
-        let rank = |open: &&Open| {
-            let is_accepted = matches!(open.id, ConnectionId::Remote(link) if !link.is_dialed());
+        let rank = |open: &&OpenConnection| {
+            let is_accepted =
+                matches!(open.id, PoolConnectionId::Remote(link) if !link.is_dialed());
             (is_accepted != prefers_accepted, open.id)
         };
         usable.min_by_key(rank).map(|open| open.id)
     }
 
     /// Returns whether all connections in use were made with a former certificate.
-    fn is_outdated(&self, present: Presented) -> bool {
+    fn is_outdated(&self, current: CertFingerprint) -> bool {
         let mut usable = self.open.iter().filter(|open| open.is_usable).peekable();
-        usable.peek().is_some() && usable.all(|open| open.is_outdated(present))
+        usable.peek().is_some() && usable.all(|open| open.is_outdated(current))
     }
 
     /// Removes and returns the callers whose deadlines are later than `at`.
-    fn take_later(&mut self, at: Timestamp) -> BTreeSet<Caller> {
-        let last = Caller {
+    fn split_off_after(&mut self, at: Timestamp) -> BTreeSet<PoolWaiter> {
+        let last = PoolWaiter {
             deadline: at,
-            number: u64::MAX,
+            id: u64::MAX,
         };
-        self.callers.split_off(&last)
+        self.waiters.split_off(&last)
     }
 
-    fn are_unused(&self) -> bool {
-        self.open.is_empty() && self.callers.is_empty() && self.dial == Dial::Idle
+    fn is_unused(&self) -> bool {
+        self.open.is_empty() && self.waiters.is_empty() && self.dial == DialState::Idle
     }
 
     fn next_timeout(&self) -> Option<Timestamp> {
-        let caller = self.callers.first().map(|caller| caller.deadline);
+        let waiter = self.waiters.first().map(|waiter| waiter.deadline);
         let dial = match self.dial {
-            Dial::Paused(until) => Some(until),
-            Dial::Idle | Dial::UnderWay => None,
+            DialState::Backoff(until) => Some(until),
+            DialState::Idle | DialState::InFlight => None,
         };
-        caller.into_iter().chain(dial).min()
+        waiter.into_iter().chain(dial).min()
     }
 }
 
-impl Open {
+impl OpenConnection {
     /// Returns whether the node presented another certificate than its present one.
-    fn is_outdated(&self, present: Presented) -> bool {
-        self.certificate.is_some() && self.certificate != present
+    fn is_outdated(&self, current: CertFingerprint) -> bool {
+        self.certificate.is_some() && self.certificate != current
     }
 }
 

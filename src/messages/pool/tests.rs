@@ -15,8 +15,8 @@ fn pool() -> ConnectionPool {
     ConnectionPool::new(id("b"), FIRST)
 }
 
-fn caller(number: u64, deadline: Timestamp) -> Caller {
-    Caller { deadline, number }
+fn waiter(id: u64, deadline: Timestamp) -> PoolWaiter {
+    PoolWaiter { deadline, id }
 }
 
 fn outputs(pool: &mut ConnectionPool) -> Vec<PoolOutput> {
@@ -24,150 +24,160 @@ fn outputs(pool: &mut ConnectionPool) -> Vec<PoolOutput> {
 }
 
 fn dial(to: &str) -> PoolOutput {
-    PoolOutput::Node(NodeTask::Dial(id(to)))
+    PoolOutput::Node(PoolNodeTask::Dial(id(to)))
 }
 
-fn answer(caller: Caller, result: Result<ConnectionId, MessageError>) -> PoolOutput {
-    PoolOutput::Answer { caller, result }
+fn checkout(waiter: PoolWaiter, result: Result<PoolConnectionId, MessageError>) -> PoolOutput {
+    PoolOutput::Checkout { waiter, result }
 }
 
 fn stopped(reason: &str) -> MessageError {
     MessageError::NodeStopped {
-        delivery: Delivery::NotSent,
+        delivery: DeliveryStatus::NotSent,
         reason: reason.to_owned(),
     }
 }
 
-fn refused(code: Code) -> MessageError {
+fn refused(code: RefusalCode) -> MessageError {
     MessageError::Refused { code }
 }
 
-const fn dialled(number: u64) -> ConnectionId {
-    ConnectionId::Remote(LinkId::dialed(number))
+const fn dialed(number: u64) -> PoolConnectionId {
+    PoolConnectionId::Remote(LinkId::dialed(number))
 }
 
-const fn accepted(number: u64) -> ConnectionId {
-    ConnectionId::Remote(LinkId::accepted(number))
+const fn accepted(number: u64) -> PoolConnectionId {
+    PoolConnectionId::Remote(LinkId::accepted(number))
 }
 
 #[test]
-fn a_member_is_dialled_once_for_all_who_wait_and_then_its_connection_is_used() {
+fn waiters_share_one_dial_and_connection() {
     let mut pool = pool();
-    let callers = [1, 2, 3].map(|number| caller(number, LATER));
-    let [first, second, third] = callers;
+    let waiters = [1, 2, 3].map(|number| waiter(number, LATER));
+    let [first, second, third] = waiters;
     pool.connect(&id("c"), first);
     pool.connect(&id("c"), second);
     assert_eq!(outputs(&mut pool), [dial("c")]);
-    pool.handle_dialled(START, &id("c"), Ok(LinkId::dialed(1)));
-    pool.handle_opened(&id("c"), dialled(1), FIRST);
-    let answers = [first, second].map(|caller| answer(caller, Ok(dialled(1))));
-    assert_eq!(outputs(&mut pool), answers);
+    pool.handle_dialed(START, &id("c"), Ok(LinkId::dialed(1)));
+    pool.handle_opened(&id("c"), dialed(1), FIRST);
+    let checkouts = [first, second].map(|caller| checkout(caller, Ok(dialed(1))));
+    assert_eq!(outputs(&mut pool), checkouts);
     pool.connect(&id("c"), third);
-    assert_eq!(outputs(&mut pool), [answer(third, Ok(dialled(1)))]);
-    assert_eq!((pool.callers(), pool.next_timeout()), (0, None));
+    assert_eq!(outputs(&mut pool), [checkout(third, Ok(dialed(1)))]);
+    assert_eq!((pool.waiter_count(), pool.next_timeout()), (0, None));
 }
 
 /// Each row has the reason why there is no connection, and the error for a caller that has a
 /// minute.
 #[test]
-fn callers_wait_where_the_reason_for_a_failed_dial_passes() {
+fn only_transient_dial_failures_are_retried() {
     let unreachable = |code| MessageError::Unreachable { code };
-    let rows: [(Result<Code, ConnectError>, Option<MessageError>); 7] = [
+    let rows: [(Result<RefusalCode, ConnectError>, Option<MessageError>); 7] = [
         (Err(ConnectError::NotRunning), None),
         (Err(ConnectError::TooMany), None),
         (
             Err(ConnectError::NotAMember),
             Some(MessageError::NotAMember),
         ),
-        (Ok(Code::JoinFirst), None),
-        (Ok(Code::Busy), None),
-        (Ok(Code::Unreachable), Some(unreachable(Code::Unreachable))),
-        (Ok(Code::UnknownIssuer), Some(refused(Code::UnknownIssuer))),
+        (Ok(RefusalCode::JoinFirst), None),
+        (Ok(RefusalCode::Busy), None),
+        (
+            Ok(RefusalCode::Unreachable),
+            Some(unreachable(RefusalCode::Unreachable)),
+        ),
+        (
+            Ok(RefusalCode::UnknownIssuer),
+            Some(refused(RefusalCode::UnknownIssuer)),
+        ),
     ];
-    for (why, told) in rows {
+    for (cause, expected) in rows {
         let mut pool = pool();
-        let patient = caller(1, LATER);
-        pool.connect(&id("c"), patient);
+        let long = waiter(1, LATER);
+        pool.connect(&id("c"), long);
         assert_eq!(outputs(&mut pool), [dial("c")]);
         let link = LinkId::dialed(1);
-        match why {
+        match cause {
             Ok(code) => {
-                pool.handle_dialled(START, &id("c"), Ok(link));
+                pool.handle_dialed(START, &id("c"), Ok(link));
                 pool.handle_dial_failed(START, link, code);
             }
-            Err(why) => pool.handle_dialled(START, &id("c"), Err(why)),
+            Err(cause) => pool.handle_dialed(START, &id("c"), Err(cause)),
         }
-        let again = START + RETRY_PAUSE;
-        match told {
+        let retry_at = START + RETRY_DELAY;
+        match expected {
             Some(error) => {
-                assert_eq!(outputs(&mut pool), [answer(patient, Err(error))], "{why:?}");
+                assert_eq!(
+                    outputs(&mut pool),
+                    [checkout(long, Err(error))],
+                    "{cause:?}"
+                );
                 assert_eq!(pool.next_timeout(), None);
                 assert!(pool.members.is_empty() && pool.links.is_empty());
             }
             None => {
-                assert_eq!(outputs(&mut pool), [], "{why:?}");
-                assert_eq!(pool.next_timeout(), Some(again));
-                pool.handle_timeout(again);
-                assert_eq!(outputs(&mut pool), [dial("c")], "{why:?}");
+                assert_eq!(outputs(&mut pool), [], "{cause:?}");
+                assert_eq!(pool.next_timeout(), Some(retry_at));
+                pool.handle_timeout(retry_at);
+                assert_eq!(outputs(&mut pool), [dial("c")], "{cause:?}");
             }
         }
     }
 }
 
 #[test]
-fn a_caller_without_time_for_another_dial_is_told_why_the_last_one_failed() {
+fn waiter_without_time_to_retry_gets_dial_error() {
     let mut pool = pool();
-    let hasty = caller(1, START + RETRY_PAUSE);
-    let patient = caller(2, START + 2 * RETRY_PAUSE);
-    pool.connect(&id("c"), hasty);
-    pool.connect(&id("c"), patient);
-    pool.handle_dialled(START, &id("c"), Err(ConnectError::TooMany));
-    let told = answer(hasty, Err(refused(Code::Busy)));
-    assert_eq!(outputs(&mut pool), [dial("c"), told]);
-    assert_eq!(pool.callers(), 1);
+    let short = waiter(1, START + RETRY_DELAY);
+    let long = waiter(2, START + 2 * RETRY_DELAY);
+    pool.connect(&id("c"), short);
+    pool.connect(&id("c"), long);
+    pool.handle_dialed(START, &id("c"), Err(ConnectError::TooMany));
+    let expected = checkout(short, Err(refused(RefusalCode::Busy)));
+    assert_eq!(outputs(&mut pool), [dial("c"), expected]);
+    assert_eq!(pool.waiter_count(), 1);
 }
 
 #[test]
-fn a_caller_waits_no_longer_than_its_deadline() {
+fn waiter_times_out_at_deadline() {
     let mut pool = pool();
-    let [hasty, patient] = [1, 60].map(|secs| caller(secs, START + Duration::from_secs(secs)));
-    for caller in [hasty, patient] {
+    let [short, long] = [1, 60].map(|secs| waiter(secs, START + Duration::from_secs(secs)));
+    for caller in [short, long] {
         pool.connect(&id("c"), caller);
     }
-    assert_eq!(pool.next_timeout(), Some(hasty.deadline));
-    pool.handle_timeout(hasty.deadline);
-    let delivery = Delivery::NotSent;
-    let timed_out = answer(hasty, Err(MessageError::TimedOut { delivery }));
+    assert_eq!(pool.next_timeout(), Some(short.deadline));
+    pool.handle_timeout(short.deadline);
+    let delivery = DeliveryStatus::NotSent;
+    let timed_out = checkout(short, Err(MessageError::TimedOut { delivery }));
     assert_eq!(outputs(&mut pool), [dial("c"), timed_out]);
-    pool.give_up(&id("c"), patient);
-    assert_eq!((pool.callers(), pool.next_timeout()), (0, None));
+    pool.cancel(&id("c"), long);
+    assert_eq!((pool.waiter_count(), pool.next_timeout()), (0, None));
 }
 
 #[test]
-fn too_many_callers_for_one_member_are_refused() {
+fn waiters_above_limit_are_refused() {
     let mut pool = pool();
-    for number in 0..CALLERS_MAX as u64 {
-        pool.connect(&id("c"), caller(number, LATER));
+    for number in 0..WAITERS_MAX as u64 {
+        pool.connect(&id("c"), waiter(number, LATER));
     }
-    let one_more = caller(u64::MAX, LATER);
+    let one_more = waiter(u64::MAX, LATER);
     pool.connect(&id("c"), one_more);
-    let busy = answer(one_more, Err(refused(Code::Busy)));
+    let busy = checkout(one_more, Err(refused(RefusalCode::Busy)));
     assert_eq!(outputs(&mut pool), [dial("c"), busy]);
 }
 
 #[test]
-fn both_ends_prefer_the_connection_that_the_lower_id_dialled() {
-    for (peer, best) in [("a", accepted(7)), ("c", dialled(7))] {
+fn pool_prefers_connection_dialed_by_lower_id() {
+    for (peer, best) in [("a", accepted(7)), ("c", dialed(7))] {
         let mut pool = pool();
-        for connection in [dialled(7), accepted(7), dialled(8), accepted(8)] {
+        for connection in [dialed(7), accepted(7), dialed(8), accepted(8)] {
             pool.handle_opened(&id(peer), connection, FIRST);
         }
-        let caller = caller(1, LATER);
+        let caller = waiter(1, LATER);
         pool.connect(&id(peer), caller);
-        assert_eq!(outputs(&mut pool), [answer(caller, Ok(best))]);
+        assert_eq!(outputs(&mut pool), [checkout(caller, Ok(best))]);
         pool.handle_unusable(&id(peer), best);
         pool.connect(&id(peer), caller);
-        let [PoolOutput::Answer { result, .. }] = &outputs(&mut pool)[..] else {
+        let [PoolOutput::Checkout { result, .. }] = &outputs(&mut pool)[..] else {
             panic!("others are open");
         };
         assert!(*result != Ok(best) && result.is_ok());
@@ -175,86 +185,86 @@ fn both_ends_prefer_the_connection_that_the_lower_id_dialled() {
 }
 
 #[test]
-fn a_connection_with_a_former_certificate_is_used_and_dialled_anew_until_there_is_another() {
+fn connection_with_old_certificate_serves_until_replaced() {
     let mut pool = pool();
     let peer = id("c");
     pool.handle_opened(&peer, accepted(1), FIRST);
-    pool.show_certificate([0; 32]);
+    pool.set_certificate([0; 32]);
     assert_eq!(outputs(&mut pool), [], "it is not outdated");
-    pool.show_certificate([1; 32]);
+    pool.set_certificate([1; 32]);
     let mut now = START;
     for number in 2..5 {
         assert_eq!(outputs(&mut pool), [dial("c")]);
         let link = LinkId::dialed(number);
-        pool.handle_dialled(now, &peer, Ok(link));
+        pool.handle_dialed(now, &peer, Ok(link));
         assert_eq!(pool.next_timeout(), None, "it is being dialled");
-        pool.handle_dial_failed(now, link, Code::Unreachable);
-        let caller = caller(number, LATER);
+        pool.handle_dial_failed(now, link, RefusalCode::Unreachable);
+        let caller = waiter(number, LATER);
         pool.connect(&peer, caller);
-        assert_eq!(outputs(&mut pool), [answer(caller, Ok(accepted(1)))]);
-        assert_eq!(pool.next_timeout(), Some(now + REPLACE_PAUSE));
-        now += REPLACE_PAUSE;
+        assert_eq!(outputs(&mut pool), [checkout(caller, Ok(accepted(1)))]);
+        assert_eq!(pool.next_timeout(), Some(now + REPLACE_DELAY));
+        now += REPLACE_DELAY;
         pool.handle_timeout(now);
     }
     assert_eq!(outputs(&mut pool), [dial("c")]);
-    pool.handle_opened(&peer, dialled(5), RENEWED);
-    assert_eq!(outputs(&mut pool), [PoolOutput::Drain(accepted(1))]);
+    pool.handle_opened(&peer, dialed(5), RENEWED);
+    assert_eq!(outputs(&mut pool), [PoolOutput::Shutdown(accepted(1))]);
     assert_eq!(pool.next_timeout(), None);
 }
 
 /// Both ends have dialled before the renewal, and the handshakes end after it.
 #[test]
-fn connections_that_open_late_with_a_former_certificate_are_replaced() {
-    for (first, late) in [(dialled(1), accepted(3)), (accepted(1), dialled(3))] {
+fn late_connections_with_old_certificate_are_replaced() {
+    for (first, late) in [(dialed(1), accepted(3)), (accepted(1), dialed(3))] {
         let mut pool = pool();
-        pool.show_certificate([1; 32]);
+        pool.set_certificate([1; 32]);
         pool.handle_opened(&id("c"), first, FIRST);
         assert_eq!(outputs(&mut pool), [dial("c")]);
-        pool.handle_opened(&id("c"), dialled(2), RENEWED);
+        pool.handle_opened(&id("c"), dialed(2), RENEWED);
         pool.handle_opened(&id("c"), late, FIRST);
-        assert_eq!(outputs(&mut pool), [first, late].map(PoolOutput::Drain));
+        assert_eq!(outputs(&mut pool), [first, late].map(PoolOutput::Shutdown));
     }
 }
 
 #[test]
-fn of_two_connections_to_oneself_the_one_that_ends_goes() {
+fn closing_one_loopback_connection_keeps_other() {
     let mut pool = pool();
-    let (oneself, caller) = (id("b"), caller(1, LATER));
-    let [first, second] = [1, 2].map(ConnectionId::Local);
-    pool.connect(&oneself, caller);
-    let connect = PoolOutput::Node(NodeTask::ConnectLocally(first));
+    let (local, caller) = (id("b"), waiter(1, LATER));
+    let [first, second] = [1, 2].map(PoolConnectionId::Local);
+    pool.connect(&local, caller);
+    let connect = PoolOutput::Node(PoolNodeTask::ConnectLocally(first));
     assert_eq!(outputs(&mut pool), [connect]);
-    pool.handle_opened(&oneself, first, None);
-    pool.handle_opened(&oneself, second, None);
-    pool.show_certificate([1; 32]);
+    pool.handle_opened(&local, first, None);
+    pool.handle_opened(&local, second, None);
+    pool.set_certificate([1; 32]);
     pool.handle_closed(second);
-    pool.connect(&oneself, caller);
-    let answer = answer(caller, Ok(first));
+    pool.connect(&local, caller);
+    let answer = checkout(caller, Ok(first));
     assert_eq!(outputs(&mut pool), [answer.clone(), answer]);
     pool.handle_closed(first);
     assert!(pool.members.is_empty());
 }
 
 #[test]
-fn a_node_leaves_once_nothing_is_under_way_or_its_patience_ends() {
-    let leave = || PoolOutput::Node(NodeTask::Leave(LATER + FAREWELL_MIN));
+fn node_leaves_after_shutdown_or_deadline() {
+    let leave = || PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
     let mut idle = pool();
     idle.leave(LATER);
     assert_eq!(outputs(&mut idle), [], "handlers may be at work");
-    idle.drain();
+    idle.shutdown();
     assert_eq!(outputs(&mut idle), [leave()]);
-    for is_drained in [true, false] {
+    for closes_in_time in [true, false] {
         let mut pool = pool();
-        pool.handle_opened(&id("c"), dialled(1), FIRST);
-        pool.connect(&id("d"), caller(1, LATER));
+        pool.handle_opened(&id("c"), dialed(1), FIRST);
+        pool.connect(&id("d"), waiter(1, LATER));
         pool.leave(LATER);
         pool.leave(LATER + Duration::from_secs(1));
-        pool.drain();
-        let stopped = answer(caller(1, LATER), Err(stopped("")));
-        let drained = PoolOutput::Drain(dialled(1));
-        assert_eq!(outputs(&mut pool), [dial("d"), stopped, drained]);
-        match is_drained {
-            true => pool.handle_closed(dialled(1)),
+        pool.shutdown();
+        let stopped = checkout(waiter(1, LATER), Err(stopped("")));
+        let shutdown = PoolOutput::Shutdown(dialed(1));
+        assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
+        match closes_in_time {
+            true => pool.handle_closed(dialed(1)),
             false => {
                 assert_eq!(pool.next_timeout(), Some(LATER));
                 pool.handle_timeout(LATER);
@@ -262,30 +272,33 @@ fn a_node_leaves_once_nothing_is_under_way_or_its_patience_ends() {
         }
         assert_eq!(outputs(&mut pool), [leave()]);
         pool.handle_opened(&id("e"), accepted(2), FIRST);
-        let closed = PoolOutput::Close(accepted(2), Code::Leaving);
+        let closed = PoolOutput::Close(accepted(2), RefusalCode::Leaving);
         assert_eq!(outputs(&mut pool), [closed]);
     }
 }
 
 #[test]
-fn only_a_call_that_was_not_sent_is_begun_anew_and_not_for_ever() {
+fn only_unsent_calls_retry_up_to_limit() {
     let closed = |delivery| MessageError::Closed {
-        code: Code::ConnectionClosed,
+        code: RefusalCode::ConnectionClosed,
         delivery,
     };
     let mut pool = pool();
     let mut retries = 0;
-    let unknown = closed(Delivery::Unknown);
-    assert_eq!(pool.judge(unknown.clone(), &mut retries), Err(unknown));
-    let unsent = closed(Delivery::NotSent);
+    let unknown = closed(DeliveryStatus::Unknown);
+    assert_eq!(
+        pool.check_retry(unknown.clone(), &mut retries),
+        Err(unknown)
+    );
+    let unsent = closed(DeliveryStatus::NotSent);
     for _ in 0..RETRIES_MAX {
-        assert_eq!(pool.judge(unsent.clone(), &mut retries), Ok(()));
+        assert_eq!(pool.check_retry(unsent.clone(), &mut retries), Ok(()));
     }
     assert_eq!(
-        pool.judge(unsent.clone(), &mut retries),
+        pool.check_retry(unsent.clone(), &mut retries),
         Err(unsent.clone())
     );
-    pool.stop(Code::MemberIdInUse, "refused".to_owned());
-    pool.stop(Code::Leaving, String::new());
-    assert_eq!(pool.judge(unsent, &mut 0), Err(stopped("refused")));
+    pool.stop(RefusalCode::MemberIdInUse, "refused".to_owned());
+    pool.stop(RefusalCode::Leaving, String::new());
+    assert_eq!(pool.check_retry(unsent, &mut 0), Err(stopped("refused")));
 }

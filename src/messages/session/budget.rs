@@ -1,17 +1,17 @@
-//! [`Budget`]: limits the memory that all connections of one key use together.
+//! [`MemoryBudget`]: limits the memory that all connections of one key use together.
 //!
 //! Each connection may send a few bytes eagerly. Of any other message, the sender sends only the
 //! head and one byte. The budget grants whole messages in the order of their heads, and `Continue`
 //! then asks for the rest. Therefore connections are always read, and nothing is refused. Only a
 //! peer that does not wait for its grant is paused.
 //!
-//! Each [`Resource`] has its own limit and queue, because a request may wait for a reply.
+//! Each [`BudgetResource`] has its own limit and queue, because a request may wait for a reply.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use super::gauge::{Charge, Gauge};
+use super::gauge::{ByteGauge, GaugeGuard};
 
 /// The length of the first segment of a message that waits for `Continue`.
 pub(super) const ANNOUNCED_LEN: usize = 1;
@@ -27,7 +27,7 @@ const RESERVED_REPLY_LEN: usize = 4 << 20;
 
 /// A part of a budget that has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Resource {
+pub(super) enum BudgetResource {
     /// Bytes of the peer's requests, from their head until their answer is sent.
     Requests,
     /// Bytes of the peer's replies that have arrived in part.
@@ -38,7 +38,7 @@ pub(super) enum Resource {
     Backlog,
 }
 
-impl Resource {
+impl BudgetResource {
     const fn limit(self) -> usize {
         match self {
             Self::Requests => 24 << 20,
@@ -51,14 +51,14 @@ impl Resource {
 
 /// The memory of all connections with one key.
 #[derive(Debug, Default)]
-pub struct Budget {
-    pools: [Mutex<Pool>; 4],
+pub struct MemoryBudget {
+    pools: [Mutex<ResourcePool>; 4],
     /// The windows and send buffers of streams, as far as they exceed the minimum.
-    pub(super) stream_buffers: Gauge,
-    connections: Gauge,
+    pub(super) stream_buffers: ByteGauge,
+    connections: ByteGauge,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// Returns the number of connections that share the budget.
     #[must_use]
     pub fn connections(&self) -> usize {
@@ -71,39 +71,39 @@ impl Budget {
         self.pools.iter().all(|pool| lock(pool).used == 0)
     }
 
-    fn pool(&self, resource: Resource) -> MutexGuard<'_, Pool> {
+    fn pool(&self, resource: BudgetResource) -> MutexGuard<'_, ResourcePool> {
         lock(&self.pools[resource as usize])
     }
 }
 
 #[derive(Debug, Default)]
-struct Pool {
+struct ResourcePool {
     used: usize,
-    next_number: u64,
-    queue: BTreeMap<u64, Waiter>,
+    next_ticket_id: u64,
+    queue: BTreeMap<u64, GrantWaiter>,
 }
 
 #[derive(Debug)]
-struct Waiter {
+struct GrantWaiter {
     id: u64,
     amount: usize,
-    inbox: Arc<Mutex<Inbox>>,
+    inbox: Arc<Mutex<GrantInbox>>,
 }
 
 /// The grants that a session has not handled yet, with the ids of their calls or streams.
 #[derive(Debug, Default)]
-struct Inbox {
-    granted: Vec<(Resource, u64)>,
-    task: Option<Waker>,
+struct GrantInbox {
+    granted: Vec<(BudgetResource, u64)>,
+    waker: Option<Waker>,
 }
 
-impl Pool {
+impl ResourcePool {
     /// An amount above the limit fits into an empty pool. Otherwise it would wait for ever.
-    const fn fits(&self, resource: Resource, amount: usize) -> bool {
+    const fn fits(&self, resource: BudgetResource, amount: usize) -> bool {
         self.used == 0 || self.used + amount <= resource.limit()
     }
 
-    fn grant_waiting(&mut self, resource: Resource) {
+    fn grant_waiting(&mut self, resource: BudgetResource) {
         while let Some((_, first)) = self.queue.first_key_value()
             && self.fits(resource, first.amount)
             && let Some((_, waiter)) = self.queue.pop_first()
@@ -111,8 +111,8 @@ impl Pool {
             self.used += waiter.amount;
             let mut inbox = lock(&waiter.inbox);
             inbox.granted.push((resource, waiter.id));
-            if let Some(task) = &inbox.task {
-                task.wake_by_ref();
+            if let Some(waker) = &inbox.waker {
+                waker.wake_by_ref();
             }
         }
     }
@@ -120,14 +120,14 @@ impl Pool {
 
 /// An amount of a resource, or a position in its queue. It ends when it is dropped.
 #[derive(Debug)]
-struct Ticket {
-    budget: Arc<Budget>,
-    resource: Resource,
-    number: u64,
+struct Reservation {
+    budget: Arc<MemoryBudget>,
+    resource: BudgetResource,
+    ticket_id: u64,
     amount: usize,
 }
 
-impl Ticket {
+impl Reservation {
     /// Changes the amount of a granted ticket, even beyond the limit.
     fn resize(&mut self, amount: usize) {
         if amount != self.amount {
@@ -139,10 +139,10 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for Reservation {
     fn drop(&mut self) {
         let mut pool = self.budget.pool(self.resource);
-        if pool.queue.remove(&self.number).is_none() {
+        if pool.queue.remove(&self.ticket_id).is_none() {
             pool.used -= self.amount;
         }
         pool.grant_waiting(self.resource);
@@ -151,21 +151,21 @@ impl Drop for Ticket {
 
 /// The permission to buffer a message or to offer a stream. The default is granted, and is free.
 #[derive(Debug, Default)]
-pub(super) struct Permit {
-    eager: Option<Charge>,
-    _ticket: Option<Ticket>,
-    pending: Option<Pending>,
+pub(super) struct BudgetPermit {
+    eager: Option<GaugeGuard>,
+    _reservation: Option<Reservation>,
+    pending: Option<PendingGrant>,
     /// True while the peer waits for `Continue`.
     is_announced: bool,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingGrant {
     /// One, if the peer has sent data without waiting for the grant.
-    premature: Charge,
+    premature: GaugeGuard,
 }
 
-impl Permit {
+impl BudgetPermit {
     pub(super) const fn is_granted(&self) -> bool {
         self.pending.is_none()
     }
@@ -195,27 +195,27 @@ impl Permit {
 
 /// The bytes that one end has sent eagerly. Both ends count them. The receiver frees them first.
 #[derive(Debug)]
-pub(super) struct Eager {
-    used: Gauge,
+pub(super) struct EagerWindow {
+    used: ByteGauge,
     limit: u32,
 }
 
-impl Default for Eager {
+impl Default for EagerWindow {
     fn default() -> Self {
         Self::new(u32::MAX)
     }
 }
 
-impl Eager {
+impl EagerWindow {
     pub(super) fn new(limit: u32) -> Self {
         Self {
-            used: Gauge::default(),
+            used: ByteGauge::default(),
             limit,
         }
     }
 
     /// Counts a message that this end begins to send. Returns `false` if it must be announced.
-    pub(super) fn send(&self, len: u32, wire_len: usize, charge: &mut Option<Charge>) -> bool {
+    pub(super) fn send(&self, len: u32, wire_len: usize, charge: &mut Option<GaugeGuard>) -> bool {
         if self.limit == u32::MAX {
             return true;
         }
@@ -228,30 +228,30 @@ impl Eager {
         charge.is_some()
     }
 
-    fn charge(&self, len: u32) -> Option<Charge> {
+    fn charge(&self, len: u32) -> Option<GaugeGuard> {
         let fits = self.used.get() + cost(len) <= self.limit as usize;
         fits.then(|| self.used.charge(cost(len)))
     }
 }
 
-/// One session's access to a [`Budget`].
+/// One session's access to a [`MemoryBudget`].
 #[derive(Debug)]
-pub(super) struct Account {
-    budget: Arc<Budget>,
-    _connection: Charge,
-    inbox: Arc<Mutex<Inbox>>,
-    eager_requests: Eager,
-    eager_replies: Eager,
-    premature: Gauge,
-    backlog: Ticket,
+pub(super) struct BudgetAccount {
+    budget: Arc<MemoryBudget>,
+    _connection: GaugeGuard,
+    inbox: Arc<Mutex<GrantInbox>>,
+    eager_requests: EagerWindow,
+    eager_replies: EagerWindow,
+    premature: ByteGauge,
+    backlog: Reservation,
     /// The permission to offer the next call.
-    next_call: Option<Permit>,
+    next_call: Option<BudgetPermit>,
     /// The permission of the last call, until its handler has had the chance to reply.
-    previous_call: Option<Permit>,
+    previous_call: Option<BudgetPermit>,
 }
 
-impl Account {
-    pub(super) fn new(budget: Arc<Budget>) -> Self {
+impl BudgetAccount {
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Self {
         let connection = budget.connections.charge(1);
         let eager_len = if budget.connections() <= EAGER_CONNECTIONS_MAX {
             EAGER_LEN_MAX
@@ -261,14 +261,14 @@ impl Account {
         Self {
             _connection: connection,
             inbox: Arc::default(),
-            eager_requests: Eager::new(eager_len),
-            eager_replies: Eager::new(eager_len),
-            premature: Gauge::default(),
-            backlog: Ticket {
+            eager_requests: EagerWindow::new(eager_len),
+            eager_replies: EagerWindow::new(eager_len),
+            premature: ByteGauge::default(),
+            backlog: Reservation {
                 budget: Arc::clone(&budget),
-                resource: Resource::Backlog,
+                resource: BudgetResource::Backlog,
                 // It is never in the queue.
-                number: u64::MAX,
+                ticket_id: u64::MAX,
                 amount: 0,
             },
             next_call: None,
@@ -284,21 +284,21 @@ impl Account {
     /// Returns the permit for a message whose first segment has arrived.
     pub(super) fn admit(
         &self,
-        resource: Resource,
+        resource: BudgetResource,
         id: u64,
         len: u32,
         wire_len: u32,
         segment_len: usize,
-    ) -> Permit {
+    ) -> BudgetPermit {
         let is_announced = segment_len == ANNOUNCED_LEN && wire_len as usize > ANNOUNCED_LEN;
         let eager = match resource {
-            Resource::Replies => &self.eager_replies,
+            BudgetResource::Replies => &self.eager_replies,
             _ => &self.eager_requests,
         };
         if !is_announced && let Some(charge) = eager.charge(len) {
-            return Permit {
+            return BudgetPermit {
                 eager: Some(charge),
-                ..Permit::default()
+                ..BudgetPermit::default()
             };
         }
         let mut permit = self.acquire(resource, id, cost(len));
@@ -310,40 +310,41 @@ impl Account {
     }
 
     /// Takes an amount of a resource, or joins its queue.
-    pub(super) fn acquire(&self, resource: Resource, id: u64, amount: usize) -> Permit {
+    pub(super) fn acquire(&self, resource: BudgetResource, id: u64, amount: usize) -> BudgetPermit {
         let mut pool = self.budget.pool(resource);
-        let number = pool.next_number;
-        pool.next_number += 1;
+        let ticket_id = pool.next_ticket_id;
+        pool.next_ticket_id += 1;
         let pending = if pool.queue.is_empty() && pool.fits(resource, amount) {
             pool.used += amount;
             None
         } else {
             let inbox = Arc::clone(&self.inbox);
-            pool.queue.insert(number, Waiter { id, amount, inbox });
-            Some(Pending {
+            pool.queue
+                .insert(ticket_id, GrantWaiter { id, amount, inbox });
+            Some(PendingGrant {
                 premature: self.premature.charge(0),
             })
         };
         drop(pool);
-        let ticket = Ticket {
+        let reservation = Reservation {
             budget: Arc::clone(&self.budget),
             resource,
-            number,
+            ticket_id,
             amount,
         };
-        Permit {
-            _ticket: Some(ticket),
+        BudgetPermit {
+            _reservation: Some(reservation),
             pending,
-            ..Permit::default()
+            ..BudgetPermit::default()
         }
     }
 
-    /// Returns the new grants. `task` is woken when there are more.
-    pub(super) fn poll_granted(&mut self, task: &Waker) -> Vec<(Resource, u64)> {
+    /// Returns the new grants. `waker` is woken when there are more.
+    pub(super) fn poll_granted(&mut self, waker: &Waker) -> Vec<(BudgetResource, u64)> {
         self.previous_call = None;
         let mut inbox = lock(&self.inbox);
-        if !inbox.task.as_ref().is_some_and(|old| old.will_wake(task)) {
-            inbox.task = Some(task.clone());
+        if !inbox.waker.as_ref().is_some_and(|old| old.will_wake(waker)) {
+            inbox.waker = Some(waker.clone());
         }
         std::mem::take(&mut inbox.granted)
     }
@@ -356,7 +357,7 @@ impl Account {
     pub(super) fn begin_call(&mut self) -> bool {
         self.previous_call = None;
         if self.next_call.is_none() {
-            self.next_call = Some(self.acquire(Resource::Backlog, 0, RESERVED_REPLY_LEN));
+            self.next_call = Some(self.acquire(BudgetResource::Backlog, 0, RESERVED_REPLY_LEN));
         }
         self.previous_call = self.next_call.take_if(|permit| permit.is_granted());
         self.previous_call.is_some()

@@ -1,4 +1,4 @@
-//! [`Calling`]: the requests and messages that this end has begun.
+//! [`OutboundCalls`]: the requests and messages that this end has begun.
 //!
 //! ```text
 //! waiting ──slot, credit──> sending ──last segment──> sent ──Response, Accepted, Failed──> answered
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A call reserves one of the peer's places, and room for its whole payload, before its first byte
-//! is sent. Therefore each call that has begun can be finished. [`Lines`] chooses the next call.
+//! is sent. Therefore each call that has begun can be finished. [`FairQueue`] chooses the next call.
 //! Numbers on the wire only rise. Therefore a call that others have overtaken gets another number
 //! there. A call counts as not sent until its last segment is sent, because the peer passes only
 //! whole messages to handlers.
@@ -15,106 +15,108 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::agenda::{Agenda, Timer, Turn};
-use super::budget::{ANNOUNCED_LEN, Eager, Permit, Resource};
-use super::chunks::{Assembly, kept};
-use super::compression::Message;
-use super::event::{CallId, Event};
-use super::gauge::Charge;
-use super::lines::{Lines, Room};
-use super::outgoing::Outgoing;
-use crate::error::{Delivery, MessageError, Violation};
+use super::agenda::{PendingWork, SendSlot, SessionTimer};
+use super::budget::{ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow};
+use super::chunks::{ReassemblyBuffer, copy_if_short};
+use super::compression::EncodedPayload;
+use super::event::{CallId, SessionEvent};
+use super::gauge::GaugeGuard;
+use super::lines::{FairQueue, PeerCredit};
+use super::outgoing::SendBuffer;
+use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError};
 use crate::wire::{
-    Failure, Frame, RequestHead, ResponseHead, SEGMENT_LEN_MAX, Settings, WINDOW_LEN_MAX,
+    RemoteFailure, RequestHead, ResponseHead, SEGMENT_LEN_MAX, SessionFrame, SessionSettings,
+    WINDOW_LEN_MAX,
 };
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 #[derive(Debug)]
-pub(super) struct Calling {
-    calls: BTreeMap<u64, Call>,
-    lines: Lines,
-    next: u64,
+pub(super) struct OutboundCalls {
+    calls: BTreeMap<u64, OutboundCall>,
+    queue: FairQueue,
+    next_id: u64,
     /// The highest number on the wire.
-    last: u64,
+    last_wire_id: u64,
     /// The numbers on the wire of calls that were overtaken.
-    renumbered: BTreeMap<u64, u64>,
-    begun: u32,
+    wire_ids: BTreeMap<u64, u64>,
+    in_flight: u32,
     window: u32,
     replies_left: u32,
-    eager: Eager,
+    eager: EagerWindow,
 }
 
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct OutboundCall {
     /// The number of the call at this end.
     pub(super) id: u64,
     pub(super) subject: Bytes,
-    pub(super) message: Message,
+    pub(super) message: EncodedPayload,
     pub(super) wants_reply: bool,
     pub(super) deadline: Timestamp,
-    pub(super) phase: Phase,
-    pub(super) is_abandoned: bool,
-    pub(super) reply: Option<(ResponseHead, Assembly)>,
-    pub(super) reply_permit: Permit,
+    pub(super) phase: CallPhase,
+    pub(super) is_cancelled: bool,
+    pub(super) reply: Option<(ResponseHead, ReassemblyBuffer)>,
+    pub(super) reply_permit: BudgetPermit,
     /// The request's part of the bytes that may be sent eagerly.
-    pub(super) eager: Option<Charge>,
+    pub(super) eager: Option<GaugeGuard>,
     /// True while the request waits for `Continue`.
     pub(super) is_announced: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum CallPhase {
     Waiting,
     /// The number of sent bytes, or `None` if the head was not sent yet.
     Sending(Option<usize>),
     Sent,
 }
 
-impl Calling {
+impl OutboundCalls {
     pub(super) fn new(first: u64, replies_window: u32) -> Self {
         Self {
             calls: BTreeMap::new(),
-            lines: Lines::default(),
-            next: first,
-            last: 0,
-            renumbered: BTreeMap::new(),
-            begun: 0,
+            queue: FairQueue::default(),
+            next_id: first,
+            last_wire_id: 0,
+            wire_ids: BTreeMap::new(),
+            in_flight: 0,
             window: 0,
             replies_left: replies_window,
-            eager: Eager::default(),
+            eager: EagerWindow::default(),
         }
     }
 
-    pub(super) fn settle(&mut self, peer: &Settings) {
+    pub(super) fn apply_settings(&mut self, peer: &SessionSettings) {
         self.window = peer.requests_window;
-        self.eager = Eager::new(peer.eager_len);
+        self.eager = EagerWindow::new(peer.eager_len);
     }
 
     /// Adds a call. It begins at once if the peer has room for it and no other call waits.
     pub(super) fn add(
         &mut self,
-        mut call: Call,
-        peer: Option<&Settings>,
-        agenda: &mut Agenda,
+        mut call: OutboundCall,
+        peer: Option<&SessionSettings>,
+        work: &mut PendingWork,
     ) -> CallId {
-        let id = self.new_number();
+        let id = self.allocate_id();
         call.id = id;
-        agenda.timers.insert((call.deadline, Timer::Call(id)));
+        work.timers
+            .insert((call.deadline, SessionTimer::OutboundCall(id)));
         let len = call.message.len;
-        let begins = |room: Room| {
-            let has_room = room.places > 0 && len <= room.window;
-            has_room && self.lines.is_fair(&call.subject, len, room)
+        let can_start = |credit: PeerCredit| {
+            let has_credit = credit.slots > 0 && len <= credit.window;
+            has_credit && self.queue.is_fair(&call.subject, len, credit)
         };
-        if self.lines.are_empty() && peer.is_some_and(|peer| begins(self.room(peer))) {
-            self.begun += 1;
+        if self.queue.is_empty() && peer.is_some_and(|peer| can_start(self.peer_credit(peer))) {
+            self.in_flight += 1;
             self.window -= len;
-            self.last = id;
-            call.phase = Phase::Sending(None);
-            self.lines.begin_at_once(&call.subject, len);
-            agenda.turns.push_back(Turn::Request(id));
+            self.last_wire_id = id;
+            call.phase = CallPhase::Sending(None);
+            self.queue.start_unqueued(&call.subject, len);
+            work.send_slots.push_back(SendSlot::Request(id));
         } else {
-            self.lines.join(id, &call.subject);
+            self.queue.push(id, &call.subject);
         }
         self.calls.insert(id, call);
         CallId(id)
@@ -123,9 +125,9 @@ impl Calling {
     /// Begins the calls for which the peer has room. A call that is too long for the rest of the
     /// window stops those after it, because it would never get its turn otherwise. A call whose
     /// subject has used up its share does not stop others.
-    pub(super) fn begin_waiting(&mut self, peer: &Settings, agenda: &mut Agenda) {
+    pub(super) fn start_waiting(&mut self, peer: &SessionSettings, work: &mut PendingWork) {
         let mut from = 0;
-        while let Some(id) = self.lines.head(from) {
+        while let Some(id) = self.queue.head(from) {
             from = id + 1;
             let call = self.calls.get(&id).expect("what waits is there");
             let len = call.message.len;
@@ -134,52 +136,52 @@ impl Calling {
                     len: call.message.len(),
                     max: peer.message_len_max as usize,
                 };
-                self.conclude(id, Err(error), agenda);
+                self.finish(id, Err(error), work);
                 continue;
             }
-            let room = self.room(peer);
-            if room.places == 0 {
+            let credit = self.peer_credit(peer);
+            if credit.slots == 0 {
                 return;
             }
-            if self.lines.is_fair(&call.subject, len, room) {
+            if self.queue.is_fair(&call.subject, len, credit) {
                 if len > self.window {
                     return;
                 }
                 let call = self.calls.get_mut(&id).expect("just seen");
-                call.phase = Phase::Sending(None);
-                self.lines.begin(id, &call.subject, len);
-                self.begun += 1;
+                call.phase = CallPhase::Sending(None);
+                self.queue.start(id, &call.subject, len);
+                self.in_flight += 1;
                 self.window -= len;
-                let number = self.number(id, agenda);
-                agenda.turns.push_back(Turn::Request(number));
+                let wire_id = self.assign_wire_id(id, work);
+                work.send_slots.push_back(SendSlot::Request(wire_id));
             }
         }
     }
 
     /// Adds to the number of bytes of requests that the peer accepts.
-    pub(super) fn handle_credit(&mut self, more: u32) -> Result<(), Violation> {
+    pub(super) fn handle_credit(&mut self, more: u32) -> Result<(), ProtocolViolationError> {
         let window = self.window.checked_add(more);
         self.window = window
             .filter(|window| *window <= WINDOW_LEN_MAX)
-            .ok_or(Violation::Credit("requests"))?;
+            .ok_or(ProtocolViolationError::Credit("requests"))?;
         Ok(())
     }
 
     /// Sends one segment.
-    pub(super) fn take_turn(
+    pub(super) fn send_segment(
         &mut self,
         now: Timestamp,
         id: u64,
-        out: &mut Outgoing,
-        agenda: &mut Agenda,
+        out: &mut SendBuffer,
+        work: &mut PendingWork,
     ) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        let Phase::Sending(progress) = call.phase else {
+        let CallPhase::Sending(progress) = call.phase else {
             return;
         };
-        if call.is_abandoned {
+        if call.is_cancelled {
             return;
         }
         let sent = progress.unwrap_or(0);
@@ -193,85 +195,87 @@ impl Calling {
         };
         let segment = call.message.bytes.slice(sent..end);
         let frame = match progress {
-            None => Frame::Request(call.head(now), segment),
-            Some(_) => Frame::RequestMore(segment),
+            None => SessionFrame::Request(call.head(now), segment),
+            Some(_) => SessionFrame::RequestMore(segment),
         };
         out.push_frame(id, &frame);
         if end == call.message.wire_len() {
-            call.phase = Phase::Sent;
+            call.phase = CallPhase::Sent;
             call.message.bytes = Bytes::new();
         } else {
-            call.phase = Phase::Sending(Some(end));
+            call.phase = CallPhase::Sending(Some(end));
             if !call.is_announced {
-                agenda.turns.push_back(Turn::Request(id));
+                work.send_slots.push_back(SendSlot::Request(id));
             }
         }
     }
 
     /// Sends the rest of an announced request. The call may already have ended.
-    pub(super) fn handle_continue(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            agenda.turns.push_back(Turn::Request(id));
+            work.send_slots.push_back(SendSlot::Request(id));
         }
     }
 
     /// Records that the budget has granted a reply.
-    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.reply_permit.confirm();
-            agenda.continue_if_granted(id, &mut call.reply_permit);
+            work.continue_if_granted(id, &mut call.reply_permit);
         }
     }
 
     /// Ends a call because its caller has gone.
-    pub(super) fn cancel(&mut self, id: u64, agenda: &mut Agenda) {
-        let number = self.renumbered.get(&id).copied();
-        self.give_up(number.unwrap_or(id), agenda);
+    pub(super) fn cancel(&mut self, id: u64, work: &mut PendingWork) {
+        let wire_id = self.wire_ids.get(&id).copied();
+        self.cancel_wire_id(wire_id.unwrap_or(id), work);
     }
 
-    fn give_up(&mut self, id: u64, agenda: &mut Agenda) {
+    fn cancel_wire_id(&mut self, id: u64, work: &mut PendingWork) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        if call.is_abandoned {
+        if call.is_cancelled {
             return;
         }
-        agenda.timers.remove(&(call.deadline, Timer::Call(id)));
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
         match call.phase {
-            Phase::Waiting => {
-                self.lines.leave(id, &call.subject);
+            CallPhase::Waiting => {
+                self.queue.remove(id, &call.subject);
                 self.calls.remove(&id);
             }
-            Phase::Sending(None) => {
-                self.lines.end(&call.subject, call.message.len);
+            CallPhase::Sending(None) => {
+                self.queue.finish(&call.subject, call.message.len);
                 // The peer may have filled the window with credit in the meantime.
                 self.window = self.window.saturating_add(call.message.len);
-                self.begun -= 1;
-                self.renumbered.remove(&call.id);
+                self.in_flight -= 1;
+                self.wire_ids.remove(&call.id);
                 self.calls.remove(&id);
-                agenda.turns.retain(|turn| *turn != Turn::Request(id));
+                work.send_slots
+                    .retain(|turn| *turn != SendSlot::Request(id));
             }
-            Phase::Sending(Some(_)) | Phase::Sent => {
-                call.is_abandoned = true;
+            CallPhase::Sending(Some(_)) | CallPhase::Sent => {
+                call.is_cancelled = true;
                 call.message.bytes = Bytes::new();
-                agenda.tell(id, Frame::Cancel);
+                work.send_control(id, SessionFrame::Cancel);
             }
         }
     }
 
-    pub(super) fn time_out(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
         let Some(call) = self.calls.get(&id) else {
             return;
         };
         let error = MessageError::TimedOut {
             delivery: call.delivery(),
         };
-        let known_by = CallId(call.id);
-        self.give_up(id, agenda);
-        agenda.events.push_back(Event::Answered {
-            id: known_by,
+        let call_id = CallId(call.id);
+        self.cancel_wire_id(id, work);
+        work.events.push_back(SessionEvent::CallCompleted {
+            id: call_id,
             result: Err(error),
         });
     }
@@ -283,34 +287,34 @@ impl Calling {
         head: ResponseHead,
         segment: Bytes,
         len_max: u32,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         if head.len > len_max {
-            return Err(Violation::TooLarge {
+            return Err(ProtocolViolationError::TooLarge {
                 len: head.len,
                 max: len_max,
             });
         }
         let call = self.calls.get_mut(&id);
         let call = call
-            .filter(|call| call.phase == Phase::Sent || call.is_abandoned)
+            .filter(|call| call.phase == CallPhase::Sent || call.is_cancelled)
             .filter(|call| call.wants_reply && call.reply.is_none())
-            .ok_or(Violation::Unexpected("Response"))?;
+            .ok_or(ProtocolViolationError::Unexpected("Response"))?;
         self.replies_left = self
             .replies_left
             .checked_sub(head.len)
-            .ok_or(Violation::Credit("replies"))?;
+            .ok_or(ProtocolViolationError::Credit("replies"))?;
         if segment.len() == head.wire_len as usize {
-            self.complete(id, head, kept(segment), agenda);
+            self.complete(id, head, copy_if_short(segment), work);
         } else {
-            call.reply_permit = agenda.admit(
-                Resource::Replies,
+            call.reply_permit = work.admit(
+                BudgetResource::Replies,
                 id,
                 head.len,
                 head.wire_len,
                 segment.len(),
             );
-            call.reply = Some((head, Assembly::new(&segment)));
+            call.reply = Some((head, ReassemblyBuffer::new(&segment)));
         }
         Ok(())
     }
@@ -320,9 +324,10 @@ impl Calling {
         &mut self,
         id: u64,
         segment: &[u8],
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
-        const UNEXPECTED: Violation = Violation::Unexpected("ResponseMore");
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError =
+            ProtocolViolationError::Unexpected("ResponseMore");
         let call = self.calls.get_mut(&id).ok_or(UNEXPECTED)?;
         let (head, assembly) = call.reply.as_mut().ok_or(UNEXPECTED)?;
         call.reply_permit.record_data();
@@ -332,7 +337,7 @@ impl Calling {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
                 let bytes = std::mem::take(assembly).finish();
-                self.complete(id, head, bytes, agenda);
+                self.complete(id, head, bytes, work);
             }
             std::cmp::Ordering::Greater => return Err(UNEXPECTED),
         }
@@ -343,13 +348,15 @@ impl Calling {
     pub(super) fn handle_accepted(
         &mut self,
         id: u64,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         self.calls
             .get(&id)
-            .filter(|call| !call.wants_reply && (call.phase == Phase::Sent || call.is_abandoned))
-            .ok_or(Violation::Unexpected("Accepted"))?;
-        self.conclude(id, Ok(Message::default()), agenda);
+            .filter(|call| {
+                !call.wants_reply && (call.phase == CallPhase::Sent || call.is_cancelled)
+            })
+            .ok_or(ProtocolViolationError::Unexpected("Accepted"))?;
+        self.finish(id, Ok(EncodedPayload::default()), work);
         Ok(())
     }
 
@@ -357,50 +364,50 @@ impl Calling {
     pub(super) fn handle_failed(
         &mut self,
         id: u64,
-        failure: Failure,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
-        const UNEXPECTED: Violation = Violation::Unexpected("Failed");
+        failure: RemoteFailure,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError = ProtocolViolationError::Unexpected("Failed");
         let call = self
             .calls
             .get(&id)
-            .filter(|call| call.is_begun())
-            .filter(|call| call.reply.is_none() || call.is_abandoned)
+            .filter(|call| call.is_started())
+            .filter(|call| call.reply.is_none() || call.is_cancelled)
             .ok_or(UNEXPECTED)?;
         if let Some((head, _)) = &call.reply {
-            agenda.credit.replies += head.len;
+            work.credit.replies += head.len;
         }
-        let is_abandoned = call.is_abandoned;
+        let is_cancelled = call.is_cancelled;
         match MessageError::from_failure(failure) {
-            Some(error) => self.conclude(id, Err(error), agenda),
-            None if is_abandoned => self.conclude(id, Ok(Message::default()), agenda),
+            Some(error) => self.finish(id, Err(error), work),
+            None if is_cancelled => self.finish(id, Ok(EncodedPayload::default()), work),
             None => return Err(UNEXPECTED),
         }
         Ok(())
     }
 
     /// Ends the calls that have not begun, because this end no longer begins any.
-    pub(super) fn refuse_waiting(&mut self, code: Code, agenda: &mut Agenda) {
-        while let Some(id) = self.lines.head(0) {
-            let delivery = Delivery::NotSent;
-            self.conclude(id, Err(MessageError::Closed { code, delivery }), agenda);
+    pub(super) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        while let Some(id) = self.queue.head(0) {
+            let delivery = DeliveryStatus::NotSent;
+            self.finish(id, Err(MessageError::Closed { code, delivery }), work);
         }
     }
 
     /// Returns whether a call has begun, but none of its bytes was sent.
     pub(super) fn has_unsent_head(&self) -> bool {
         let mut calls = self.calls.values();
-        calls.any(|call| call.phase == Phase::Sending(None))
+        calls.any(|call| call.phase == CallPhase::Sending(None))
     }
 
     /// Ends all calls, because the connection has ended.
-    pub(super) fn end(&mut self, code: Code, agenda: &mut Agenda) {
-        self.lines = Lines::default();
-        self.renumbered.clear();
+    pub(super) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        self.queue = FairQueue::default();
+        self.wire_ids.clear();
         for (_, call) in std::mem::take(&mut self.calls) {
-            if !call.is_abandoned {
+            if !call.is_cancelled {
                 let delivery = call.delivery();
-                agenda.events.push_back(Event::Answered {
+                work.events.push_back(SessionEvent::CallCompleted {
                     id: CallId(call.id),
                     result: Err(MessageError::Closed { code, delivery }),
                 });
@@ -409,7 +416,7 @@ impl Calling {
     }
 
     /// Adds credit for replies that the peer gets back.
-    pub(super) fn give_back_replies(&mut self, more: u32) {
+    pub(super) fn return_reply_credit(&mut self, more: u32) {
         self.replies_left += more;
     }
 
@@ -423,74 +430,82 @@ impl Calling {
 
     /// Returns the memory that replies use.
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn memory_len(&self) -> usize {
         let replies = self.calls.values().filter_map(|call| call.reply.as_ref());
-        replies.map(|(_, assembly)| assembly.held()).sum()
+        replies.map(|(_, assembly)| assembly.memory_len()).sum()
     }
 
-    const fn room(&self, peer: &Settings) -> Room {
-        Room {
-            places: peer.calls_max - self.begun,
+    const fn peer_credit(&self, peer: &SessionSettings) -> PeerCredit {
+        PeerCredit {
+            slots: peer.calls_max - self.in_flight,
             window: self.window,
             window_max: peer.requests_window,
         }
     }
 
-    fn new_number(&mut self) -> u64 {
-        let number = self.next;
-        self.next += 2;
-        number
+    fn allocate_id(&mut self) -> u64 {
+        let wire_id = self.next_id;
+        self.next_id += 2;
+        wire_id
     }
 
     /// Returns the number of a call on the wire.
-    fn number(&mut self, id: u64, agenda: &mut Agenda) -> u64 {
-        if id > self.last {
-            self.last = id;
+    fn assign_wire_id(&mut self, id: u64, work: &mut PendingWork) -> u64 {
+        if id > self.last_wire_id {
+            self.last_wire_id = id;
             return id;
         }
-        let number = self.new_number();
-        self.last = number;
+        let wire_id = self.allocate_id();
+        self.last_wire_id = wire_id;
         let call = self.calls.remove(&id).expect("it begins");
-        agenda.timers.remove(&(call.deadline, Timer::Call(id)));
-        agenda.timers.insert((call.deadline, Timer::Call(number)));
-        self.calls.insert(number, call);
-        self.renumbered.insert(id, number);
-        number
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
+        work.timers
+            .insert((call.deadline, SessionTimer::OutboundCall(wire_id)));
+        self.calls.insert(wire_id, call);
+        self.wire_ids.insert(id, wire_id);
+        wire_id
     }
 
-    fn complete(&mut self, id: u64, head: ResponseHead, bytes: Bytes, agenda: &mut Agenda) {
-        agenda.credit.replies += head.len;
-        let message = Message {
+    fn complete(&mut self, id: u64, head: ResponseHead, bytes: Bytes, work: &mut PendingWork) {
+        work.credit.replies += head.len;
+        let message = EncodedPayload {
             encoding: head.encoding,
             len: head.len,
             bytes,
         };
-        self.conclude(id, Ok(message), agenda);
+        self.finish(id, Ok(message), work);
     }
 
-    fn conclude(&mut self, id: u64, result: Result<Message, MessageError>, agenda: &mut Agenda) {
+    fn finish(
+        &mut self,
+        id: u64,
+        result: Result<EncodedPayload, MessageError>,
+        work: &mut PendingWork,
+    ) {
         let Some(call) = self.calls.remove(&id) else {
             return;
         };
-        if call.phase == Phase::Waiting {
-            self.lines.leave(id, &call.subject);
+        if call.phase == CallPhase::Waiting {
+            self.queue.remove(id, &call.subject);
         } else {
-            self.lines.end(&call.subject, call.message.len);
-            self.renumbered.remove(&call.id);
-            self.begun -= 1;
+            self.queue.finish(&call.subject, call.message.len);
+            self.wire_ids.remove(&call.id);
+            self.in_flight -= 1;
         }
-        if call.is_abandoned {
+        if call.is_cancelled {
             return;
         }
-        agenda.timers.remove(&(call.deadline, Timer::Call(id)));
-        agenda.events.push_back(Event::Answered {
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
+        work.events.push_back(SessionEvent::CallCompleted {
             id: CallId(call.id),
             result,
         });
     }
 }
 
-impl Call {
+impl OutboundCall {
     fn head(&self, now: Timestamp) -> RequestHead {
         let remaining = self.deadline.saturating_since(now).as_micros();
         RequestHead {
@@ -503,14 +518,14 @@ impl Call {
         }
     }
 
-    const fn is_begun(&self) -> bool {
-        matches!(self.phase, Phase::Sending(Some(_)) | Phase::Sent)
+    const fn is_started(&self) -> bool {
+        matches!(self.phase, CallPhase::Sending(Some(_)) | CallPhase::Sent)
     }
 
-    fn delivery(&self) -> Delivery {
+    fn delivery(&self) -> DeliveryStatus {
         match self.phase {
-            Phase::Sent => Delivery::Unknown,
-            Phase::Waiting | Phase::Sending(_) => Delivery::NotSent,
+            CallPhase::Sent => DeliveryStatus::Unknown,
+            CallPhase::Waiting | CallPhase::Sending(_) => DeliveryStatus::NotSent,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Chunks`]: the waiting bytes of one direction of a stream. Short pieces are copied together, so
+//! [`ChunkQueue`]: the waiting bytes of one direction of a stream. Short pieces are copied together, so
 //! that they use no more memory than their bytes.
 
 use std::collections::VecDeque;
@@ -10,45 +10,45 @@ use bytes::{Bytes, BytesMut};
 pub(super) const COPIED_LEN_MAX: usize = 48 * 1024;
 
 /// Pieces are gathered up to this length.
-const GATHERED_LEN: usize = 64 * 1024;
+const COALESCED_LEN: usize = 64 * 1024;
 
 /// Waiting bytes.
 #[derive(Debug, Default)]
-pub(super) struct Chunks {
-    whole: VecDeque<Bytes>,
-    gathered: BytesMut,
+pub(super) struct ChunkQueue {
+    chunks: VecDeque<Bytes>,
+    coalesced: BytesMut,
     len: usize,
 }
 
-impl Chunks {
+impl ChunkQueue {
     pub(super) fn push(&mut self, bytes: Bytes) {
         if bytes.len() < COPIED_LEN_MAX {
             self.push_slice(&bytes);
             return;
         }
         self.len += bytes.len();
-        self.close_gathered();
-        self.whole.push_back(bytes);
+        self.flush_coalesced();
+        self.chunks.push_back(bytes);
     }
 
     pub(super) fn push_slice(&mut self, bytes: &[u8]) {
         self.len += bytes.len();
-        self.gathered.extend_from_slice(bytes);
-        if self.gathered.len() >= GATHERED_LEN {
-            self.close_gathered();
+        self.coalesced.extend_from_slice(bytes);
+        if self.coalesced.len() >= COALESCED_LEN {
+            self.flush_coalesced();
         }
     }
 
     /// Removes and returns some of the first bytes, at most `max`. Returns `None` if it is empty.
     pub(super) fn pop(&mut self, max: usize) -> Option<Bytes> {
-        if self.whole.is_empty() {
-            self.close_gathered();
+        if self.chunks.is_empty() {
+            self.flush_coalesced();
         }
-        let first = self.whole.front_mut()?;
+        let first = self.chunks.front_mut()?;
         let popped = if first.len() > max {
             first.split_to(max)
         } else {
-            self.whole.pop_front()?
+            self.chunks.pop_front()?
         };
         self.len -= popped.len();
         Some(popped)
@@ -68,25 +68,25 @@ impl Chunks {
 
     /// Returns the memory that it uses. A slice of a longer buffer counts with its own length.
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
-        let whole: usize = self.whole.iter().map(Bytes::len).sum();
-        whole + self.gathered.capacity() + self.whole.len() * size_of::<Bytes>()
+    pub(super) fn memory_len(&self) -> usize {
+        let whole: usize = self.chunks.iter().map(Bytes::len).sum();
+        whole + self.coalesced.capacity() + self.chunks.len() * size_of::<Bytes>()
     }
 
-    fn close_gathered(&mut self) {
-        if !self.gathered.is_empty() {
-            self.whole.push_back(self.gathered.split().freeze());
+    fn flush_coalesced(&mut self) {
+        if !self.coalesced.is_empty() {
+            self.chunks.push_back(self.coalesced.split().freeze());
         }
     }
 }
 
 /// A message that arrives in segments. The buffer grows only with the bytes that have arrived.
 #[derive(Debug, Default)]
-pub(super) struct Assembly {
+pub(super) struct ReassemblyBuffer {
     bytes: BytesMut,
 }
 
-impl Assembly {
+impl ReassemblyBuffer {
     /// Starts with the first segment.
     pub(super) fn new(first: &[u8]) -> Self {
         Self {
@@ -103,7 +103,7 @@ impl Assembly {
     }
 
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn memory_len(&self) -> usize {
         self.bytes.capacity()
     }
 
@@ -113,7 +113,7 @@ impl Assembly {
 }
 
 /// Returns bytes that can be stored for long. A few bytes are copied, and many bytes are shared.
-pub(super) fn kept(bytes: Bytes) -> Bytes {
+pub(super) fn copy_if_short(bytes: Bytes) -> Bytes {
     if bytes.len() < COPIED_LEN_MAX {
         Bytes::copy_from_slice(&bytes)
     } else {
@@ -126,8 +126,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_out_in_order_and_none_is_missing() {
-        let mut chunks = Chunks::default();
+    fn chunk_queue_preserves_bytes_in_order() {
+        let mut chunks = ChunkQueue::default();
         let mut expected = Vec::new();
         for (fill, len) in [
             (1, 5),
@@ -150,11 +150,11 @@ mod tests {
     }
 
     #[test]
-    fn many_short_pieces_become_few() {
-        let mut chunks = Chunks::default();
+    fn chunk_queue_coalesces_short_pieces() {
+        let mut chunks = ChunkQueue::default();
         for _ in 0..1 << 20 {
             chunks.push_slice(&[0]);
         }
-        assert!(chunks.whole.len() <= (1 << 20) / GATHERED_LEN);
+        assert!(chunks.chunks.len() <= (1 << 20) / COALESCED_LEN);
     }
 }

@@ -1,10 +1,10 @@
-//! [`Message`]: a payload as it is sent, with or without compression. Decompression writes no more
+//! [`EncodedPayload`]: a payload as it is sent, with or without compression. Decompression writes no more
 //! bytes than the length that the sender announced. That length was checked when the message
 //! arrived.
 
 use bytes::Bytes;
 
-use crate::wire::Encoding;
+use crate::wire::PayloadEncoding;
 #[cfg(feature = "compression")]
 use crate::wire::{COMPRESSION_GZIP, COMPRESSION_SNAPPY};
 
@@ -28,8 +28,8 @@ pub enum Compression {
 
 /// The payload of a request or reply, as it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Message {
-    pub(super) encoding: Encoding,
+pub struct EncodedPayload {
+    pub(super) encoding: PayloadEncoding,
     pub(super) len: u32,
     /// The bytes, as they are sent.
     pub bytes: Bytes,
@@ -39,36 +39,38 @@ pub struct Message {
 /// connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a compressed message is not what was announced")]
-pub struct Unreadable;
+pub struct DecompressError;
 
-impl Message {
+impl EncodedPayload {
     /// Creates a message without compression. A payload above 4 GiB counts as that long, and is
     /// refused as too large.
     #[must_use]
     pub fn plain(payload: Bytes) -> Self {
         Self {
-            encoding: Encoding::Plain,
+            encoding: PayloadEncoding::Plain,
             len: u32::try_from(payload.len()).unwrap_or(u32::MAX),
             bytes: payload,
         }
     }
 
     /// Creates a message. It is compressed if that makes it shorter and the peer supports it.
-    /// `understood` is the peer's [`Settings::compressions`](crate::wire::Settings::compressions).
+    /// `supported` is the peer's [`Settings::compressions`](crate::wire::Settings::compressions).
     /// This takes time, so hold no lock.
     #[must_use]
-    pub fn compressed(payload: Bytes, compression: Compression, understood: u8) -> Self {
+    pub fn compressed(payload: Bytes, compression: Compression, supported: u8) -> Self {
         let plain = Self::plain(payload);
         let is_short = plain.bytes.len() < COMPRESSED_LEN_MIN;
-        if is_short || plain.len == u32::MAX || !compression.is_understood(understood) {
+        if is_short || plain.len == u32::MAX || !compression.is_supported(supported) {
             return plain;
         }
-        let packed: Option<(Encoding, Vec<u8>)> = match compression {
+        let packed: Option<(PayloadEncoding, Vec<u8>)> = match compression {
             Compression::None => None,
             #[cfg(feature = "compression")]
-            Compression::Gzip => codec::gzip(&plain.bytes).map(|out| (Encoding::Gzip, out)),
+            Compression::Gzip => codec::gzip(&plain.bytes).map(|out| (PayloadEncoding::Gzip, out)),
             #[cfg(feature = "compression")]
-            Compression::Snappy => codec::snappy(&plain.bytes).map(|out| (Encoding::Snappy, out)),
+            Compression::Snappy => {
+                codec::snappy(&plain.bytes).map(|out| (PayloadEncoding::Snappy, out))
+            }
         };
         match packed {
             Some((encoding, packed)) if packed.len() < plain.bytes.len() => Self {
@@ -84,14 +86,14 @@ impl Message {
     ///
     /// # Errors
     ///
-    /// [`Unreadable`]. No more than the announced length was written.
-    pub fn decode(self) -> Result<Bytes, Unreadable> {
+    /// [`DecompressError`]. No more than the announced length was written.
+    pub fn decode(self) -> Result<Bytes, DecompressError> {
         match self.encoding {
-            Encoding::Plain => Ok(self.bytes),
+            PayloadEncoding::Plain => Ok(self.bytes),
             #[cfg(feature = "compression")]
-            Encoding::Gzip => codec::gunzip(&self.bytes, self.len as usize),
+            PayloadEncoding::Gzip => codec::gunzip(&self.bytes, self.len as usize),
             #[cfg(feature = "compression")]
-            Encoding::Snappy => codec::unsnappy(&self.bytes, self.len as usize),
+            PayloadEncoding::Snappy => codec::unsnappy(&self.bytes, self.len as usize),
             // This end has not announced that it supports them.
             #[cfg(not(feature = "compression"))]
             Encoding::Gzip | Encoding::Snappy => Err(Unreadable),
@@ -101,7 +103,7 @@ impl Message {
     /// Returns whether decoding takes time.
     #[must_use]
     pub const fn is_compressed(&self) -> bool {
-        !matches!(self.encoding, Encoding::Plain)
+        !matches!(self.encoding, PayloadEncoding::Plain)
     }
 
     /// Returns the length of the decoded payload, in bytes.
@@ -124,22 +126,22 @@ impl Message {
 impl Compression {
     /// The compressions that this build can read, as other nodes learn them.
     #[cfg(feature = "compression")]
-    pub(super) const UNDERSTOOD: u8 = COMPRESSION_GZIP | COMPRESSION_SNAPPY;
+    pub(super) const SUPPORTED: u8 = COMPRESSION_GZIP | COMPRESSION_SNAPPY;
     /// The compressions that this build can read, as other nodes learn them.
     #[cfg(not(feature = "compression"))]
-    pub(super) const UNDERSTOOD: u8 = 0;
+    pub(super) const SUPPORTED: u8 = 0;
 
     #[cfg_attr(
         not(feature = "compression"),
         expect(unused_variables, reason = "only compressions have to be understood")
     )]
-    const fn is_understood(self, understood: u8) -> bool {
+    const fn is_supported(self, supported: u8) -> bool {
         match self {
             Self::None => true,
             #[cfg(feature = "compression")]
-            Self::Gzip => understood & COMPRESSION_GZIP != 0,
+            Self::Gzip => supported & COMPRESSION_GZIP != 0,
             #[cfg(feature = "compression")]
-            Self::Snappy => understood & COMPRESSION_SNAPPY != 0,
+            Self::Snappy => supported & COMPRESSION_SNAPPY != 0,
         }
     }
 }
@@ -153,7 +155,7 @@ mod codec {
     use flate2::read::GzDecoder;
     use flate2::write::GzEncoder;
 
-    use super::Unreadable;
+    use super::DecompressError;
 
     pub(super) fn gzip(payload: &[u8]) -> Option<Vec<u8>> {
         let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -163,11 +165,11 @@ mod codec {
 
     /// Decompresses gzip. The buffer grows with the decoded bytes, up to one byte more than
     /// announced.
-    pub(super) fn gunzip(packed: &[u8], len: usize) -> Result<Bytes, Unreadable> {
+    pub(super) fn gunzip(packed: &[u8], len: usize) -> Result<Bytes, DecompressError> {
         let mut out = Vec::new();
         let mut decoder = GzDecoder::new(packed).take(len as u64 + 1);
-        decoder.read_to_end(&mut out).map_err(|_| Unreadable)?;
-        exactly(out, len)
+        decoder.read_to_end(&mut out).map_err(|_| DecompressError)?;
+        check_len(out, len)
     }
 
     pub(super) fn snappy(payload: &[u8]) -> Option<Vec<u8>> {
@@ -176,18 +178,20 @@ mod codec {
 
     /// Decompresses Snappy. Snappy begins with the decoded length. It is compared with the
     /// announced length before memory is allocated.
-    pub(super) fn unsnappy(packed: &[u8], len: usize) -> Result<Bytes, Unreadable> {
-        if snap::raw::decompress_len(packed).map_err(|_| Unreadable)? != len {
-            return Err(Unreadable);
+    pub(super) fn unsnappy(packed: &[u8], len: usize) -> Result<Bytes, DecompressError> {
+        if snap::raw::decompress_len(packed).map_err(|_| DecompressError)? != len {
+            return Err(DecompressError);
         }
         let out = snap::raw::Decoder::new()
             .decompress_vec(packed)
-            .map_err(|_| Unreadable)?;
-        exactly(out, len)
+            .map_err(|_| DecompressError)?;
+        check_len(out, len)
     }
 
-    fn exactly(out: Vec<u8>, len: usize) -> Result<Bytes, Unreadable> {
-        (out.len() == len).then(|| out.into()).ok_or(Unreadable)
+    fn check_len(out: Vec<u8>, len: usize) -> Result<Bytes, DecompressError> {
+        (out.len() == len)
+            .then(|| out.into())
+            .ok_or(DecompressError)
     }
 }
 
@@ -206,14 +210,14 @@ mod tests {
 
     /// Returns bytes that no compression makes shorter.
     fn noise(len: usize) -> Bytes {
-        let mut chance = Pcg64::seed_from_u64(1);
-        (0..len).map(|_| chance.next_u64() as u8).collect()
+        let mut rng = Pcg64::seed_from_u64(1);
+        (0..len).map(|_| rng.next_u64() as u8).collect()
     }
 
     #[test]
-    fn what_is_compressed_is_shorter_and_comes_back() {
+    fn compression_shrinks_and_round_trips() {
         for compression in [Compression::Gzip, Compression::Snappy] {
-            let message = Message::compressed(text(), compression, BOTH);
+            let message = EncodedPayload::compressed(text(), compression, BOTH);
             assert!(message.wire_len() < text().len() / 2, "{compression:?}");
             assert_eq!(message.len(), text().len());
             assert_eq!(message.decode(), Ok(text()));
@@ -221,46 +225,46 @@ mod tests {
     }
 
     #[test]
-    fn the_short_the_dense_and_what_the_peer_does_not_understand_stay_as_they_are() {
+    fn short_random_or_unsupported_payloads_stay_uncompressed() {
         let short = text().slice(..COMPRESSED_LEN_MIN - 1);
-        let dense = noise(4096);
-        for (payload, compression, understood) in [
+        let random = noise(4096);
+        for (payload, compression, supported) in [
             (short, Compression::Gzip, BOTH),
-            (dense.clone(), Compression::Gzip, BOTH),
-            (dense, Compression::Snappy, BOTH),
+            (random.clone(), Compression::Gzip, BOTH),
+            (random, Compression::Snappy, BOTH),
             (text(), Compression::Gzip, COMPRESSION_SNAPPY),
             (text(), Compression::Snappy, 0),
             (text(), Compression::None, BOTH),
         ] {
-            let message = Message::compressed(payload.clone(), compression, understood);
-            assert_eq!(message, Message::plain(payload));
+            let message = EncodedPayload::compressed(payload.clone(), compression, supported);
+            assert_eq!(message, EncodedPayload::plain(payload));
         }
     }
 
     #[test]
-    fn a_bomb_stops_at_the_announced_length() {
+    fn decompression_bomb_stops_at_announced_length() {
         let zeros = Bytes::from(vec![0; 8 << 20]);
         for compression in [Compression::Gzip, Compression::Snappy] {
-            let mut message = Message::compressed(zeros.clone(), compression, BOTH);
+            let mut message = EncodedPayload::compressed(zeros.clone(), compression, BOTH);
             message.len = 4 << 20;
-            assert_eq!(message.decode(), Err(Unreadable), "{compression:?}");
+            assert_eq!(message.decode(), Err(DecompressError), "{compression:?}");
         }
     }
 
     #[test]
-    fn less_than_announced_or_nonsense_is_unreadable() {
+    fn truncated_payload_fails_to_decompress() {
         for compression in [Compression::Gzip, Compression::Snappy] {
-            let message = Message::compressed(text(), compression, BOTH);
-            let longer = Message {
+            let message = EncodedPayload::compressed(text(), compression, BOTH);
+            let longer = EncodedPayload {
                 len: message.len + 1,
                 ..message.clone()
             };
-            assert_eq!(longer.decode(), Err(Unreadable));
-            let cut = Message {
+            assert_eq!(longer.decode(), Err(DecompressError));
+            let cut = EncodedPayload {
                 bytes: message.bytes.slice(..message.wire_len() / 2),
                 ..message
             };
-            assert_eq!(cut.decode(), Err(Unreadable));
+            assert_eq!(cut.decode(), Err(DecompressError));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Draining`]: the regular end of a connection.
+//! [`GracefulShutdown`]: the regular end of a connection.
 //!
 //! ```text
 //! this end                                  peer
@@ -14,44 +14,44 @@
 
 use std::time::Duration;
 
-use super::outgoing::Outgoing;
-use crate::error::Violation;
-use crate::wire::Frame;
-use phalanx_gossip::wire::refusal::Code;
+use super::outgoing::SendBuffer;
+use crate::error::ProtocolViolationError;
+use crate::wire::SessionFrame;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 #[derive(Debug)]
-pub(super) struct Draining {
+pub(super) struct GracefulShutdown {
     idle_timeout: Duration,
     /// The time since which there is no call and no stream, or `None` while there is one.
     pub(super) idle_since: Option<Timestamp>,
     /// True after this end has decided to begin nothing more.
-    is_begun: bool,
+    is_started: bool,
     /// True after the peer was told that.
-    is_told: bool,
+    is_shutdown_sent: bool,
     /// True after the peer has said that it begins nothing more.
-    is_peer_done: bool,
+    is_shutdown_received: bool,
     /// True after this end has finished all calls and streams, and has told the peer.
-    is_over: bool,
+    is_go_away_sent: bool,
     /// True after the peer has said the same.
-    is_peer_over: bool,
+    is_go_away_received: bool,
 }
 
-impl Draining {
+impl GracefulShutdown {
     pub(super) const fn new(now: Timestamp, idle_timeout: Duration) -> Self {
         Self {
             idle_timeout,
             idle_since: Some(now),
-            is_begun: false,
-            is_told: false,
-            is_peer_done: false,
-            is_over: false,
-            is_peer_over: false,
+            is_started: false,
+            is_shutdown_sent: false,
+            is_shutdown_received: false,
+            is_go_away_sent: false,
+            is_go_away_received: false,
         }
     }
 
     /// Records whether there is a call or a stream now.
-    pub(super) const fn note_use(&mut self, now: Timestamp, is_used: bool) {
+    pub(super) const fn record_use(&mut self, now: Timestamp, is_used: bool) {
         if is_used {
             self.idle_since = None;
         } else if self.idle_since.is_none() {
@@ -59,65 +59,65 @@ impl Draining {
         }
     }
 
-    pub(super) const fn begin(&mut self) {
-        self.is_begun = true;
+    pub(super) const fn start(&mut self) {
+        self.is_started = true;
     }
 
-    pub(super) const fn handle_drain(&mut self) -> Result<(), Violation> {
-        if self.is_peer_done {
-            return Err(Violation::Unexpected("Drain"));
+    pub(super) const fn handle_shutdown(&mut self) -> Result<(), ProtocolViolationError> {
+        if self.is_shutdown_received {
+            return Err(ProtocolViolationError::Unexpected("Drain"));
         }
-        self.is_peer_done = true;
+        self.is_shutdown_received = true;
         Ok(())
     }
 
     /// Tells the peer that this end begins nothing more.
-    pub(super) fn transmit(&mut self, out: &mut Outgoing) {
-        self.is_told = true;
-        out.push_frame(0, &Frame::Drain);
+    pub(super) fn transmit(&mut self, out: &mut SendBuffer) {
+        self.is_shutdown_sent = true;
+        out.push_frame(0, &SessionFrame::Shutdown);
     }
 
     /// Returns whether the connection may end, because this end has nothing left to do. If there
-    /// were carried streams, both ends must send `Farewell`, because the last bytes of these
+    /// were carried streams, both ends must send `GoAway`, because the last bytes of these
     /// streams may still be on the way.
-    pub(super) fn may_end(&mut self, has_carried_streams: bool, out: &mut Outgoing) -> bool {
-        let may_end = !has_carried_streams || self.is_peer_over;
-        if !may_end && !self.is_over {
-            self.is_over = true;
-            out.push_frame(0, &Frame::Farewell(Code::ConnectionClosed));
+    pub(super) fn poll_close(&mut self, has_native_streams: bool, out: &mut SendBuffer) -> bool {
+        let can_close = !has_native_streams || self.is_go_away_received;
+        if !can_close && !self.is_go_away_sent {
+            self.is_go_away_sent = true;
+            out.push_frame(0, &SessionFrame::GoAway(RefusalCode::ConnectionClosed));
         }
-        may_end
+        can_close
     }
 
-    /// Handles the `Farewell` of the peer. Returns whether it ends the connection.
-    pub(super) const fn handle_farewell(&mut self, has_carried_streams: bool) -> bool {
-        self.is_peer_over = true;
-        !has_carried_streams || self.is_over
+    /// Handles the `GoAway` of the peer. Returns whether it ends the connection.
+    pub(super) const fn handle_go_away(&mut self, has_native_streams: bool) -> bool {
+        self.is_go_away_received = true;
+        !has_native_streams || self.is_go_away_sent
     }
 
     /// Returns whether the peer must still be told.
     pub(super) const fn has_output(&self) -> bool {
-        self.is_begun && !self.is_told
+        self.is_started && !self.is_shutdown_sent
     }
 
     /// Returns whether both ends may begin calls and streams.
     pub(super) const fn is_open(&self) -> bool {
-        !self.is_begun && !self.is_peer_done
+        !self.is_started && !self.is_shutdown_received
     }
 
     /// Returns whether the peer begins nothing more.
-    pub(super) const fn is_peer_done(&self) -> bool {
-        self.is_peer_done
+    pub(super) const fn is_shutdown_received(&self) -> bool {
+        self.is_shutdown_received
     }
 
     /// Returns whether each end knows that the other begins nothing more.
     pub(super) const fn is_agreed(&self) -> bool {
-        self.is_told && self.is_peer_done
+        self.is_shutdown_sent && self.is_shutdown_received
     }
 
     /// Returns when the connection will have been idle for too long, or `None` while it is used or
     /// already ending.
-    pub(super) fn idle_until(&self) -> Option<Timestamp> {
+    pub(super) fn idle_deadline(&self) -> Option<Timestamp> {
         let since = self.idle_since.filter(|_| self.is_open())?;
         Some(since + self.idle_timeout)
     }

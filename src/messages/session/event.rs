@@ -1,7 +1,7 @@
-//! [`Event`]: the events that a session reports to the program that drives it, with the ids of
+//! [`SessionEvent`]: the events that a session reports to the program that drives it, with the ids of
 //! calls and streams.
 
-use super::compression::Message;
+use super::compression::EncodedPayload;
 use crate::error::MessageError;
 use phalanx_time::Timestamp;
 
@@ -28,36 +28,36 @@ ids! {
     /// A call that this end has begun.
     CallId,
     /// A call that the peer has begun.
-    ServedId,
+    InboundCallId,
     /// A stream of either end.
     StreamId,
 }
 
 /// An event for the program.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum SessionEvent {
     /// A call of this end has ended. There is one such event for each call that was not cancelled.
-    Answered {
+    CallCompleted {
         /// The id.
         id: CallId,
         /// The reply, or an empty message if a one-way call was taken.
-        result: Result<Message, MessageError>,
+        result: Result<EncodedPayload, MessageError>,
     },
     /// The peer has sent a request or a message, and waits for
-    /// [`Session::answer`](super::Session::answer). The payload counts against the peer's credit
+    /// [`Session::respond`](super::Session::respond). The payload counts against the peer's credit
     /// until [`Session::release`](super::Session::release).
-    Called(Called),
+    CallReceived(CallReceived),
     /// The caller has gone, because the call was cancelled, has timed out, or its connection has
     /// ended. Answer the call all the same. The answer is dropped, and the call's place is free
     /// again.
-    CallerGone(ServedId),
+    CallCancelled(InboundCallId),
     /// A stream that had nothing to read now has bytes, its end, or an error.
     Readable(StreamId),
     /// The peer's settings have arrived.
-    Settled,
+    SettingsReceived,
     /// A stream that this end opened was accepted or refused. There is one such event for each
     /// stream.
-    StreamAnswered {
+    StreamOpenCompleted {
         /// The id.
         id: StreamId,
         /// After an error, the stream does not exist any more.
@@ -66,7 +66,7 @@ pub enum Event {
     /// The peer opens a stream, and waits for
     /// [`Session::accept_stream`](super::Session::accept_stream) or
     /// [`Session::reject_stream`](super::Session::reject_stream).
-    StreamOffered {
+    IncomingStream {
         /// The id.
         id: StreamId,
         /// The subject of its handler.
@@ -78,9 +78,9 @@ pub enum Event {
 
 /// A call of the peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Called {
+pub struct CallReceived {
     /// The id.
-    pub id: ServedId,
+    pub id: InboundCallId,
     /// The subject of its handler.
     pub subject: String,
     /// True if the caller waits for a reply, and not only until a handler takes the message.
@@ -88,5 +88,5 @@ pub struct Called {
     /// The time until which the caller waits.
     pub deadline: Timestamp,
     /// The payload.
-    pub message: Message,
+    pub message: EncodedPayload,
 }

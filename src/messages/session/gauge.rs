@@ -1,21 +1,21 @@
-//! [`Gauge`]: a sum of bytes. [`Charge`]: one part of it, which ends when it is dropped.
+//! [`ByteGauge`]: a sum of bytes. [`GaugeGuard`]: one part of it, which ends when it is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A sum of bytes. Clones have the same sum.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gauge(Arc<AtomicUsize>);
+pub(super) struct ByteGauge(Arc<AtomicUsize>);
 
-impl Gauge {
+impl ByteGauge {
     /// Returns the sum of all charges.
     pub(super) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Adds bytes to the sum, until the result is dropped.
-    pub(super) fn charge(&self, len: usize) -> Charge {
-        let mut charge = Charge {
+    pub(super) fn charge(&self, len: usize) -> GaugeGuard {
+        let mut charge = GaugeGuard {
             gauge: self.clone(),
             len: 0,
         };
@@ -24,14 +24,14 @@ impl Gauge {
     }
 }
 
-/// Bytes that count in a [`Gauge`].
+/// Bytes that count in a [`ByteGauge`].
 #[derive(Debug)]
-pub(super) struct Charge {
-    gauge: Gauge,
+pub(super) struct GaugeGuard {
+    gauge: ByteGauge,
     len: usize,
 }
 
-impl Charge {
+impl GaugeGuard {
     /// Returns the number of bytes.
     pub(super) const fn get(&self) -> usize {
         self.len
@@ -52,7 +52,7 @@ impl Charge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.set(0);
     }

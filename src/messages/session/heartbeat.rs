@@ -6,19 +6,19 @@
 use std::time::Duration;
 
 use super::options::SessionOptions;
-use super::outgoing::Outgoing;
-use crate::error::Violation;
-use crate::wire::Frame;
+use super::outgoing::SendBuffer;
+use crate::error::ProtocolViolationError;
+use crate::wire::SessionFrame;
 use phalanx_time::Timestamp;
 
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
     timeout: Duration,
-    heard: Timestamp,
+    last_received: Timestamp,
     is_ping_due: bool,
     /// The time of the ping that has no answer yet.
-    pinged: Option<Timestamp>,
+    ping_sent_at: Option<Timestamp>,
     /// The number of the peer's last ping, if it has no answer yet. Earlier ones need none.
     pong: Option<u64>,
     rtt: Option<Duration>,
@@ -32,9 +32,9 @@ impl Heartbeat {
         Self {
             interval: options.heartbeat_interval,
             timeout: options.heartbeat_timeout,
-            heard: now,
+            last_received: now,
             is_ping_due: true,
-            pinged: None,
+            ping_sent_at: None,
             pong: None,
             rtt: None,
             is_paused: false,
@@ -43,25 +43,25 @@ impl Heartbeat {
     }
 
     /// Records that bytes have arrived.
-    pub(super) fn hear(&mut self, now: Timestamp) {
+    pub(super) fn record_received(&mut self, now: Timestamp) {
         // Carried streams go on during a pause. They must not delay the keepalive.
         if !self.is_paused {
-            self.heard = now;
+            self.last_received = now;
         }
     }
 
     /// Records that the waiting bytes are handled.
     pub(super) fn resume(&mut self, now: Timestamp) {
         self.is_paused = false;
-        self.heard = now;
+        self.last_received = now;
     }
 
     /// Records that bytes wait unhandled. A ping may be among them, so the peer gets a keepalive in
     /// each interval.
     pub(super) fn pause(&mut self, now: Timestamp) {
         self.is_paused = true;
-        if now >= self.heard + self.interval.min(self.timeout) {
-            self.heard = now;
+        if now >= self.last_received + self.interval.min(self.timeout) {
+            self.last_received = now;
             self.is_keepalive_due = true;
         }
     }
@@ -72,44 +72,48 @@ impl Heartbeat {
 
     /// Prepares a ping if one is due. Returns whether the peer has sent nothing for too long.
     pub(super) fn handle_timeout(&mut self, now: Timestamp) -> bool {
-        if now >= self.heard + self.timeout {
+        if now >= self.last_received + self.timeout {
             return true;
         }
-        if now >= self.heard + self.interval && self.pinged.is_none() {
+        if now >= self.last_received + self.interval && self.ping_sent_at.is_none() {
             self.is_ping_due = true;
         }
         false
     }
 
-    pub(super) fn handle_ping(&mut self, number: u64) {
-        self.pong = Some(number);
+    pub(super) fn handle_ping(&mut self, token: u64) {
+        self.pong = Some(token);
     }
 
-    pub(super) fn handle_pong(&mut self, now: Timestamp, number: u64) -> Result<(), Violation> {
-        let sent = self.pinged.take();
-        let sent = sent.filter(|sent| sent.as_micros() == number);
-        let sent = sent.ok_or(Violation::Unexpected("Pong"))?;
+    pub(super) fn handle_pong(
+        &mut self,
+        now: Timestamp,
+        token: u64,
+    ) -> Result<(), ProtocolViolationError> {
+        let sent = self.ping_sent_at.take();
+        let sent = sent.filter(|sent| sent.as_micros() == token);
+        let sent = sent.ok_or(ProtocolViolationError::Unexpected("Pong"))?;
         self.rtt = Some(now.saturating_since(sent));
         Ok(())
     }
 
     /// Sends the ping and the pong that are due.
-    pub(super) fn transmit(&mut self, now: Timestamp, out: &mut Outgoing) {
+    pub(super) fn transmit(&mut self, now: Timestamp, out: &mut SendBuffer) {
         if std::mem::take(&mut self.is_ping_due) {
-            self.pinged = Some(now);
-            out.push_frame(0, &Frame::Ping(now.as_micros()));
+            self.ping_sent_at = Some(now);
+            out.push_frame(0, &SessionFrame::Ping(now.as_micros()));
         }
         if std::mem::take(&mut self.is_keepalive_due) {
             // Only one ping may be unanswered. Empty credit needs no answer.
-            let frame = Frame::Credit {
+            let frame = SessionFrame::Credit {
                 requests: 0,
                 replies: 0,
                 streams: 0,
             };
             out.push_frame(0, &frame);
         }
-        if let Some(number) = self.pong.take() {
-            out.push_frame(0, &Frame::Pong(number));
+        if let Some(token) = self.pong.take() {
+            out.push_frame(0, &SessionFrame::Pong(token));
         }
     }
 
@@ -118,12 +122,12 @@ impl Heartbeat {
     }
 
     pub(super) fn next_timeout(&self) -> Timestamp {
-        let has_asked = !self.is_paused && (self.pinged.is_some() || self.is_ping_due);
-        let silence = match has_asked {
+        let awaits_pong = !self.is_paused && (self.ping_sent_at.is_some() || self.is_ping_due);
+        let silence = match awaits_pong {
             false => self.interval.min(self.timeout),
             true => self.timeout,
         };
-        self.heard + silence
+        self.last_received + silence
     }
 
     /// Returns the last round trip that was measured.

@@ -4,26 +4,26 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 
-use super::Session;
-use super::budget::{Account, Resource};
-use super::event::Event;
-use crate::error::{Cause, Ending, Violation};
-use crate::wire::{Frame, HEADER_LEN, Header};
+use super::MessageSession;
+use super::budget::{BudgetAccount, BudgetResource};
+use super::event::SessionEvent;
+use crate::error::{CloseCause, CloseReason, ProtocolViolationError};
+use crate::wire::{HEADER_LEN, SessionFrame, SessionFrameHeader};
 use phalanx_gossip::wire::hello::Side;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-impl Session {
+impl MessageSession {
     /// Handles the complete frames at the start of `buffer`, and removes them. The rest is the
     /// start of the next frame, of at most [`HEADER_LEN`] +
     /// [`PAYLOAD_LEN_MAX`](crate::wire::PAYLOAD_LEN_MAX) bytes. If the peer breaks the protocol,
-    /// the connection ends. See [`Session::ending`]. A session that is
-    /// [paused](Session::is_paused) also leaves complete frames.
+    /// the connection ends. See [`MessageSession::close_reason`]. A session that is
+    /// [paused](MessageSession::is_paused) also leaves complete frames.
     pub fn handle_bytes(&mut self, now: Timestamp, buffer: &mut BytesMut) {
         if !buffer.is_empty() || self.heartbeat.is_paused() {
             self.heartbeat.resume(now);
         }
-        while self.ending.is_none() {
+        while self.close_reason.is_none() {
             self.is_paused = self.must_pause();
             if self.is_paused {
                 break;
@@ -32,41 +32,41 @@ impl Session {
                 Ok(None) => break,
                 Ok(Some((id, frame))) => {
                     if let Err(violation) = self.handle_frame(now, id, frame) {
-                        self.end(violation.into());
+                        self.terminate(violation.into());
                     }
                 }
-                Err(violation) => self.end(violation.into()),
+                Err(violation) => self.terminate(violation.into()),
             }
         }
-        if self.ending.is_some() {
+        if self.close_reason.is_some() {
             buffer.clear();
         }
-        self.settle(now);
+        self.advance(now);
     }
 
-    /// Handles the grants of the budget. `task` is woken when there are more. Call this again after
-    /// each [`Event::Called`] was handled.
-    pub fn poll_budget(&mut self, task: &Waker) {
+    /// Handles the grants of the budget. `waker` is woken when there are more. Call this again after
+    /// each [`SessionEvent::CallReceived`] was handled.
+    pub fn poll_budget(&mut self, waker: &Waker) {
         let granted = self
-            .agenda
+            .work
             .account
             .as_mut()
-            .map(|account| account.poll_granted(task));
+            .map(|account| account.poll_granted(waker));
         for (resource, id) in granted.into_iter().flatten() {
-            let agenda = &mut self.agenda;
+            let work = &mut self.work;
             match resource {
-                Resource::Requests => self.serving.handle_granted(id, agenda),
-                Resource::Replies => self.calling.handle_granted(id, agenda),
-                Resource::Streams => self.streams.handle_granted(id, agenda),
-                Resource::Backlog => {
-                    if let Some(account) = &mut agenda.account {
+                BudgetResource::Requests => self.inbound.handle_granted(id, work),
+                BudgetResource::Replies => self.outbound.handle_granted(id, work),
+                BudgetResource::Streams => self.streams.handle_granted(id, work),
+                BudgetResource::Backlog => {
+                    if let Some(account) = &mut work.account {
                         account.confirm_call();
                     }
                 }
             }
         }
-        if let Some(account) = &mut self.agenda.account
-            && !self.serving.has_called()
+        if let Some(account) = &mut self.work.account
+            && !self.inbound.has_ready_call()
         {
             account.release_call();
         }
@@ -74,27 +74,30 @@ impl Session {
     }
 
     /// Returns whether the session handles no bytes, because the peer has sent more than the budget
-    /// has granted. [`Session::poll_budget`] ends the pause. Then call [`Session::handle_bytes`].
+    /// has granted. [`MessageSession::poll_budget`] ends the pause. Then call [`MessageSession::handle_bytes`].
     #[must_use]
     pub const fn is_paused(&self) -> bool {
         self.is_paused
     }
 
     fn must_pause(&self) -> bool {
-        self.agenda
+        self.work
             .account
             .as_ref()
-            .is_some_and(Account::must_pause)
+            .is_some_and(BudgetAccount::must_pause)
     }
 
     /// Records that bytes of the peer wait, but are not handled yet. The connection is then alive,
-    /// although pings get no answer. Call this again at [`Session::next_timeout`].
+    /// although pings get no answer. Call this again at [`MessageSession::next_timeout`].
     pub fn handle_paused(&mut self, now: Timestamp) {
         self.heartbeat.pause(now);
     }
 
-    fn next_frame(&self, buffer: &mut BytesMut) -> Result<Option<(u64, Frame)>, Violation> {
-        let Some(header) = Header::decode(buffer)? else {
+    fn next_frame(
+        &self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<(u64, SessionFrame)>, ProtocolViolationError> {
+        let Some(header) = SessionFrameHeader::decode(buffer)? else {
             return Ok(None);
         };
         if buffer.len() < HEADER_LEN + header.len {
@@ -102,52 +105,69 @@ impl Session {
         }
         buffer.advance(HEADER_LEN);
         let payload = buffer.split_to(header.len).freeze();
-        Ok(Some((header.id, Frame::decode(header.kind, payload)?)))
+        Ok(Some((
+            header.id,
+            SessionFrame::decode(header.kind, payload)?,
+        )))
     }
 
-    fn handle_frame(&mut self, now: Timestamp, id: u64, frame: Frame) -> Result<(), Violation> {
-        self.check_place(id, &frame)?;
+    fn handle_frame(
+        &mut self,
+        now: Timestamp,
+        id: u64,
+        frame: SessionFrame,
+    ) -> Result<(), ProtocolViolationError> {
+        self.validate_frame(id, &frame)?;
         let is_ours = id % 2 != self.peer_parity();
-        let agenda = &mut self.agenda;
+        let work = &mut self.work;
         match frame {
-            Frame::Settings(_)
-            | Frame::Ping(_)
-            | Frame::Pong(_)
-            | Frame::Drain
-            | Frame::Farewell(_)
-            | Frame::Credit { .. } => self.handle_connection_frame(now, frame),
-            Frame::Request(head, segment) => self
-                .serving
-                .handle_request(now, id, head, segment, &self.ours, agenda),
-            Frame::RequestMore(segment) => self.serving.handle_request_more(id, &segment),
-            Frame::Cancel => self.serving.handle_cancel(id, agenda),
-            Frame::Response(head, segment) => {
+            SessionFrame::Settings(_)
+            | SessionFrame::Ping(_)
+            | SessionFrame::Pong(_)
+            | SessionFrame::Shutdown
+            | SessionFrame::GoAway(_)
+            | SessionFrame::Credit { .. } => self.handle_connection_frame(now, frame),
+            SessionFrame::Request(head, segment) => self
+                .inbound
+                .handle_request(now, id, head, segment, &self.ours, work),
+            SessionFrame::RequestMore(segment) => self.inbound.handle_request_more(id, &segment),
+            SessionFrame::Cancel => self.inbound.handle_cancel(id, work),
+            SessionFrame::Response(head, segment) => {
                 let max = self.ours.message_len_max;
-                self.calling.handle_response(id, head, segment, max, agenda)
+                self.outbound.handle_response(id, head, segment, max, work)
             }
-            Frame::ResponseMore(segment) => self.calling.handle_response_more(id, &segment, agenda),
-            Frame::Accepted => self.calling.handle_accepted(id, agenda),
-            Frame::Failed(failure) => self.calling.handle_failed(id, failure, agenda),
-            Frame::Continue => {
+            SessionFrame::ResponseMore(segment) => {
+                self.outbound.handle_response_more(id, &segment, work)
+            }
+            SessionFrame::Accepted => self.outbound.handle_accepted(id, work),
+            SessionFrame::Failed(failure) => self.outbound.handle_failed(id, failure, work),
+            SessionFrame::Continue => {
                 if is_ours {
-                    self.calling.handle_continue(id, agenda);
+                    self.outbound.handle_continue(id, work);
                 } else {
-                    self.serving.handle_continue(id, agenda);
+                    self.inbound.handle_continue(id, work);
                 }
                 Ok(())
             }
-            Frame::Open(subject) => self.streams.handle_open(id, &subject, agenda),
-            Frame::Opened => self.streams.handle_opened(id, agenda),
-            Frame::Rejected(failure) => self.streams.handle_rejected(id, failure, agenda),
+            SessionFrame::Open(subject) => self.streams.handle_open(id, &subject, work),
+            SessionFrame::Opened => self.streams.handle_opened(id, work),
+            SessionFrame::Rejected(failure) => self.streams.handle_rejected(id, failure, work),
             // Otherwise, the stream could end here and still use memory in the transport.
-            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_)
-                if agenda.carried.is_some() =>
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+                if work.native_frames.is_some() =>
             {
-                Err(Violation::Unexpected("a frame of a carried stream"))
+                Err(ProtocolViolationError::Unexpected(
+                    "a frame of a carried stream",
+                ))
             }
-            Frame::Data(_) | Frame::Fin | Frame::Reset(_) | Frame::Stop(_) | Frame::Window(_) => {
-                self.streams.handle_frame(id, frame, agenda)
-            }
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+            | SessionFrame::Window(_) => self.streams.handle_frame(id, frame, work),
         }
     }
 
@@ -160,82 +180,94 @@ impl Session {
     }
 
     /// Checks whether the peer may send such a frame now, with this id.
-    fn check_place(&self, id: u64, frame: &Frame) -> Result<(), Violation> {
+    fn validate_frame(&self, id: u64, frame: &SessionFrame) -> Result<(), ProtocolViolationError> {
         let is_first = self.peer.is_none();
-        let may_be_first = matches!(frame, Frame::Settings(_) | Frame::Farewell(_));
-        if is_first && !may_be_first || !is_first && matches!(frame, Frame::Settings(_)) {
-            return Err(Violation::Unexpected("Settings, or what stands for them"));
+        let may_be_first = matches!(frame, SessionFrame::Settings(_) | SessionFrame::GoAway(_));
+        if is_first && !may_be_first || !is_first && matches!(frame, SessionFrame::Settings(_)) {
+            return Err(ProtocolViolationError::Unexpected(
+                "Settings, or what stands for them",
+            ));
         }
-        if self.draining.is_peer_done() && matches!(frame, Frame::Request(..) | Frame::Open(_)) {
-            return Err(Violation::Unexpected("a call or stream behind Drain"));
+        if self.shutdown.is_shutdown_received()
+            && matches!(frame, SessionFrame::Request(..) | SessionFrame::Open(_))
+        {
+            return Err(ProtocolViolationError::Unexpected(
+                "a call or stream behind Drain",
+            ));
         }
         let theirs = self.peer_parity();
-        let is_sound = match frame {
-            Frame::Settings(_)
-            | Frame::Ping(_)
-            | Frame::Pong(_)
-            | Frame::Drain
-            | Frame::Farewell(_)
-            | Frame::Credit { .. } => id == 0,
-            Frame::Request(..) | Frame::RequestMore(_) | Frame::Cancel | Frame::Open(_) => {
-                id != 0 && id % 2 == theirs
-            }
-            Frame::Response(..)
-            | Frame::ResponseMore(_)
-            | Frame::Accepted
-            | Frame::Failed(_)
-            | Frame::Opened
-            | Frame::Rejected(_) => id != 0 && id % 2 != theirs,
-            Frame::Data(_)
-            | Frame::Fin
-            | Frame::Reset(_)
-            | Frame::Stop(_)
-            | Frame::Window(_)
-            | Frame::Continue => id != 0,
+        let is_valid = match frame {
+            SessionFrame::Settings(_)
+            | SessionFrame::Ping(_)
+            | SessionFrame::Pong(_)
+            | SessionFrame::Shutdown
+            | SessionFrame::GoAway(_)
+            | SessionFrame::Credit { .. } => id == 0,
+            SessionFrame::Request(..)
+            | SessionFrame::RequestMore(_)
+            | SessionFrame::Cancel
+            | SessionFrame::Open(_) => id != 0 && id % 2 == theirs,
+            SessionFrame::Response(..)
+            | SessionFrame::ResponseMore(_)
+            | SessionFrame::Accepted
+            | SessionFrame::Failed(_)
+            | SessionFrame::Opened
+            | SessionFrame::Rejected(_) => id != 0 && id % 2 != theirs,
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+            | SessionFrame::Window(_)
+            | SessionFrame::Continue => id != 0,
         };
-        is_sound
+        is_valid
             .then_some(())
-            .ok_or(Violation::Unexpected("a number"))
+            .ok_or(ProtocolViolationError::Unexpected("a number"))
     }
 
-    fn handle_connection_frame(&mut self, now: Timestamp, frame: Frame) -> Result<(), Violation> {
+    fn handle_connection_frame(
+        &mut self,
+        now: Timestamp,
+        frame: SessionFrame,
+    ) -> Result<(), ProtocolViolationError> {
         match frame {
-            Frame::Settings(peer) => {
+            SessionFrame::Settings(peer) => {
                 self.peer = Some(peer);
-                self.calling.settle(&peer);
-                self.serving.settle(&peer);
-                self.streams.settle(&peer);
-                self.agenda.events.push_back(Event::Settled);
+                self.outbound.apply_settings(&peer);
+                self.inbound.apply_settings(&peer);
+                self.streams.apply_settings(&peer);
+                self.work.events.push_back(SessionEvent::SettingsReceived);
             }
-            Frame::Ping(number) => self.heartbeat.handle_ping(number),
-            Frame::Pong(number) => self.heartbeat.handle_pong(now, number)?,
-            Frame::Drain => {
-                self.draining.handle_drain()?;
-                self.drain(now);
+            SessionFrame::Ping(token) => self.heartbeat.handle_ping(token),
+            SessionFrame::Pong(token) => self.heartbeat.handle_pong(now, token)?,
+            SessionFrame::Shutdown => {
+                self.shutdown.handle_shutdown()?;
+                self.shutdown(now);
             }
-            Frame::Farewell(code) => {
-                let is_drained = self.draining.is_peer_done() && code == Code::ConnectionClosed;
-                let has_carried = self.agenda.carried.is_some();
-                if is_drained && !self.draining.handle_farewell(has_carried) {
+            SessionFrame::GoAway(code) => {
+                let is_graceful =
+                    self.shutdown.is_shutdown_received() && code == RefusalCode::ConnectionClosed;
+                let has_native_streams = self.work.native_frames.is_some();
+                if is_graceful && !self.shutdown.handle_go_away(has_native_streams) {
                     return Ok(());
                 }
-                let cause = if is_drained {
-                    Cause::Drained
+                let cause = if is_graceful {
+                    CloseCause::Shutdown
                 } else {
-                    Cause::Farewell
+                    CloseCause::GoAway
                 };
-                self.end(Ending { code, cause });
+                self.terminate(CloseReason { code, cause });
             }
-            Frame::Credit {
+            SessionFrame::Credit {
                 requests,
                 replies,
                 streams,
             } => {
-                self.calling.handle_credit(requests)?;
-                self.serving.handle_credit(replies, &mut self.agenda)?;
+                self.outbound.handle_credit(requests)?;
+                self.inbound.handle_credit(replies, &mut self.work)?;
                 self.streams.handle_credit(streams);
             }
-            _ => return Err(Violation::Unexpected("a frame")),
+            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! [`Lines`]: the calls of each subject, both those that wait for room at the peer and those that
+//! [`FairQueue`]: the calls of each subject, both those that wait for room at the peer and those that
 //! have begun.
 //!
 //! Calls begin in the order in which they came, with one exception. A subject whose handlers are
@@ -10,79 +10,79 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 #[derive(Debug, Default)]
-pub(super) struct Lines {
-    by_subject: BTreeMap<Bytes, Line>,
+pub(super) struct FairQueue {
+    by_subject: BTreeMap<Bytes, SubjectQueue>,
     /// The first call of each line.
     heads: BTreeSet<u64>,
 }
 
 /// The line of one subject.
 #[derive(Debug, Default)]
-struct Line {
+struct SubjectQueue {
     waiting: BTreeSet<u64>,
-    begun: u32,
+    in_flight: u32,
     /// Bytes of calls that have begun. Only the peer knows how many of them a handler has taken.
     len: u64,
 }
 
 /// The room at the peer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct PeerCredit {
     /// The number of calls that may begin.
-    pub(super) places: u32,
+    pub(super) slots: u32,
     /// The number of bytes that the peer accepts now.
     pub(super) window: u32,
     /// The number of bytes that the peer accepts if none wait there.
     pub(super) window_max: u32,
 }
 
-impl Lines {
+impl FairQueue {
     /// Adds a call that waits.
-    pub(super) fn join(&mut self, id: u64, subject: &Bytes) {
-        let line = self.by_subject.entry(subject.clone()).or_default();
-        if line.waiting.is_empty() {
+    pub(super) fn push(&mut self, id: u64, subject: &Bytes) {
+        let queue = self.by_subject.entry(subject.clone()).or_default();
+        if queue.waiting.is_empty() {
             self.heads.insert(id);
         }
-        line.waiting.insert(id);
+        queue.waiting.insert(id);
     }
 
     /// Removes a call that no longer waits.
-    pub(super) fn leave(&mut self, id: u64, subject: &Bytes) {
-        if let Some(line) = self.by_subject.get_mut(subject) {
-            line.waiting.remove(&id);
+    pub(super) fn remove(&mut self, id: u64, subject: &Bytes) {
+        if let Some(queue) = self.by_subject.get_mut(subject) {
+            queue.waiting.remove(&id);
             if self.heads.remove(&id)
-                && let Some(next) = line.waiting.first()
+                && let Some(next) = queue.waiting.first()
             {
                 self.heads.insert(*next);
             }
-            self.forget_if_empty(subject);
+            self.remove_if_empty(subject);
         }
     }
 
     /// Records that a waiting call begins.
-    pub(super) fn begin(&mut self, id: u64, subject: &Bytes, len: u32) {
-        self.begin_at_once(subject, len);
-        self.leave(id, subject);
+    pub(super) fn start(&mut self, id: u64, subject: &Bytes, len: u32) {
+        self.start_unqueued(subject, len);
+        self.remove(id, subject);
     }
 
     /// Records that a call begins without having waited.
-    pub(super) fn begin_at_once(&mut self, subject: &Bytes, len: u32) {
-        let line = self.by_subject.entry(subject.clone()).or_default();
-        line.begun += 1;
-        line.len += u64::from(len);
+    pub(super) fn start_unqueued(&mut self, subject: &Bytes, len: u32) {
+        let queue = self.by_subject.entry(subject.clone()).or_default();
+        queue.in_flight += 1;
+        queue.len += u64::from(len);
     }
 
     /// Returns whether no call waits.
-    pub(super) fn are_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
 
     /// Records the end of a call that had begun.
-    pub(super) fn end(&mut self, subject: &Bytes, len: u32) {
-        if let Some(line) = self.by_subject.get_mut(subject) {
-            line.begun -= 1;
-            line.len -= u64::from(len);
-            self.forget_if_empty(subject);
+    pub(super) fn finish(&mut self, subject: &Bytes, len: u32) {
+        if let Some(queue) = self.by_subject.get_mut(subject) {
+            queue.in_flight -= 1;
+            queue.len -= u64::from(len);
+            self.remove_if_empty(subject);
         }
     }
 
@@ -93,20 +93,20 @@ impl Lines {
 
     /// Returns whether a subject may begin a call of this length, because enough room stays free
     /// for others.
-    pub(super) fn is_fair(&self, subject: &Bytes, len: u32, room: Room) -> bool {
-        let Some(line) = self.by_subject.get(subject) else {
+    pub(super) fn is_fair(&self, subject: &Bytes, len: u32, credit: PeerCredit) -> bool {
+        let Some(queue) = self.by_subject.get(subject) else {
             return true;
         };
-        let half = room.window_max / 2;
+        let half = credit.window_max / 2;
         // While half of the window is free, no subject uses more than half.
-        let leaves_half = room.window.saturating_sub(len) >= half;
-        let has_half = line.len + u64::from(len) > u64::from(half);
-        line.begun < room.places && (leaves_half || !has_half)
+        let leaves_half = credit.window.saturating_sub(len) >= half;
+        let exceeds_half = queue.len + u64::from(len) > u64::from(half);
+        queue.in_flight < credit.slots && (leaves_half || !exceeds_half)
     }
 
-    fn forget_if_empty(&mut self, subject: &Bytes) {
-        let line = self.by_subject.get(subject);
-        if line.is_some_and(|line| line.waiting.is_empty() && line.begun == 0) {
+    fn remove_if_empty(&mut self, subject: &Bytes) {
+        let queue = self.by_subject.get(subject);
+        if queue.is_some_and(|queue| queue.waiting.is_empty() && queue.in_flight == 0) {
             self.by_subject.remove(subject);
         }
     }

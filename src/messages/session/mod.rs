@@ -1,4 +1,4 @@
-//! [`Session`]: one connection for messages, as a state machine.
+//! [`MessageSession`]: one connection for messages, as a state machine.
 //!
 //! | module | owns |
 //! |---|---|
@@ -38,49 +38,51 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use budget::Budget;
-pub use compression::{COMPRESSED_LEN_MIN, Compression, Message, Unreadable};
-pub use event::{CallId, Called, Event, ServedId, StreamId};
+pub use budget::MemoryBudget;
+pub use compression::{COMPRESSED_LEN_MIN, Compression, DecompressError, EncodedPayload};
+pub use event::{CallId, CallReceived, InboundCallId, SessionEvent, StreamId};
 pub use options::SessionOptions;
-pub use outgoing::Outgoing;
-pub use stream::{Read, Taken};
+pub use outgoing::SendBuffer;
+pub use stream::{ReadOutcome, WriteOutcome};
 
-use crate::error::{Cause, Delivery, Ending, MessageError, StreamError, Violation};
-use crate::wire::{Failure, Frame, SUBJECT_LEN_MAX, Settings};
-use agenda::{Agenda, Timer, Turn};
-use budget::{Account, Permit};
-use calling::{Call, Calling, Phase};
-use draining::Draining;
+use crate::error::{
+    CloseCause, CloseReason, DeliveryStatus, MessageError, ProtocolViolationError, StreamError,
+};
+use crate::wire::{RemoteFailure, SUBJECT_LEN_MAX, SessionFrame, SessionSettings};
+use agenda::{PendingWork, SendSlot, SessionTimer};
+use budget::{BudgetAccount, BudgetPermit};
+use calling::{CallPhase, OutboundCall, OutboundCalls};
+use draining::GracefulShutdown;
 use heartbeat::Heartbeat;
 use phalanx_gossip::wire::hello::Side;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
-use serving::Serving;
+use serving::InboundCalls;
 use stream::BUFFER_LEN_MIN;
-use streams::Streams;
+use streams::StreamTable;
 
 /// The least round trip of a distant peer.
-const DISTANT: Duration = Duration::from_millis(1);
+const HIGH_RTT: Duration = Duration::from_millis(1);
 /// After this time without calls, the streams may use the whole connection.
-const UNCALLED: Duration = Duration::from_millis(100);
+const CALL_IDLE_TIME: Duration = Duration::from_millis(100);
 
 /// One end of a connection for messages. See the [package](crate).
 #[derive(Debug)]
-pub struct Session {
+pub struct MessageSession {
     side: Side,
     options: SessionOptions,
-    ours: Settings,
-    peer: Option<Settings>,
-    agenda: Agenda,
-    calling: Calling,
-    serving: Serving,
-    streams: Streams,
+    ours: SessionSettings,
+    peer: Option<SessionSettings>,
+    work: PendingWork,
+    outbound: OutboundCalls,
+    inbound: InboundCalls,
+    streams: StreamTable,
     heartbeat: Heartbeat,
-    draining: Draining,
+    shutdown: GracefulShutdown,
     /// The last time at which there was an open call.
-    called_at: Option<Timestamp>,
-    ending: Option<Ending>,
-    farewell: Option<Code>,
+    last_call_at: Option<Timestamp>,
+    close_reason: Option<CloseReason>,
+    pending_go_away: Option<RefusalCode>,
     is_paused: bool,
 }
 
@@ -90,32 +92,32 @@ pub struct NewCall<'a> {
     /// The subject of its handler.
     pub subject: &'a str,
     /// The payload.
-    pub message: Message,
+    pub message: EncodedPayload,
     /// True if the caller waits for a reply, and not only until a handler takes the message.
     pub wants_reply: bool,
     /// The time at which the call times out.
     pub deadline: Timestamp,
 }
 
-impl Session {
+impl MessageSession {
     /// Creates one end of a connection. Both ends have proven who they are.
     #[must_use]
     pub fn new(now: Timestamp, side: Side, options: SessionOptions) -> Self {
         Self::with_budget(now, side, options, None)
     }
 
-    /// Like [`Session::new`]. All sessions with the same `budget` share its memory. Such a session
-    /// needs calls of [`Session::poll_budget`].
+    /// Like [`MessageSession::new`]. All sessions with the same `budget` share its memory. Such a session
+    /// needs calls of [`MessageSession::poll_budget`].
     #[must_use]
     pub fn with_budget(
         now: Timestamp,
         side: Side,
         options: SessionOptions,
-        budget: Option<Arc<Budget>>,
+        budget: Option<Arc<MemoryBudget>>,
     ) -> Self {
         let mut ours = options.settings();
         let buffers = budget.as_ref().map(|budget| budget.stream_buffers.clone());
-        let account = budget.map(Account::new);
+        let account = budget.map(BudgetAccount::new);
         if let Some(account) = &account {
             ours.eager_len = account.eager_len();
             ours.stream_window = ours.stream_window.min(BUFFER_LEN_MIN);
@@ -124,100 +126,99 @@ impl Session {
             Side::Dialer => 2,
             Side::Listener => 1,
         };
-        let mut agenda = Agenda {
-            carried: options.are_streams_carried.then(VecDeque::new),
+        let mut work = PendingWork {
+            native_frames: options.native_streams.then(VecDeque::new),
             account,
-            ..Agenda::default()
+            ..PendingWork::default()
         };
-        agenda.tell(0, Frame::Settings(ours));
+        work.send_control(0, SessionFrame::Settings(ours));
         Self {
             side,
             options,
             ours,
             peer: None,
-            agenda,
-            calling: Calling::new(first, ours.replies_window),
-            serving: Serving::new(ours.requests_window),
-            streams: Streams::new(first, &ours, &options, buffers),
+            work,
+            outbound: OutboundCalls::new(first, ours.replies_window),
+            inbound: InboundCalls::new(ours.requests_window),
+            streams: StreamTable::new(first, &ours, &options, buffers),
             heartbeat: Heartbeat::new(now, &options),
-            draining: Draining::new(now, options.idle_timeout),
-            called_at: None,
-            ending: None,
-            farewell: None,
+            shutdown: GracefulShutdown::new(now, options.idle_timeout),
+            last_call_at: None,
+            close_reason: None,
+            pending_go_away: None,
             is_paused: false,
         }
     }
 
-    /// Handles a frame of an open stream that the transport carries. [`Frame::Window`] has the
+    /// Handles a frame of an open stream that the transport carries. [`SessionFrame::Window`] has the
     /// number of bytes that the transport has taken from this end.
-    pub fn handle_carried(&mut self, now: Timestamp, id: StreamId, frame: Frame) {
-        if self.ending.is_none() {
-            self.heartbeat.hear(now);
-            if let Frame::Window(len) = frame {
-                self.streams.handle_taken(id.0, len, &mut self.agenda);
-            } else if let Err(violation) = self.streams.handle_frame(id.0, frame, &mut self.agenda)
-            {
-                self.end(violation.into());
+    pub fn handle_native_frame(&mut self, now: Timestamp, id: StreamId, frame: SessionFrame) {
+        if self.close_reason.is_none() {
+            self.heartbeat.record_received(now);
+            if let SessionFrame::Window(len) = frame {
+                self.streams.handle_flushed(id.0, len, &mut self.work);
+            } else if let Err(violation) = self.streams.handle_frame(id.0, frame, &mut self.work) {
+                self.terminate(violation.into());
             }
-            self.settle(now);
+            self.advance(now);
         }
     }
 
     /// Does the work that is due.
     pub fn handle_timeout(&mut self, now: Timestamp) {
-        if self.ending.is_some() {
+        if self.close_reason.is_some() {
             return;
         }
-        while let Some(timer) = self.agenda.take_due(now) {
+        while let Some(timer) = self.work.pop_expired_timer(now) {
             match timer {
-                Timer::Call(id) => self.calling.time_out(id, &mut self.agenda),
-                Timer::Opening(id) => self.streams.time_out(id, &mut self.agenda),
-                Timer::Served(id) => self.serving.time_out(id, &mut self.agenda),
+                SessionTimer::OutboundCall(id) => self.outbound.time_out(id, &mut self.work),
+                SessionTimer::StreamOpen(id) => self.streams.time_out(id, &mut self.work),
+                SessionTimer::InboundCall(id) => self.inbound.time_out(id, &mut self.work),
             }
         }
         if self.heartbeat.handle_timeout(now) {
-            self.end(Ending {
-                code: Code::Unreachable,
-                cause: Cause::Lost,
+            self.terminate(CloseReason {
+                code: RefusalCode::Unreachable,
+                cause: CloseCause::Lost,
             });
-        } else if self.draining.idle_until().is_some_and(|at| at <= now) {
-            self.drain(now);
+        } else if self.shutdown.idle_deadline().is_some_and(|at| at <= now) {
+            self.shutdown(now);
         }
-        self.settle(now);
+        self.advance(now);
     }
 
     /// Ends everything, because the connection is lost.
     pub fn handle_closed(&mut self, now: Timestamp) {
-        self.end(Ending {
-            code: Code::Unreachable,
-            cause: Cause::Lost,
+        self.terminate(CloseReason {
+            code: RefusalCode::Unreachable,
+            cause: CloseCause::Lost,
         });
-        self.settle(now);
+        self.advance(now);
     }
 
-    /// Begins a call. [`Event::Answered`] follows.
+    /// Begins a call. [`SessionEvent::CallCompleted`] follows.
     ///
     /// # Errors
     ///
-    /// [`MessageError`] with [`Delivery::NotSent`].
+    /// [`MessageError`] with [`DeliveryStatus::NotSent`].
     pub fn call(&mut self, now: Timestamp, call: NewCall<'_>) -> Result<CallId, MessageError> {
-        let subject = self.check_new(call.subject)?;
+        let subject = self.validate_subject(call.subject)?;
         self.check_len(call.message.bytes.len().max(call.message.len()))?;
-        let call = Call {
+        let call = OutboundCall {
             id: 0,
             subject,
             message: call.message,
             wants_reply: call.wants_reply,
             deadline: call.deadline.max(now),
-            phase: Phase::Waiting,
-            is_abandoned: false,
+            phase: CallPhase::Waiting,
+            is_cancelled: false,
             reply: None,
-            reply_permit: Permit::default(),
+            reply_permit: BudgetPermit::default(),
             eager: None,
             is_announced: false,
         };
-        let id = self.calling.add(call, self.peer.as_ref(), &mut self.agenda);
-        self.settle(now);
+        let id = self.outbound.add(call, self.peer.as_ref(), &mut self.work);
+        self.advance(now);
         Ok(id)
     }
 
@@ -238,67 +239,72 @@ impl Session {
 
     /// Cancels a call. No event follows, unless the call has already ended and its event waits.
     pub fn cancel(&mut self, now: Timestamp, id: CallId) {
-        self.calling.cancel(id.0, &mut self.agenda);
-        self.settle(now);
+        self.outbound.cancel(id.0, &mut self.work);
+        self.advance(now);
     }
 
     /// Gives the peer credit for the payload of a call, because a handler has taken it.
-    pub fn release(&mut self, now: Timestamp, id: ServedId) {
-        self.serving.release(id.0, &mut self.agenda);
-        self.settle(now);
+    pub fn release(&mut self, now: Timestamp, id: InboundCallId) {
+        self.inbound.release(id.0, &mut self.work);
+        self.advance(now);
     }
 
     /// Tells the caller of a one-way call that its message will be handled. The payload counts
-    /// against the peer's credit until [`Session::release`]. Returns `false` if the caller has
-    /// gone. In that case, call [`Session::answer`].
-    pub fn accept(&mut self, now: Timestamp, id: ServedId) -> bool {
-        let is_accepted = self.serving.accept(id.0, &mut self.agenda);
-        self.settle(now);
+    /// against the peer's credit until [`MessageSession::release`]. Returns `false` if the caller has
+    /// gone. In that case, call [`MessageSession::respond`].
+    pub fn accept(&mut self, now: Timestamp, id: InboundCallId) -> bool {
+        let is_accepted = self.inbound.accept(id.0, &mut self.work);
+        self.advance(now);
         is_accepted
     }
 
     /// Announces a reply that is still being compressed. It counts as waiting until
-    /// [`Session::answer`].
-    pub fn reserve_reply(&mut self, id: ServedId, len: usize) {
-        self.serving.reserve_reply(id.0, len);
+    /// [`MessageSession::respond`].
+    pub fn reserve_reply(&mut self, id: InboundCallId, len: usize) {
+        self.inbound.reserve_reply(id.0, len);
         self.report_backlog();
     }
 
     /// Answers a call of the peer. For a one-way call, `Ok` means that a handler has taken it.
-    pub fn answer(&mut self, now: Timestamp, id: ServedId, result: Result<Message, Failure>) {
+    pub fn respond(
+        &mut self,
+        now: Timestamp,
+        id: InboundCallId,
+        result: Result<EncodedPayload, RemoteFailure>,
+    ) {
         if let Some(peer) = &self.peer {
-            self.serving.answer(id.0, result, peer, &mut self.agenda);
-            self.settle(now);
+            self.inbound.respond(id.0, result, peer, &mut self.work);
+            self.advance(now);
         }
     }
 
-    /// Opens a stream. [`Event::StreamAnswered`] follows.
+    /// Opens a stream. [`SessionEvent::StreamOpenCompleted`] follows.
     ///
     /// # Errors
     ///
-    /// [`MessageError`] with [`Delivery::NotSent`].
+    /// [`MessageError`] with [`DeliveryStatus::NotSent`].
     pub fn open_stream(
         &mut self,
         now: Timestamp,
         subject: &str,
         deadline: Timestamp,
     ) -> Result<StreamId, MessageError> {
-        let subject = self.check_new(subject)?;
+        let subject = self.validate_subject(subject)?;
         let deadline = deadline.max(now);
-        let id = self.streams.open(subject, deadline, &mut self.agenda);
-        self.settle(now);
+        let id = self.streams.open(subject, deadline, &mut self.work);
+        self.advance(now);
         Ok(id)
     }
 
     /// Accepts a stream that the peer opens. Returns `false` if the peer has dropped it.
     pub fn accept_stream(&mut self, id: StreamId) -> bool {
-        self.ending.is_none() && self.streams.accept(id.0, &mut self.agenda)
+        self.close_reason.is_none() && self.streams.accept(id.0, &mut self.work)
     }
 
     /// Refuses a stream that the peer opens.
-    pub fn reject_stream(&mut self, now: Timestamp, id: StreamId, failure: Failure) {
-        self.streams.reject(id.0, failure, &mut self.agenda);
-        self.settle(now);
+    pub fn reject_stream(&mut self, now: Timestamp, id: StreamId, failure: RemoteFailure) {
+        self.streams.reject(id.0, failure, &mut self.work);
+        self.advance(now);
     }
 
     /// Writes bytes to a stream, all of them or none.
@@ -306,18 +312,18 @@ impl Session {
     /// # Errors
     ///
     /// [`StreamError`], after which nothing can be written.
-    pub fn write(&mut self, id: StreamId, bytes: Bytes) -> Result<Taken, StreamError> {
-        self.streams.write(id.0, bytes, &mut self.agenda)
+    pub fn write(&mut self, id: StreamId, bytes: Bytes) -> Result<WriteOutcome, StreamError> {
+        self.streams.write(id.0, bytes, &mut self.work)
     }
 
     /// Copies bytes to a stream. Returns the number of bytes that it accepted. If this is 0, try
-    /// again after [`Event::Writable`].
+    /// again after [`SessionEvent::Writable`].
     ///
     /// # Errors
     ///
     /// [`StreamError`], after which nothing can be written.
     pub fn write_slice(&mut self, id: StreamId, bytes: &[u8]) -> Result<usize, StreamError> {
-        self.streams.write_slice(id.0, bytes, &mut self.agenda)
+        self.streams.write_slice(id.0, bytes, &mut self.work)
     }
 
     /// Ends writing to a stream. The bytes that were already written are still sent.
@@ -326,12 +332,12 @@ impl Session {
     ///
     /// [`StreamError`] if the stream was reset, or if the other end has stopped reading.
     pub fn finish(&mut self, id: StreamId) -> Result<(), StreamError> {
-        self.streams.finish(id.0, &mut self.agenda)
+        self.streams.finish(id.0, &mut self.work)
     }
 
     /// Ends writing to a stream, and drops the bytes that wait. The other end reads `code`.
     pub fn reset(&mut self, id: StreamId, code: u32) {
-        self.streams.reset(id.0, code, &mut self.agenda);
+        self.streams.reset(id.0, code, &mut self.work);
     }
 
     /// Returns the next bytes of a stream.
@@ -339,149 +345,158 @@ impl Session {
     /// # Errors
     ///
     /// [`StreamError`], after which nothing more comes.
-    pub fn read(&mut self, id: StreamId) -> Result<Read, StreamError> {
-        self.streams.read(id.0, &mut self.agenda)
+    pub fn read(&mut self, id: StreamId) -> Result<ReadOutcome, StreamError> {
+        self.streams.read(id.0, &mut self.work)
     }
 
     /// Ends reading from a stream. The writer at the other end receives `code`.
     pub fn stop(&mut self, id: StreamId, code: u32) {
-        self.streams.stop(id.0, code, &mut self.agenda);
+        self.streams.stop(id.0, code, &mut self.work);
     }
 
     /// Drops a stream. The directions that have not ended are reset and stopped.
     pub fn drop_stream(&mut self, now: Timestamp, id: StreamId) {
-        self.streams.drop_handle(id.0, &mut self.agenda);
-        self.settle(now);
+        self.streams.drop_handle(id.0, &mut self.work);
+        self.advance(now);
     }
 
     /// Begins nothing more at either end. The connection ends when all calls and streams have
     /// ended.
-    pub fn drain(&mut self, now: Timestamp) {
-        if self.ending.is_none() {
-            self.draining.begin();
-            let code = Code::ConnectionClosed;
-            self.calling.refuse_waiting(code, &mut self.agenda);
-            self.streams.refuse_waiting(code, &mut self.agenda);
-            self.settle(now);
+    pub fn shutdown(&mut self, now: Timestamp) {
+        if self.close_reason.is_none() {
+            self.shutdown.start();
+            let code = RefusalCode::ConnectionClosed;
+            self.outbound.refuse_waiting(code, &mut self.work);
+            self.streams.refuse_waiting(code, &mut self.work);
+            self.advance(now);
         }
     }
 
     /// Closes the connection at once, and tells the peer the code.
-    pub fn close(&mut self, now: Timestamp, code: Code) {
-        self.end(Ending {
+    pub fn close(&mut self, now: Timestamp, code: RefusalCode) {
+        self.terminate(CloseReason {
             code,
-            cause: Cause::Asked,
+            cause: CloseCause::Local,
         });
-        self.settle(now);
+        self.advance(now);
     }
 
     /// Closes the connection, because the peer has broken the protocol in a way that only code
     /// outside the session can detect. An example is a message that cannot be decompressed.
-    pub fn close_for(&mut self, now: Timestamp, violation: Violation) {
-        self.end(violation.into());
-        self.settle(now);
+    pub fn close_with_violation(&mut self, now: Timestamp, violation: ProtocolViolationError) {
+        self.terminate(violation.into());
+        self.advance(now);
     }
 
     /// Returns the next event.
-    pub fn poll_event(&mut self) -> Option<Event> {
+    pub fn poll_event(&mut self) -> Option<SessionEvent> {
         let event = self.poll_event_except_calls();
-        if event.is_some() || !self.serving.has_called() {
+        if event.is_some() || !self.inbound.has_ready_call() {
             return event;
         }
-        if !self.agenda.account.as_mut().is_none_or(Account::begin_call) {
+        if !self
+            .work
+            .account
+            .as_mut()
+            .is_none_or(BudgetAccount::begin_call)
+        {
             return None;
         }
-        self.serving.poll_called().map(Event::Called)
+        self.inbound.poll_call().map(SessionEvent::CallReceived)
     }
 
-    /// Returns the next event that is not [`Event::Called`]. The peer's calls wait.
-    pub fn poll_event_except_calls(&mut self) -> Option<Event> {
-        self.agenda.events.pop_front()
+    /// Returns the next event that is not [`SessionEvent::CallReceived`]. The peer's calls wait.
+    pub fn poll_event_except_calls(&mut self) -> Option<SessionEvent> {
+        self.work.events.pop_front()
     }
 
     /// Returns the next frame of a stream that the transport carries. The first frame of each
-    /// stream is [`Frame::Opened`], at both ends. Credit is sent with the other frames of the
+    /// stream is [`SessionFrame::Opened`], at both ends. Credit is sent with the other frames of the
     /// session, so the transport passes in all bytes at once.
-    pub fn poll_carried(&mut self) -> Option<(StreamId, Frame)> {
-        let (id, frame) = self.agenda.carried.as_mut()?.pop_front()?;
+    pub fn poll_native_frame(&mut self) -> Option<(StreamId, SessionFrame)> {
+        let (id, frame) = self.work.native_frames.as_mut()?.pop_front()?;
         Some((StreamId(id), frame))
     }
 
     /// Appends bytes to be sent, until about `len_max` wait in `out`.
-    pub fn poll_transmit(&mut self, now: Timestamp, out: &mut Outgoing, len_max: usize) {
+    pub fn poll_transmit(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
         self.send_control(now, out, len_max);
         while out.len() < len_max
-            && let Some(turn) = self.agenda.turns.pop_front()
+            && let Some(slot) = self.work.send_slots.pop_front()
         {
-            let agenda = &mut self.agenda;
-            match turn {
-                Turn::Request(id) => self.calling.take_turn(now, id, out, agenda),
-                Turn::Reply(id) => self.serving.take_turn(id, out, agenda),
-                Turn::Stream(id) => self.streams.take_turn(id, out, len_max, agenda),
+            let work = &mut self.work;
+            match slot {
+                SendSlot::Request(id) => self.outbound.send_segment(now, id, out, work),
+                SendSlot::Reply(id) => self.inbound.send_segment(id, out, work),
+                SendSlot::Stream(id) => self.streams.send_segment(id, out, len_max, work),
             }
         }
-        if self.is_drain_due() {
-            self.draining.transmit(out);
+        if self.is_shutdown_due() {
+            self.shutdown.transmit(out);
         }
-        self.settle(now);
-        if self.is_drained() && self.draining.may_end(self.agenda.carried.is_some(), out) {
-            self.end(Ending {
-                code: Code::ConnectionClosed,
-                cause: Cause::Drained,
+        self.advance(now);
+        if self.is_shutdown_complete()
+            && self
+                .shutdown
+                .poll_close(self.work.native_frames.is_some(), out)
+        {
+            self.terminate(CloseReason {
+                code: RefusalCode::ConnectionClosed,
+                cause: CloseCause::Shutdown,
             });
             self.send_control(now, out, len_max);
         }
     }
 
-    /// Returns the latest time for the next call of [`Session::handle_timeout`], or `None` after
+    /// Returns the latest time for the next call of [`MessageSession::handle_timeout`], or `None` after
     /// the connection has ended.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        if self.ending.is_some() {
+        if self.close_reason.is_some() {
             return None;
         }
-        let deadline = self.agenda.timers.first().map(|(at, _)| *at);
-        let others = [deadline, self.draining.idle_until()];
+        let deadline = self.work.timers.first().map(|(at, _)| *at);
+        let others = [deadline, self.shutdown.idle_deadline()];
         let first = others.into_iter().flatten().min();
-        let beat = self.heartbeat.next_timeout();
-        Some(first.map_or(beat, |at| at.min(beat)))
+        let heartbeat = self.heartbeat.next_timeout();
+        Some(first.map_or(heartbeat, |at| at.min(heartbeat)))
     }
 
-    /// Returns whether [`Session::poll_event`] or [`Session::poll_transmit`] has output.
+    /// Returns whether [`MessageSession::poll_event`] or [`MessageSession::poll_transmit`] has output.
     #[must_use]
     pub fn has_output(&self) -> bool {
         let is_delayed = self
-            .agenda
+            .work
             .account
             .as_ref()
-            .is_some_and(Account::delays_calls);
+            .is_some_and(BudgetAccount::delays_calls);
         let has_event =
-            !self.agenda.events.is_empty() || (self.serving.has_called() && !is_delayed);
-        let has_words = !self.agenda.control.is_empty()
-            || !self.agenda.turns.is_empty()
+            !self.work.events.is_empty() || (self.inbound.has_ready_call() && !is_delayed);
+        let has_frames = !self.work.control.is_empty()
+            || !self.work.send_slots.is_empty()
             || self.streams.has_window()
-            || self.agenda.has_carried()
+            || self.work.has_native_frames()
             || self.heartbeat.has_output()
-            || self.draining.has_output()
+            || self.shutdown.has_output()
             || self.is_credit_due();
-        has_event || self.farewell.is_some() || (self.ending.is_none() && has_words)
+        has_event || self.pending_go_away.is_some() || (self.close_reason.is_none() && has_frames)
     }
 
     /// Returns how the connection has ended, or `None`.
     #[must_use]
-    pub const fn ending(&self) -> Option<Ending> {
-        self.ending
+    pub const fn close_reason(&self) -> Option<CloseReason> {
+        self.close_reason
     }
 
     /// Returns whether new calls and streams are possible.
     #[must_use]
     pub const fn is_open(&self) -> bool {
-        self.ending.is_none() && self.draining.is_open()
+        self.close_reason.is_none() && self.shutdown.is_open()
     }
 
     /// Returns the peer's settings, or `None` before they have arrived.
     #[must_use]
-    pub const fn peer(&self) -> Option<&Settings> {
+    pub const fn peer(&self) -> Option<&SessionSettings> {
         self.peer.as_ref()
     }
 
@@ -494,7 +509,7 @@ impl Session {
     /// Returns the number of open calls, in both directions.
     #[must_use]
     pub fn calls(&self) -> usize {
-        self.calling.len() + self.serving.len()
+        self.outbound.len() + self.inbound.len()
     }
 
     /// Returns the number of open streams, in both directions.
@@ -511,25 +526,25 @@ impl Session {
 
     /// Returns whether the peer still waits for the answer to a call.
     #[must_use]
-    pub fn is_wanted(&self, id: ServedId) -> bool {
-        self.serving.is_wanted(id.0)
+    pub fn is_caller_waiting(&self, id: InboundCallId) -> bool {
+        self.inbound.is_caller_waiting(id.0)
     }
 
     /// Returns approximately how much memory the session uses.
     #[cfg(test)]
-    fn held(&self) -> usize {
-        let agenda = &self.agenda;
-        let small = agenda.control.len() + agenda.turns.len() + agenda.timers.len();
-        let small = (small + agenda.events.len()) * size_of::<Event>();
-        small + self.calling.held() + self.serving.held() + self.streams.held()
+    fn memory_len(&self) -> usize {
+        let work = &self.work;
+        let small = work.control.len() + work.send_slots.len() + work.timers.len();
+        let small = (small + work.events.len()) * size_of::<SessionEvent>();
+        small + self.outbound.memory_len() + self.inbound.memory_len() + self.streams.memory_len()
     }
 
-    fn check_new(&self, subject: &str) -> Result<Bytes, MessageError> {
+    fn validate_subject(&self, subject: &str) -> Result<Bytes, MessageError> {
         if !self.is_open() {
             let code = self
-                .ending
-                .map_or(Code::ConnectionClosed, |ending| ending.code);
-            let delivery = Delivery::NotSent;
+                .close_reason
+                .map_or(RefusalCode::ConnectionClosed, |reason| reason.code);
+            let delivery = DeliveryStatus::NotSent;
             return Err(MessageError::Closed { code, delivery });
         }
         match subject.len() {
@@ -540,42 +555,42 @@ impl Session {
 
     /// Begins the calls and streams that the last input has made possible, and records whether the
     /// connection is used.
-    fn settle(&mut self, now: Timestamp) {
+    fn advance(&mut self, now: Timestamp) {
         if let Some(peer) = &self.peer
-            && self.ending.is_none()
+            && self.close_reason.is_none()
         {
-            self.calling.begin_waiting(peer, &mut self.agenda);
-            self.streams.begin_waiting(&mut self.agenda);
+            self.outbound.start_waiting(peer, &mut self.work);
+            self.streams.start_waiting(&mut self.work);
         }
-        let has_calls = !self.calling.is_empty() || !self.serving.is_empty();
+        let has_calls = !self.outbound.is_empty() || !self.inbound.is_empty();
         if has_calls {
-            self.called_at = Some(now);
+            self.last_call_at = Some(now);
         }
         let is_used = has_calls || !self.streams.is_empty();
-        self.draining.note_use(now, is_used);
+        self.shutdown.record_use(now, is_used);
         self.report_backlog();
     }
 
     fn report_backlog(&mut self) {
-        if let Some(account) = &mut self.agenda.account {
-            account.set_backlog(self.serving.backlog());
+        if let Some(account) = &mut self.work.account {
+            account.set_backlog(self.inbound.backlog());
         }
     }
 
     /// Sends the frames that go before all turns. Nothing is added while the socket accepts
     /// nothing. Otherwise, a peer that does not read could make frames pile up here.
-    fn send_control(&mut self, now: Timestamp, out: &mut Outgoing, len_max: usize) {
-        if let Some(code) = self.farewell.take() {
-            out.push_frame(0, &Frame::Farewell(code));
+    fn send_control(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
+        if let Some(code) = self.pending_go_away.take() {
+            out.push_frame(0, &SessionFrame::GoAway(code));
         }
-        if self.ending.is_some() {
+        if self.close_reason.is_some() {
             return;
         }
         while out.len() < len_max
-            && let Some((id, frame)) = self.agenda.control.pop_front()
+            && let Some((id, frame)) = self.work.control.pop_front()
         {
-            if matches!(frame, Frame::Accepted | Frame::Failed(_)) {
-                self.serving.told();
+            if matches!(frame, SessionFrame::Accepted | SessionFrame::Failed(_)) {
+                self.inbound.record_status_sent();
             }
             out.push_frame(id, &frame);
         }
@@ -588,30 +603,32 @@ impl Session {
 
     /// Gives credit back when it reaches a quarter of a window, or at once if the longest message
     /// would have to wait for it.
-    fn send_credit(&mut self, now: Timestamp, out: &mut Outgoing) {
+    fn send_credit(&mut self, now: Timestamp, out: &mut SendBuffer) {
         if self.is_credit_due() {
-            let credit = std::mem::take(&mut self.agenda.credit);
-            self.serving.give_back_requests(credit.requests);
-            self.calling.give_back_replies(credit.replies);
-            self.streams.give_back_places(credit.streams);
-            let frame = Frame::Credit {
+            let credit = std::mem::take(&mut self.work.credit);
+            self.inbound.return_request_credit(credit.requests);
+            self.outbound.return_reply_credit(credit.replies);
+            self.streams.return_slots(credit.streams);
+            let frame = SessionFrame::Credit {
                 requests: credit.requests,
                 replies: credit.replies,
                 streams: credit.streams,
             };
             out.push_frame(0, &frame);
         }
-        let is_distant = self.heartbeat.rtt().is_some_and(|rtt| rtt >= DISTANT);
-        let has_calls = self.called_at.is_some_and(|at| now < at + UNCALLED);
-        let is_large = is_distant || !has_calls || self.agenda.carried.is_some();
+        let has_high_rtt = self.heartbeat.rtt().is_some_and(|rtt| rtt >= HIGH_RTT);
+        let has_calls = self
+            .last_call_at
+            .is_some_and(|at| now < at + CALL_IDLE_TIME);
+        let is_large = has_high_rtt || !has_calls || self.work.native_frames.is_some();
         while let Some((id, more)) = self.streams.poll_window(is_large) {
-            out.push_frame(id, &Frame::Window(more));
+            out.push_frame(id, &SessionFrame::Window(more));
         }
     }
 
     fn is_credit_due(&self) -> bool {
-        let credit = &self.agenda.credit;
-        let is_short = !self.serving.has_room_for(self.ours.message_len_max);
+        let credit = &self.work.credit;
+        let is_short = !self.inbound.has_credit_for(self.ours.message_len_max);
         credit.requests > self.ours.requests_window / 4
             || (is_short && credit.requests > 0)
             || credit.replies > self.ours.replies_window / 4
@@ -620,36 +637,37 @@ impl Session {
 
     /// Returns whether `Drain` may be sent. The calls and streams that have begun are sent first,
     /// because none may begin after it.
-    fn is_drain_due(&self) -> bool {
-        let is_due = self.draining.has_output() && self.ending.is_none();
-        is_due && !self.calling.has_unsent_head() && !self.agenda.has_opening()
+    fn is_shutdown_due(&self) -> bool {
+        let is_due = self.shutdown.has_output() && self.close_reason.is_none();
+        is_due && !self.outbound.has_unsent_head() && !self.work.has_unsent_open()
     }
 
-    fn is_drained(&self) -> bool {
-        let agenda = &self.agenda;
-        let is_done = agenda.control.is_empty() && agenda.turns.is_empty() && !agenda.has_carried();
-        let has_calls = !self.calling.is_empty() || !self.serving.is_empty();
-        self.draining.is_agreed()
+    fn is_shutdown_complete(&self) -> bool {
+        let work = &self.work;
+        let is_done =
+            work.control.is_empty() && work.send_slots.is_empty() && !work.has_native_frames();
+        let has_calls = !self.outbound.is_empty() || !self.inbound.is_empty();
+        self.shutdown.is_agreed()
             && is_done
-            && self.ending.is_none()
+            && self.close_reason.is_none()
             && !has_calls
-            && self.streams.are_over()
+            && self.streams.all_finished()
     }
 
-    fn end(&mut self, ending: Ending) {
-        if self.ending.is_some() {
+    fn terminate(&mut self, reason: CloseReason) {
+        if self.close_reason.is_some() {
             return;
         }
-        self.ending = Some(ending);
-        self.agenda.control.clear();
-        self.agenda.turns.clear();
-        self.agenda.timers.clear();
-        self.agenda.account = None;
-        self.calling.end(ending.code, &mut self.agenda);
-        self.serving.end(&mut self.agenda);
-        self.streams.end(ending.code, &mut self.agenda);
-        if !matches!(ending.cause, Cause::Lost | Cause::Farewell) {
-            self.farewell = Some(ending.code);
+        self.close_reason = Some(reason);
+        self.work.control.clear();
+        self.work.send_slots.clear();
+        self.work.timers.clear();
+        self.work.account = None;
+        self.outbound.close(reason.code, &mut self.work);
+        self.inbound.close(&mut self.work);
+        self.streams.close(reason.code, &mut self.work);
+        if !matches!(reason.cause, CloseCause::Lost | CloseCause::GoAway) {
+            self.pending_go_away = Some(reason.code);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::compression::Compression;
-use crate::wire::{MESSAGES_VERSION, Settings, WINDOW_LEN_MAX};
+use crate::wire::{MESSAGES_VERSION, SessionSettings, WINDOW_LEN_MAX};
 
 /// The settings of one end of a connection. The peer must respect its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub struct SessionOptions {
     /// peer is distant. If streams are carried, it starts with at most 256 KiB.
     pub stream_window: u32,
     /// True if a transport with its own streams, such as QUIC, carries the open streams.
-    /// [`Session::poll_carried`](super::Session::poll_carried) then returns their frames.
-    pub are_streams_carried: bool,
+    /// [`Session::poll_native_frame`](super::Session::poll_native_frame) then returns their frames.
+    pub native_streams: bool,
     /// The compression of messages from 1 KiB on, if the peer supports it.
     pub compression: Compression,
     /// The time without data after which this end sends a ping.
@@ -38,9 +38,9 @@ pub struct SessionOptions {
 
 /// The first window of a stream. It is small, so that messages to a nearby peer wait behind fewer
 /// bytes.
-const FIRST_WINDOW_LEN_MAX: u32 = 128 * 1024;
+const INITIAL_WINDOW_LEN_MAX: u32 = 128 * 1024;
 /// The first window of a carried stream. Messages do not wait behind its bytes.
-const CARRIED_WINDOW_LEN_MAX: u32 = 256 * 1024;
+const NATIVE_WINDOW_LEN_MAX: u32 = 256 * 1024;
 
 impl Default for SessionOptions {
     /// Returns Zeebe's defaults. These are messages of 4 MiB (`maxMessageSize`), a heartbeat every
@@ -53,7 +53,7 @@ impl Default for SessionOptions {
             calls_max: 1_024,
             streams_max: 1_024,
             stream_window: 1 << 20,
-            are_streams_carried: false,
+            native_streams: false,
             compression: Compression::None,
             heartbeat_interval: Duration::from_secs(5),
             heartbeat_timeout: Duration::from_secs(15),
@@ -65,22 +65,22 @@ impl Default for SessionOptions {
 impl SessionOptions {
     /// Returns the settings that the peer receives.
     #[must_use]
-    pub fn settings(&self) -> Settings {
+    pub fn settings(&self) -> SessionSettings {
         let message_len_max = self.message_len_max.clamp(1, WINDOW_LEN_MAX / 2);
         let window = |wanted: u32| wanted.clamp(message_len_max * 2, WINDOW_LEN_MAX);
-        let first_window_max = match self.are_streams_carried {
-            true => CARRIED_WINDOW_LEN_MAX,
-            false => FIRST_WINDOW_LEN_MAX,
+        let initial_window_max = match self.native_streams {
+            true => NATIVE_WINDOW_LEN_MAX,
+            false => INITIAL_WINDOW_LEN_MAX,
         };
-        Settings {
+        SessionSettings {
             version: MESSAGES_VERSION,
             message_len_max,
             requests_window: window(self.requests_window),
             replies_window: window(self.replies_window),
             calls_max: self.calls_max.max(1),
             streams_max: self.streams_max,
-            stream_window: self.stream_window.clamp(1, first_window_max),
-            compressions: Compression::UNDERSTOOD,
+            stream_window: self.stream_window.clamp(1, initial_window_max),
+            compressions: Compression::SUPPORTED,
             eager_len: u32::MAX,
         }
     }

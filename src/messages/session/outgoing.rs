@@ -1,4 +1,4 @@
-//! [`Outgoing`]: bytes that wait to be sent. Short pieces are copied together, and long ones are
+//! [`SendBuffer`]: bytes that wait to be sent. Short pieces are copied together, and long ones are
 //! not copied.
 
 use std::collections::VecDeque;
@@ -6,35 +6,35 @@ use std::io::IoSlice;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::wire::Frame;
+use crate::wire::SessionFrame;
 
 /// Pieces below this length are copied together, because a separate piece costs more than a copy.
-const GATHERED_LEN_MAX: usize = 4 * 1024;
+const COALESCED_LEN_MAX: usize = 4 * 1024;
 
 /// Bytes that wait to be sent.
 #[derive(Debug, Default)]
-pub struct Outgoing {
+pub struct SendBuffer {
     pieces: VecDeque<Bytes>,
-    gathered: BytesMut,
+    coalesced: BytesMut,
     len: usize,
 }
 
-impl Outgoing {
+impl SendBuffer {
     /// Appends bytes.
     pub fn push(&mut self, bytes: Bytes) {
         self.len += bytes.len();
-        if bytes.len() <= GATHERED_LEN_MAX {
-            self.gathered.extend_from_slice(&bytes);
+        if bytes.len() <= COALESCED_LEN_MAX {
+            self.coalesced.extend_from_slice(&bytes);
             return;
         }
-        self.close_gathered();
+        self.flush_coalesced();
         self.pieces.push_back(bytes);
     }
 
-    pub(super) fn push_frame(&mut self, id: u64, frame: &Frame) {
-        let before = self.gathered.len();
-        frame.encode_head(id, &mut self.gathered);
-        self.len += self.gathered.len() - before;
+    pub(super) fn push_frame(&mut self, id: u64, frame: &SessionFrame) {
+        let before = self.coalesced.len();
+        frame.encode_head(id, &mut self.coalesced);
+        self.len += self.coalesced.len() - before;
         if let Some(data) = frame.data() {
             self.push(data.clone());
         }
@@ -55,13 +55,13 @@ impl Outgoing {
             count -= first.len();
             self.pieces.pop_front();
         }
-        self.gathered.advance(count);
+        self.coalesced.advance(count);
     }
 
     /// Fills `slices` with the first pieces. Returns the number of filled slices.
     pub fn fill<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let gathered = Some(&self.gathered[..]).filter(|bytes| !bytes.is_empty());
-        let pieces = self.pieces.iter().map(|bytes| &bytes[..]).chain(gathered);
+        let coalesced = Some(&self.coalesced[..]).filter(|bytes| !bytes.is_empty());
+        let pieces = self.pieces.iter().map(|bytes| &bytes[..]).chain(coalesced);
         let mut count = 0;
         for (slot, bytes) in slices.iter_mut().zip(pieces) {
             *slot = IoSlice::new(bytes);
@@ -82,9 +82,9 @@ impl Outgoing {
         self.len == 0
     }
 
-    fn close_gathered(&mut self) {
-        if !self.gathered.is_empty() {
-            self.pieces.push_back(self.gathered.split().freeze());
+    fn flush_coalesced(&mut self) {
+        if !self.coalesced.is_empty() {
+            self.pieces.push_back(self.coalesced.split().freeze());
         }
     }
 }
@@ -93,27 +93,27 @@ impl Outgoing {
 mod tests {
     use super::*;
 
-    fn first(outgoing: &Outgoing, count: usize) -> Vec<u8> {
+    fn first(buffer: &SendBuffer, count: usize) -> Vec<u8> {
         let mut slices = [IoSlice::new(&[]); 16];
-        let filled = outgoing.fill(&mut slices);
+        let filled = buffer.fill(&mut slices);
         let bytes = slices[..filled].iter().flat_map(|slice| slice.iter());
         bytes.take(count).copied().collect()
     }
 
     #[test]
-    fn bytes_leave_in_order_whatever_is_written_at_a_time() {
+    fn send_buffer_keeps_order_across_partial_writes() {
         for step in [1, 7, 5_000, 100_000] {
-            let mut outgoing = Outgoing::default();
+            let mut buffer = SendBuffer::default();
             let mut expected = Vec::new();
             for (fill, len) in [(1, 10), (2, 9_000), (3, 1), (4, 2), (5, 20_000), (6, 30)] {
-                outgoing.push(vec![fill; len].into());
+                buffer.push(vec![fill; len].into());
                 expected.extend(vec![fill; len]);
             }
             let mut written = Vec::new();
-            while !outgoing.is_empty() {
-                let count = step.min(outgoing.len());
-                written.extend(first(&outgoing, count));
-                outgoing.advance(count);
+            while !buffer.is_empty() {
+                let count = step.min(buffer.len());
+                written.extend(first(&buffer, count));
+                buffer.advance(count);
             }
             assert_eq!(written, expected);
         }

@@ -1,4 +1,4 @@
-//! [`Serving`]: the calls that the peer has begun.
+//! [`InboundCalls`]: the calls that the peer has begun.
 //!
 //! ```text
 //! receiving ──last segment──> complete ──event──> offered ──answer──> replying ──last segment──> gone
@@ -14,16 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::agenda::{Agenda, Timer, Turn};
-use super::budget::{ANNOUNCED_LEN, Eager, Permit, Resource};
-use super::chunks::{Assembly, kept};
-use super::compression::Message;
-use super::event::{Called, Event, ServedId};
-use super::gauge::{Charge, Gauge};
-use super::outgoing::Outgoing;
-use crate::error::Violation;
+use super::agenda::{PendingWork, SendSlot, SessionTimer};
+use super::budget::{ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow};
+use super::chunks::{ReassemblyBuffer, copy_if_short};
+use super::compression::EncodedPayload;
+use super::event::{CallReceived, InboundCallId, SessionEvent};
+use super::gauge::{ByteGauge, GaugeGuard};
+use super::outgoing::SendBuffer;
+use crate::error::ProtocolViolationError;
 use crate::wire::{
-    Failure, Frame, RequestHead, ResponseHead, SEGMENT_LEN_MAX, Settings, WINDOW_LEN_MAX,
+    RemoteFailure, RequestHead, ResponseHead, SEGMENT_LEN_MAX, SessionFrame, SessionSettings,
+    WINDOW_LEN_MAX,
 };
 use phalanx_time::Timestamp;
 
@@ -31,13 +32,13 @@ use phalanx_time::Timestamp;
 pub(super) const REPLIES_WAITING_MAX: usize = 8 << 20;
 
 #[derive(Debug)]
-pub(super) struct Serving {
-    calls: BTreeMap<u64, Served>,
+pub(super) struct InboundCalls {
+    calls: BTreeMap<u64, InboundCall>,
     complete: BTreeSet<u64>,
     replies: BTreeSet<u64>,
-    last: u64,
+    last_id: u64,
     /// The number of places that the peer uses.
-    unanswered: u32,
+    in_flight: u32,
     /// The number of bytes of requests that the peer may still send.
     requests_left: u32,
     /// The number of bytes of replies that this end may still send.
@@ -45,59 +46,59 @@ pub(super) struct Serving {
     /// The number of bytes of replies that wait to be sent.
     backlog: usize,
     /// The bytes of replies that are being compressed.
-    reserved: Gauge,
-    eager: Eager,
+    reserved: ByteGauge,
+    eager: EagerWindow,
 }
 
 #[derive(Debug)]
-struct Served {
+struct InboundCall {
     head: RequestHead,
     deadline: Timestamp,
-    stage: Stage,
+    stage: InboundStage,
     /// The number of bytes that still count against the peer.
     charged: u32,
-    permit: Permit,
+    permit: BudgetPermit,
     /// The reply's part of `reserved` while it is being compressed, and later of `eager`.
-    reply_charge: Option<Charge>,
+    reply_charge: Option<GaugeGuard>,
     /// True while the reply waits for `Continue`.
     is_announced: bool,
     /// The reason why the caller has gone, if it has. The peer is told after the handler has ended.
-    gone: Option<Failure>,
+    cancellation: Option<RemoteFailure>,
 }
 
 #[derive(Debug)]
-enum Stage {
-    Receiving(Assembly),
+enum InboundStage {
+    Receiving(ReassemblyBuffer),
     Complete(Bytes),
-    Offered,
+    Dispatched,
     /// A one-way call that a handler's queue has taken. Its bytes still count against the peer.
     Accepted,
-    ReplyWaiting(Message),
+    ReplyWaiting(EncodedPayload),
     Replying {
-        message: Message,
+        message: EncodedPayload,
         sent: Option<usize>,
     },
 }
 
-impl Serving {
+impl InboundCalls {
     pub(super) fn new(requests_window: u32) -> Self {
         Self {
             calls: BTreeMap::new(),
             complete: BTreeSet::new(),
             replies: BTreeSet::new(),
-            last: 0,
-            unanswered: 0,
+            last_id: 0,
+            in_flight: 0,
             requests_left: requests_window,
             window: 0,
             backlog: 0,
-            reserved: Gauge::default(),
-            eager: Eager::default(),
+            reserved: ByteGauge::default(),
+            eager: EagerWindow::default(),
         }
     }
 
-    pub(super) fn settle(&mut self, peer: &Settings) {
+    pub(super) fn apply_settings(&mut self, peer: &SessionSettings) {
         self.window = peer.replies_window;
-        self.eager = Eager::new(peer.eager_len);
+        self.eager = EagerWindow::new(peer.eager_len);
     }
 
     /// Handles the first segment of a request. `ours` are the settings that the peer has received.
@@ -107,31 +108,32 @@ impl Serving {
         id: u64,
         head: RequestHead,
         segment: Bytes,
-        ours: &Settings,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
-        if id <= self.last {
-            return Err(Violation::Unexpected("Request"));
+        ours: &SessionSettings,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id <= self.last_id {
+            return Err(ProtocolViolationError::Unexpected("Request"));
         }
         if head.len > ours.message_len_max {
-            return Err(Violation::TooLarge {
+            return Err(ProtocolViolationError::TooLarge {
                 len: head.len,
                 max: ours.message_len_max,
             });
         }
-        if self.unanswered >= ours.calls_max {
-            return Err(Violation::TooMany("calls"));
+        if self.in_flight >= ours.calls_max {
+            return Err(ProtocolViolationError::TooMany("calls"));
         }
         self.requests_left = self
             .requests_left
             .checked_sub(head.len)
-            .ok_or(Violation::Credit("requests"))?;
-        self.last = id;
-        self.unanswered += 1;
+            .ok_or(ProtocolViolationError::Credit("requests"))?;
+        self.last_id = id;
+        self.in_flight += 1;
         let deadline = now + std::time::Duration::from_millis(head.remaining_ms.into());
-        agenda.timers.insert((deadline, Timer::Served(id)));
-        let permit = agenda.admit(
-            Resource::Requests,
+        work.timers
+            .insert((deadline, SessionTimer::InboundCall(id)));
+        let permit = work.admit(
+            BudgetResource::Requests,
             id,
             head.len,
             head.wire_len,
@@ -141,22 +143,22 @@ impl Serving {
             if permit.is_granted() {
                 self.complete.insert(id);
             }
-            Stage::Complete(kept(segment))
+            InboundStage::Complete(copy_if_short(segment))
         } else {
-            Stage::Receiving(Assembly::new(&segment))
+            InboundStage::Receiving(ReassemblyBuffer::new(&segment))
         };
         let head = RequestHead {
             subject: Bytes::copy_from_slice(&head.subject),
             ..head
         };
-        let call = Served {
+        let call = InboundCall {
             deadline,
             stage,
             charged: head.len,
             permit,
             reply_charge: None,
             is_announced: false,
-            gone: None,
+            cancellation: None,
             head,
         };
         self.calls.insert(id, call);
@@ -164,15 +166,20 @@ impl Serving {
     }
 
     /// Handles a further segment of a request. The request may already have ended.
-    pub(super) fn handle_request_more(&mut self, id: u64, segment: &[u8]) -> Result<(), Violation> {
-        const UNEXPECTED: Violation = Violation::Unexpected("RequestMore");
-        if id > self.last {
+    pub(super) fn handle_request_more(
+        &mut self,
+        id: u64,
+        segment: &[u8],
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError =
+            ProtocolViolationError::Unexpected("RequestMore");
+        if id > self.last_id {
             return Err(UNEXPECTED);
         }
         let Some(call) = self.calls.get_mut(&id) else {
             return Ok(());
         };
-        let Stage::Receiving(assembly) = &mut call.stage else {
+        let InboundStage::Receiving(assembly) = &mut call.stage else {
             return Err(UNEXPECTED);
         };
         call.permit.record_data();
@@ -180,7 +187,7 @@ impl Serving {
         match assembly.len().cmp(&(call.head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                call.stage = Stage::Complete(std::mem::take(assembly).finish());
+                call.stage = InboundStage::Complete(std::mem::take(assembly).finish());
                 if call.permit.is_granted() {
                     self.complete.insert(id);
                 }
@@ -191,45 +198,49 @@ impl Serving {
     }
 
     /// Records that the budget has granted a request.
-    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.permit.confirm();
-            agenda.continue_if_granted(id, &mut call.permit);
-            if matches!(call.stage, Stage::Complete(_)) {
+            work.continue_if_granted(id, &mut call.permit);
+            if matches!(call.stage, InboundStage::Complete(_)) {
                 self.complete.insert(id);
             }
         }
     }
 
     /// Sends the rest of an announced reply. The call may already have ended.
-    pub(super) fn handle_continue(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            agenda.turns.push_back(Turn::Reply(id));
+            work.send_slots.push_back(SendSlot::Reply(id));
         }
     }
 
     /// Ends a call because its caller has gone.
-    pub(super) fn handle_cancel(&mut self, id: u64, agenda: &mut Agenda) -> Result<(), Violation> {
-        if id > self.last {
-            return Err(Violation::Unexpected("Cancel"));
+    pub(super) fn handle_cancel(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id > self.last_id {
+            return Err(ProtocolViolationError::Unexpected("Cancel"));
         }
-        self.abandon(id, Failure::Cancelled, agenda);
+        self.cancel(id, RemoteFailure::Cancelled, work);
         Ok(())
     }
 
-    pub(super) fn time_out(&mut self, id: u64, agenda: &mut Agenda) {
-        self.abandon(id, Failure::TimedOut, agenda);
+    pub(super) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+        self.cancel(id, RemoteFailure::TimedOut, work);
     }
 
     /// Returns whether a call waits to be handled.
-    pub(super) fn has_called(&self) -> bool {
+    pub(super) fn has_ready_call(&self) -> bool {
         self.backlog() <= REPLIES_WAITING_MAX && !self.complete.is_empty()
     }
 
     /// Returns the next call to handle, unless too many replies wait.
-    pub(super) fn poll_called(&mut self) -> Option<Called> {
+    pub(super) fn poll_call(&mut self) -> Option<CallReceived> {
         if self.backlog() > REPLIES_WAITING_MAX {
             return None;
         }
@@ -237,38 +248,42 @@ impl Serving {
             let Some(call) = self.calls.get_mut(&id) else {
                 continue;
             };
-            if let Stage::Complete(bytes) = &mut call.stage {
+            if let InboundStage::Complete(bytes) = &mut call.stage {
                 let bytes = std::mem::take(bytes);
-                call.stage = Stage::Offered;
-                return Some(call.called(id, bytes));
+                call.stage = InboundStage::Dispatched;
+                return Some(call.to_received(id, bytes));
             }
         }
         None
     }
 
     /// Gives credit for the payload of a call, because a handler has taken it.
-    pub(super) fn release(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn release(&mut self, id: u64, work: &mut PendingWork) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        agenda.credit.requests += std::mem::take(&mut call.charged);
-        if matches!(call.stage, Stage::Accepted) {
+        work.credit.requests += std::mem::take(&mut call.charged);
+        if matches!(call.stage, InboundStage::Accepted) {
             self.calls.remove(&id);
         }
     }
 
     /// Records that a handler's queue has taken a one-way call. Returns `false` if the caller has
     /// gone.
-    pub(super) fn accept(&mut self, id: u64, agenda: &mut Agenda) -> bool {
+    pub(super) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
         let Some(call) = self.calls.get_mut(&id) else {
             return false;
         };
-        if call.head.wants_reply || call.gone.is_some() || !matches!(call.stage, Stage::Offered) {
+        if call.head.wants_reply
+            || call.cancellation.is_some()
+            || !matches!(call.stage, InboundStage::Dispatched)
+        {
             return false;
         }
-        agenda.timers.remove(&(call.deadline, Timer::Served(id)));
-        agenda.tell(id, Frame::Accepted);
-        call.stage = Stage::Accepted;
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+        work.send_control(id, SessionFrame::Accepted);
+        call.stage = InboundStage::Accepted;
         call.permit.release_eager();
         if call.charged == 0 {
             self.calls.remove(&id);
@@ -278,46 +293,47 @@ impl Serving {
 
     /// Frees a place after an `Accepted` or `Failed` was sent. If this happened earlier, a peer
     /// that reads nothing could make any number of them wait here.
-    pub(super) fn told(&mut self) {
-        self.unanswered -= 1;
+    pub(super) fn record_status_sent(&mut self) {
+        self.in_flight -= 1;
     }
 
     /// Answers a call that was offered, and releases its payload.
-    pub(super) fn answer(
+    pub(super) fn respond(
         &mut self,
         id: u64,
-        result: Result<Message, Failure>,
-        peer: &Settings,
-        agenda: &mut Agenda,
+        result: Result<EncodedPayload, RemoteFailure>,
+        peer: &SessionSettings,
+        work: &mut PendingWork,
     ) {
-        self.release(id, agenda);
+        self.release(id, work);
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        if !matches!(call.stage, Stage::Offered) {
+        if !matches!(call.stage, InboundStage::Dispatched) {
             return;
         }
-        agenda.timers.remove(&(call.deadline, Timer::Served(id)));
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
         call.reply_charge = None;
-        let result = call.gone.take().map_or(result, Err);
+        let result = call.cancellation.take().map_or(result, Err);
         match result {
             Ok(_) if !call.head.wants_reply => {
-                self.accept(id, agenda);
+                self.accept(id, work);
             }
             Ok(message) if message.len > peer.message_len_max => {
-                let failure = Failure::ReplyTooLarge {
+                let failure = RemoteFailure::ReplyTooLarge {
                     len: message.len,
                     max: peer.message_len_max,
                 };
-                self.fail(id, failure, agenda);
+                self.fail(id, failure, work);
             }
             Ok(message) => {
                 self.backlog += message.wire_len();
-                call.stage = Stage::ReplyWaiting(message);
+                call.stage = InboundStage::ReplyWaiting(message);
                 self.replies.insert(id);
-                self.begin_replies(agenda);
+                self.start_replies(work);
             }
-            Err(failure) => self.fail(id, failure, agenda),
+            Err(failure) => self.fail(id, failure, work),
         }
     }
 
@@ -325,20 +341,20 @@ impl Serving {
     pub(super) fn handle_credit(
         &mut self,
         more: u32,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         let window = self.window.checked_add(more);
         self.window = window
             .filter(|window| *window <= WINDOW_LEN_MAX)
-            .ok_or(Violation::Credit("replies"))?;
-        self.begin_replies(agenda);
+            .ok_or(ProtocolViolationError::Credit("replies"))?;
+        self.start_replies(work);
         Ok(())
     }
 
     /// Sends one segment.
-    pub(super) fn take_turn(&mut self, id: u64, out: &mut Outgoing, agenda: &mut Agenda) {
-        let Some(Served {
-            stage: Stage::Replying { message, sent },
+    pub(super) fn send_segment(&mut self, id: u64, out: &mut SendBuffer, work: &mut PendingWork) {
+        let Some(InboundCall {
+            stage: InboundStage::Replying { message, sent },
             reply_charge,
             is_announced,
             ..
@@ -359,7 +375,7 @@ impl Serving {
         };
         let segment = message.bytes.slice(start..end);
         let frame = match sent {
-            None => Frame::Response(
+            None => SessionFrame::Response(
                 ResponseHead {
                     encoding: message.encoding,
                     len: message.len,
@@ -367,26 +383,27 @@ impl Serving {
                 },
                 segment,
             ),
-            Some(_) => Frame::ResponseMore(segment),
+            Some(_) => SessionFrame::ResponseMore(segment),
         };
         out.push_frame(id, &frame);
         self.backlog -= end - start;
         if end == message.wire_len() {
             self.calls.remove(&id);
-            self.unanswered -= 1;
+            self.in_flight -= 1;
         } else {
             *sent = Some(end);
             if !*is_announced {
-                agenda.turns.push_back(Turn::Reply(id));
+                work.send_slots.push_back(SendSlot::Reply(id));
             }
         }
     }
 
     /// Ends all calls, because the connection has ended.
-    pub(super) fn end(&mut self, agenda: &mut Agenda) {
+    pub(super) fn close(&mut self, work: &mut PendingWork) {
         for (id, call) in std::mem::take(&mut self.calls) {
-            if matches!(call.stage, Stage::Offered) && call.gone.is_none() {
-                agenda.events.push_back(Event::CallerGone(ServedId(id)));
+            if matches!(call.stage, InboundStage::Dispatched) && call.cancellation.is_none() {
+                work.events
+                    .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
             }
         }
         self.complete.clear();
@@ -395,18 +412,20 @@ impl Serving {
     }
 
     /// Adds to the number of bytes of requests that the peer may send.
-    pub(super) fn give_back_requests(&mut self, more: u32) {
+    pub(super) fn return_request_credit(&mut self, more: u32) {
         self.requests_left += more;
     }
 
     /// Returns whether the peer may send a request of this length.
-    pub(super) const fn has_room_for(&self, len: u32) -> bool {
+    pub(super) const fn has_credit_for(&self, len: u32) -> bool {
         self.requests_left >= len
     }
 
     /// Returns whether the caller still waits, or a handler's queue has taken the call.
-    pub(super) fn is_wanted(&self, id: u64) -> bool {
-        self.calls.get(&id).is_some_and(|call| call.gone.is_none())
+    pub(super) fn is_caller_waiting(&self, id: u64) -> bool {
+        self.calls
+            .get(&id)
+            .is_some_and(|call| call.cancellation.is_none())
     }
 
     /// Returns the number of bytes of replies that wait to be sent.
@@ -431,36 +450,40 @@ impl Serving {
 
     /// Returns the memory that requests and replies use.
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
-        let held = |call: &Served| match &call.stage {
-            Stage::Receiving(assembly) => assembly.held(),
-            Stage::Complete(bytes) => bytes.len(),
-            Stage::Offered | Stage::Accepted => 0,
-            Stage::ReplyWaiting(message) | Stage::Replying { message, .. } => message.wire_len(),
+    pub(super) fn memory_len(&self) -> usize {
+        let call_len = |call: &InboundCall| match &call.stage {
+            InboundStage::Receiving(assembly) => assembly.memory_len(),
+            InboundStage::Complete(bytes) => bytes.len(),
+            InboundStage::Dispatched | InboundStage::Accepted => 0,
+            InboundStage::ReplyWaiting(message) | InboundStage::Replying { message, .. } => {
+                message.wire_len()
+            }
         };
         let entries = self.calls.len() + self.complete.len() + self.replies.len();
-        let bytes: usize = self.calls.values().map(held).sum();
-        bytes + entries * size_of::<Served>()
+        let bytes: usize = self.calls.values().map(call_len).sum();
+        bytes + entries * size_of::<InboundCall>()
     }
 
-    fn abandon(&mut self, id: u64, failure: Failure, agenda: &mut Agenda) {
+    fn cancel(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
         match &call.stage {
-            Stage::Receiving(_) | Stage::Complete(_) => self.fail(id, failure, agenda),
-            Stage::Offered => {
-                agenda.timers.remove(&(call.deadline, Timer::Served(id)));
-                if call.gone.is_none() {
-                    call.gone = Some(failure);
-                    agenda.events.push_back(Event::CallerGone(ServedId(id)));
+            InboundStage::Receiving(_) | InboundStage::Complete(_) => self.fail(id, failure, work),
+            InboundStage::Dispatched => {
+                work.timers
+                    .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+                if call.cancellation.is_none() {
+                    call.cancellation = Some(failure);
+                    work.events
+                        .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
                 }
             }
-            Stage::ReplyWaiting(message) => {
+            InboundStage::ReplyWaiting(message) => {
                 self.backlog -= message.wire_len();
-                self.fail(id, failure, agenda);
+                self.fail(id, failure, work);
             }
-            Stage::Replying { message, sent } => {
+            InboundStage::Replying { message, sent } => {
                 // The bytes that were already sent count until the caller gives them back. The rest
                 // is not sent.
                 self.backlog -= message.wire_len() - sent.unwrap_or(0);
@@ -468,51 +491,52 @@ impl Serving {
                     // The peer may have filled the window with credit in the meantime.
                     self.window = self.window.saturating_add(message.len);
                 }
-                self.fail(id, failure, agenda);
+                self.fail(id, failure, work);
             }
-            Stage::Accepted => {}
+            InboundStage::Accepted => {}
         }
     }
 
-    fn fail(&mut self, id: u64, failure: Failure, agenda: &mut Agenda) {
+    fn fail(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
         let Some(call) = self.calls.remove(&id) else {
             return;
         };
-        agenda.timers.remove(&(call.deadline, Timer::Served(id)));
-        agenda.credit.requests += call.charged;
-        agenda.tell(id, Frame::Failed(failure));
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+        work.credit.requests += call.charged;
+        work.send_control(id, SessionFrame::Failed(failure));
         self.complete.remove(&id);
         self.replies.remove(&id);
     }
 
-    fn begin_replies(&mut self, agenda: &mut Agenda) {
+    fn start_replies(&mut self, work: &mut PendingWork) {
         while let Some(id) = self.replies.first().copied() {
             if let Some(call) = self.calls.get_mut(&id)
-                && let Stage::ReplyWaiting(message) = &mut call.stage
+                && let InboundStage::ReplyWaiting(message) = &mut call.stage
             {
                 if message.len > self.window {
                     return;
                 }
                 self.window -= message.len;
-                call.stage = Stage::Replying {
+                call.stage = InboundStage::Replying {
                     message: std::mem::take(message),
                     sent: None,
                 };
-                agenda.turns.push_back(Turn::Reply(id));
+                work.send_slots.push_back(SendSlot::Reply(id));
             }
             self.replies.remove(&id);
         }
     }
 }
 
-impl Served {
-    fn called(&self, id: u64, bytes: Bytes) -> Called {
-        Called {
-            id: ServedId(id),
+impl InboundCall {
+    fn to_received(&self, id: u64, bytes: Bytes) -> CallReceived {
+        CallReceived {
+            id: InboundCallId(id),
             subject: String::from_utf8_lossy(&self.head.subject).into_owned(),
             wants_reply: self.head.wants_reply,
             deadline: self.deadline,
-            message: Message {
+            message: EncodedPayload {
                 encoding: self.head.encoding,
                 len: self.head.len,
                 bytes,

@@ -1,15 +1,15 @@
-//! [`Stream`]: the two directions of one stream.
+//! [`StreamState`]: the two directions of one stream.
 
 use bytes::Bytes;
 
-use super::agenda::Agenda;
-use super::budget::Permit;
-use super::chunks::Chunks;
-use super::event::{Event, StreamId};
-use super::gauge::{Charge, Gauge};
-use crate::error::{StreamError, Violation};
-use crate::wire::{Frame, SEGMENT_LEN_MAX};
-use phalanx_gossip::wire::refusal::Code;
+use super::agenda::PendingWork;
+use super::budget::BudgetPermit;
+use super::chunks::ChunkQueue;
+use super::event::{SessionEvent, StreamId};
+use super::gauge::{ByteGauge, GaugeGuard};
+use crate::error::{ProtocolViolationError, StreamError};
+use crate::wire::{SEGMENT_LEN_MAX, SessionFrame};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The least number of bytes for a separate frame, if more bytes wait.
@@ -26,10 +26,10 @@ const SMALL_WINDOW_LEN: u32 = 64 * 1024;
 
 /// The part of a budget that one buffer uses. Without a budget, nothing is limited.
 #[derive(Debug, Default)]
-struct Share(Option<Charge>);
+struct BudgetShare(Option<GaugeGuard>);
 
-impl Share {
-    fn new(budget: Option<&Gauge>) -> Self {
+impl BudgetShare {
+    fn new(budget: Option<&ByteGauge>) -> Self {
         Self(budget.map(|budget| budget.charge(0)))
     }
 
@@ -42,7 +42,7 @@ impl Share {
         wanted.min(BUFFER_LEN_MIN as usize + limit.saturating_sub(others))
     }
 
-    /// Like [`Share::allowed`], for a window.
+    /// Like [`BudgetShare::allowed`], for a window.
     fn window(&self, wanted: u32, limit: usize) -> u32 {
         u32::try_from(self.allowed(wanted as usize, limit)).unwrap_or(wanted)
     }
@@ -55,11 +55,11 @@ impl Share {
 }
 
 #[derive(Debug)]
-pub(super) struct Stream {
-    pub(super) opening: Opening,
-    pub(super) outbound: Outbound,
-    pub(super) inbound: Inbound,
-    pub(super) permit: Permit,
+pub(super) struct StreamState {
+    pub(super) opening: StreamOpenState,
+    pub(super) outbound: SendHalf,
+    pub(super) inbound: RecvHalf,
+    pub(super) permit: BudgetPermit,
     /// The subject of a stream of the peer, while it waits for its permit.
     pub(super) pending_subject: Option<String>,
     pub(super) has_handle: bool,
@@ -68,105 +68,105 @@ pub(super) struct Stream {
 }
 
 #[derive(Debug)]
-pub(super) enum Opening {
+pub(super) enum StreamOpenState {
     /// This end opens the stream, but the peer has no place for it yet.
     Waiting { subject: Bytes, deadline: Timestamp },
     /// This end opens the stream, but the peer has not answered yet.
-    Asked { deadline: Timestamp },
+    Requested { deadline: Timestamp },
     /// The peer opens the stream, but this end has not answered yet.
-    Offered,
+    Incoming,
     /// The stream was accepted.
     Open,
 }
 
 /// The result of writing bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum WriteOutcome {
     /// The stream has accepted them.
-    All,
+    Written,
     /// The stream gives them back, because too many bytes wait. Try again after
-    /// [`Event::Writable`].
-    Back(Bytes),
+    /// [`SessionEvent::Writable`].
+    Blocked(Bytes),
 }
 
 /// The result of reading.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum ReadOutcome {
     /// The next bytes, at least one.
     Bytes(Bytes),
     /// The other end has finished.
     End,
-    /// There are no bytes yet. Try again after [`Event::Readable`].
-    Nothing,
+    /// There are no bytes yet. Try again after [`SessionEvent::Readable`].
+    Blocked,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Outbound {
-    waiting: Chunks,
-    waiting_share: Share,
+pub(super) struct SendHalf {
+    waiting: ChunkQueue,
+    waiting_share: BudgetShare,
     /// The most bytes that wait for the transport, if that carries the stream. They use the memory
     /// of this end, so the peer's credit must not be their only limit.
-    carried_window: u32,
+    native_window: u32,
     /// The number of bytes that wait for the transport.
-    carried_len: u32,
-    carried_share: Share,
+    native_len: u32,
+    native_share: BudgetShare,
     pub(super) credit: u32,
-    end: Outgoing,
+    state: SendState,
     /// True while a writer waits for room.
     is_blocked: bool,
 }
 
 #[derive(Debug, Default)]
-enum Outgoing {
+enum SendState {
     #[default]
     Open,
     /// The stream ends after the waiting bytes.
     Finishing,
-    Over(StreamError),
+    Closed(StreamError),
 }
 
 #[derive(Debug)]
-pub(super) struct Inbound {
-    arrived: Chunks,
+pub(super) struct RecvHalf {
+    received: ChunkQueue,
     /// The number of bytes that the peer may still send.
     left: u32,
     /// The number of bytes that were read, but for which the peer has no new credit yet.
     read: u32,
     /// The most bytes that wait to be read.
     window: u32,
-    share: Share,
-    end: Option<Incoming>,
+    share: BudgetShare,
+    end: Option<RecvEnd>,
     is_stopped: bool,
     /// True while a reader waits for bytes.
     is_awaited: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Incoming {
+pub(super) enum RecvEnd {
     Finished,
     Reset(u32),
 }
 
-impl Stream {
-    pub(super) fn new(opening: Opening, window: u32, budget: Option<&Gauge>) -> Self {
+impl StreamState {
+    pub(super) fn new(opening: StreamOpenState, window: u32, budget: Option<&ByteGauge>) -> Self {
         Self {
             opening,
-            outbound: Outbound {
-                waiting_share: Share::new(budget),
-                carried_share: Share::new(budget),
-                ..Outbound::default()
+            outbound: SendHalf {
+                waiting_share: BudgetShare::new(budget),
+                native_share: BudgetShare::new(budget),
+                ..SendHalf::default()
             },
-            inbound: Inbound {
-                arrived: Chunks::default(),
+            inbound: RecvHalf {
+                received: ChunkQueue::default(),
                 left: window,
                 read: 0,
                 window,
-                share: Share::new(budget),
+                share: BudgetShare::new(budget),
                 end: None,
                 is_stopped: false,
                 is_awaited: false,
             },
-            permit: Permit::default(),
+            permit: BudgetPermit::default(),
             pending_subject: None,
             has_handle: true,
             is_queued: false,
@@ -176,103 +176,105 @@ impl Stream {
 
     /// Gives a stream that was just accepted its first windows, as far as the budget allows. New
     /// streams get only half of the budget, because they may stay idle.
-    pub(super) fn begin(&mut self, id: u64, wanted: u32, agenda: &mut Agenda) {
+    pub(super) fn init_windows(&mut self, id: u64, wanted: u32, work: &mut PendingWork) {
         let inbound = &mut self.inbound;
         let window = inbound.share.window(wanted, BUDGET_LEN / 2);
         let more = window.saturating_sub(inbound.window);
         inbound.window += more;
         inbound.left += more;
         inbound.share.set(inbound.window as usize);
-        if agenda.carried.is_some() {
-            agenda.carry(id);
-            self.outbound.carried_window = wanted;
+        if work.native_frames.is_some() {
+            work.open_native_stream(id);
+            self.outbound.native_window = wanted;
         }
         if more > 0 {
-            agenda.tell(id, Frame::Window(more));
+            work.send_control(id, SessionFrame::Window(more));
         }
     }
 
     /// Returns whether the peer knows the stream, and must learn of its end.
-    pub(super) const fn is_told(&self) -> bool {
-        !matches!(self.opening, Opening::Waiting { .. })
+    pub(super) const fn is_known_to_peer(&self) -> bool {
+        !matches!(self.opening, StreamOpenState::Waiting { .. })
     }
 
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
-        self.inbound.arrived.held() + self.outbound.waiting.held() + size_of::<Self>()
+    pub(super) fn memory_len(&self) -> usize {
+        self.inbound.received.memory_len() + self.outbound.waiting.memory_len() + size_of::<Self>()
     }
 
     pub(super) fn end_inbound(
         &mut self,
         id: u64,
-        end: Incoming,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        end: RecvEnd,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         if self.inbound.end.replace(end).is_some() {
-            return Err(Violation::Unexpected("a second end of a stream"));
+            return Err(ProtocolViolationError::Unexpected(
+                "a second end of a stream",
+            ));
         }
-        if let Incoming::Reset(_) = end {
-            self.inbound.arrived.clear();
+        if let RecvEnd::Reset(_) = end {
+            self.inbound.received.clear();
         }
         if self.has_handle {
-            agenda.events.push_back(Event::Readable(StreamId(id)));
+            work.events.push_back(SessionEvent::Readable(StreamId(id)));
         }
         Ok(())
     }
 }
 
-impl Outbound {
+impl SendHalf {
     /// Records that the transport has taken bytes.
-    pub(super) fn handle_taken(&mut self, len: u32) {
-        self.carried_len = self.carried_len.saturating_sub(len);
-        self.carried_share.set(self.carried_len as usize);
+    pub(super) fn handle_flushed(&mut self, len: u32) {
+        self.native_len = self.native_len.saturating_sub(len);
+        self.native_share.set(self.native_len as usize);
     }
 
     /// Returns the next bytes for a transport that carries the stream.
-    pub(super) fn next_carried(&mut self) -> Option<Bytes> {
-        let window = self.carried_share.window(self.carried_window, BUDGET_LEN);
-        let max = window.saturating_sub(self.carried_len);
+    pub(super) fn next_native_segment(&mut self) -> Option<Bytes> {
+        let window = self.native_share.window(self.native_window, BUDGET_LEN);
+        let max = window.saturating_sub(self.native_len);
         let bytes = self.pop(SEGMENT_LEN_MAX.min(max as usize))?;
-        self.carried_len += u32::try_from(bytes.len()).expect("at most a segment");
-        self.carried_share.set(self.carried_len as usize);
+        self.native_len += u32::try_from(bytes.len()).expect("at most a segment");
+        self.native_share.set(self.native_len as usize);
         Some(bytes)
     }
 
-    pub(super) fn put(&mut self, bytes: Bytes) -> Result<Taken, StreamError> {
-        if self.room()? == 0 {
-            return Ok(Taken::Back(bytes));
+    pub(super) fn write(&mut self, bytes: Bytes) -> Result<WriteOutcome, StreamError> {
+        if self.capacity()? == 0 {
+            return Ok(WriteOutcome::Blocked(bytes));
         }
         self.waiting.push(bytes);
         self.charge_waiting();
-        Ok(Taken::All)
+        Ok(WriteOutcome::Written)
     }
 
-    pub(super) fn put_slice(&mut self, bytes: &[u8]) -> Result<usize, StreamError> {
-        let count = bytes.len().min(self.room()?);
+    pub(super) fn write_slice(&mut self, bytes: &[u8]) -> Result<usize, StreamError> {
+        let count = bytes.len().min(self.capacity()?);
         self.waiting.push_slice(&bytes[..count]);
         self.charge_waiting();
         Ok(count)
     }
 
     pub(super) fn finish(&mut self) -> Result<(), StreamError> {
-        match self.end {
-            Outgoing::Open => self.end = Outgoing::Finishing,
-            Outgoing::Finishing | Outgoing::Over(StreamError::Finished) => {}
-            Outgoing::Over(error) => return Err(error),
+        match self.state {
+            SendState::Open => self.state = SendState::Finishing,
+            SendState::Finishing | SendState::Closed(StreamError::Finished) => {}
+            SendState::Closed(error) => return Err(error),
         }
         Ok(())
     }
 
     /// Ends this direction, and drops the waiting bytes. Returns `false` if it had already ended.
-    pub(super) fn give_up(&mut self, why: StreamError) -> bool {
-        self.carried_len = 0;
-        self.carried_share.set(0);
-        if let Outgoing::Over(_) = self.end {
+    pub(super) fn abort(&mut self, error: StreamError) -> bool {
+        self.native_len = 0;
+        self.native_share.set(0);
+        if let SendState::Closed(_) = self.state {
             return false;
         }
         self.waiting.clear();
         self.waiting_share.set(0);
-        self.end = Outgoing::Over(why);
+        self.state = SendState::Closed(error);
         true
     }
 
@@ -294,9 +296,9 @@ impl Outbound {
     }
 
     pub(super) fn take_fin(&mut self) -> bool {
-        let is_due = matches!(self.end, Outgoing::Finishing) && self.waiting.is_empty();
+        let is_due = matches!(self.state, SendState::Finishing) && self.waiting.is_empty();
         if is_due {
-            self.end = Outgoing::Over(StreamError::Finished);
+            self.state = SendState::Closed(StreamError::Finished);
         }
         is_due
     }
@@ -305,23 +307,23 @@ impl Outbound {
         self.waiting.len() <= self.unsent_len_max() / 2 && std::mem::take(&mut self.is_blocked)
     }
 
-    pub(super) const fn has_turn(&self) -> bool {
+    pub(super) const fn has_output(&self) -> bool {
         let has_bytes = !self.waiting.is_empty() && self.credit > 0;
-        has_bytes || (matches!(self.end, Outgoing::Finishing) && self.waiting.is_empty())
+        has_bytes || (matches!(self.state, SendState::Finishing) && self.waiting.is_empty())
     }
 
     /// Returns whether no bytes wait for the transport.
     pub(super) const fn is_flushed(&self) -> bool {
-        self.carried_len == 0
+        self.native_len == 0
     }
 
     /// Returns whether bytes may be written.
     pub(super) const fn is_open(&self) -> bool {
-        matches!(self.end, Outgoing::Open)
+        matches!(self.state, SendState::Open)
     }
 
-    pub(super) const fn is_over(&self) -> bool {
-        matches!(self.end, Outgoing::Over(_))
+    pub(super) const fn is_closed(&self) -> bool {
+        matches!(self.state, SendState::Closed(_))
     }
 
     /// The application chooses the length of a piece. A long one must not exhaust the budget of
@@ -335,53 +337,55 @@ impl Outbound {
         self.waiting_share.allowed(UNSENT_LEN_MAX, BUDGET_LEN)
     }
 
-    fn room(&mut self) -> Result<usize, StreamError> {
-        match self.end {
-            Outgoing::Open => {
-                let room = self.unsent_len_max().saturating_sub(self.waiting.len());
-                self.is_blocked = room == 0;
-                Ok(room)
+    fn capacity(&mut self) -> Result<usize, StreamError> {
+        match self.state {
+            SendState::Open => {
+                let capacity = self.unsent_len_max().saturating_sub(self.waiting.len());
+                self.is_blocked = capacity == 0;
+                Ok(capacity)
             }
-            Outgoing::Finishing => Err(StreamError::Finished),
-            Outgoing::Over(error) => Err(error),
+            SendState::Finishing => Err(StreamError::Finished),
+            SendState::Closed(error) => Err(error),
         }
     }
 }
 
-impl Inbound {
+impl RecvHalf {
     /// Adds bytes that have arrived. Returns whether a reader waits for them.
-    pub(super) fn push(&mut self, bytes: Bytes) -> Result<bool, Violation> {
+    pub(super) fn push(&mut self, bytes: Bytes) -> Result<bool, ProtocolViolationError> {
         if self.end.is_some() {
-            return Err(Violation::Unexpected("Data behind the end of a stream"));
+            return Err(ProtocolViolationError::Unexpected(
+                "Data behind the end of a stream",
+            ));
         }
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         self.left = self
             .left
             .checked_sub(len)
-            .ok_or(Violation::Credit("stream"))?;
+            .ok_or(ProtocolViolationError::Credit("stream"))?;
         if self.is_stopped {
             return Ok(false);
         }
-        self.arrived.push(bytes);
+        self.received.push(bytes);
         Ok(std::mem::take(&mut self.is_awaited))
     }
 
     /// Returns the next bytes, or the end or error after the last one.
-    pub(super) fn take(&mut self, ended: Option<Code>) -> Result<Read, StreamError> {
+    pub(super) fn read(&mut self, ended: Option<RefusalCode>) -> Result<ReadOutcome, StreamError> {
         if self.is_stopped {
             return Err(StreamError::Finished);
         }
-        if let Some(bytes) = self.arrived.pop(usize::MAX) {
+        if let Some(bytes) = self.received.pop(usize::MAX) {
             self.read += u32::try_from(bytes.len()).expect("at most a window");
-            return Ok(Read::Bytes(bytes));
+            return Ok(ReadOutcome::Bytes(bytes));
         }
         match (self.end, ended) {
-            (Some(Incoming::Finished), _) => Ok(Read::End),
-            (Some(Incoming::Reset(code)), _) => Err(StreamError::Reset(code)),
+            (Some(RecvEnd::Finished), _) => Ok(ReadOutcome::End),
+            (Some(RecvEnd::Reset(code)), _) => Err(StreamError::Reset(code)),
             (None, Some(code)) => Err(StreamError::Closed(code)),
             (None, None) => {
                 self.is_awaited = true;
-                Ok(Read::Nothing)
+                Ok(ReadOutcome::Blocked)
             }
         }
     }
@@ -389,7 +393,7 @@ impl Inbound {
     /// Stops reading. Returns whether the peer must be told.
     pub(super) fn stop(&mut self) -> bool {
         let was_stopped = std::mem::replace(&mut self.is_stopped, true);
-        self.arrived.clear();
+        self.received.clear();
         !was_stopped && self.end.is_none()
     }
 
@@ -400,7 +404,7 @@ impl Inbound {
     /// Returns the credit for the bytes that were read. This credit also brings the window nearer
     /// to `wanted`, by at most the same number of bytes. Therefore the window can double after all
     /// its bytes were read.
-    pub(super) fn give_back(&mut self, wanted: u32) -> Option<u32> {
+    pub(super) fn return_credit(&mut self, wanted: u32) -> Option<u32> {
         if self.end.is_some() || self.is_stopped {
             return None;
         }
@@ -424,7 +428,7 @@ impl Inbound {
     }
 
     /// Returns whether no more bytes come, and none wait to be read.
-    pub(super) const fn is_over(&self) -> bool {
-        self.end.is_some() && self.arrived.is_empty()
+    pub(super) const fn is_closed(&self) -> bool {
+        self.end.is_some() && self.received.is_empty()
     }
 }

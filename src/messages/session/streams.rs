@@ -1,4 +1,4 @@
-//! [`Streams`]: all byte streams of one connection, from both ends.
+//! [`StreamTable`]: all byte streams of one connection, from both ends.
 //!
 //! ```text
 //! opener                                 acceptor
@@ -16,65 +16,65 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::agenda::{Agenda, Timer, Turn};
-use super::budget::Resource;
-use super::event::{Event, StreamId};
-use super::gauge::Gauge;
+use super::agenda::{PendingWork, SendSlot, SessionTimer};
+use super::budget::BudgetResource;
+use super::event::{SessionEvent, StreamId};
+use super::gauge::ByteGauge;
 use super::options::SessionOptions;
-use super::outgoing::Outgoing;
-use super::stream::{Incoming, Opening, Outbound, Read, Stream, Taken};
-use crate::error::{Delivery, MessageError, StreamError, Violation};
-use crate::wire::{Failure, Frame, Settings, WINDOW_LEN_MAX};
-use phalanx_gossip::wire::refusal::Code;
+use super::outgoing::SendBuffer;
+use super::stream::{ReadOutcome, RecvEnd, SendHalf, StreamOpenState, StreamState, WriteOutcome};
+use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError, StreamError};
+use crate::wire::{RemoteFailure, SessionFrame, SessionSettings, WINDOW_LEN_MAX};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 #[derive(Debug)]
-pub(super) struct Streams {
-    streams: BTreeMap<u64, Stream>,
+pub(super) struct StreamTable {
+    streams: BTreeMap<u64, StreamState>,
     waiting: BTreeSet<u64>,
     windows: VecDeque<u64>,
-    next: u64,
+    next_id: u64,
     /// The last stream that the peer has opened.
-    last: u64,
+    last_peer_id: u64,
     /// The number of streams that this end may still open.
-    places: u32,
+    slots: u32,
     /// The number of streams that the peer may still open.
-    places_left: u32,
+    peer_slots: u32,
     /// The window of a stream that is not accepted yet. The peer knows it from the settings.
     announced_window: u32,
-    budget: Option<Gauge>,
+    budget: Option<ByteGauge>,
     window: u32,
     window_max: u32,
     peer_window: u32,
-    ended: Option<Code>,
+    close_code: Option<RefusalCode>,
 }
 
-impl Streams {
+impl StreamTable {
     pub(super) fn new(
         first: u64,
-        ours: &Settings,
+        ours: &SessionSettings,
         options: &SessionOptions,
-        budget: Option<Gauge>,
+        budget: Option<ByteGauge>,
     ) -> Self {
         Self {
             streams: BTreeMap::new(),
             waiting: BTreeSet::new(),
             windows: VecDeque::new(),
-            next: first,
-            last: 0,
-            places: 0,
-            places_left: ours.streams_max,
+            next_id: first,
+            last_peer_id: 0,
+            slots: 0,
+            peer_slots: ours.streams_max,
             announced_window: ours.stream_window,
             budget,
             window: options.settings().stream_window,
             window_max: options.stream_window.min(WINDOW_LEN_MAX),
             peer_window: 0,
-            ended: None,
+            close_code: None,
         }
     }
 
-    pub(super) fn settle(&mut self, peer: &Settings) {
-        self.places = peer.streams_max;
+    pub(super) fn apply_settings(&mut self, peer: &SessionSettings) {
+        self.slots = peer.streams_max;
         self.peer_window = peer.stream_window;
     }
 
@@ -82,32 +82,32 @@ impl Streams {
         &mut self,
         subject: Bytes,
         deadline: Timestamp,
-        agenda: &mut Agenda,
+        work: &mut PendingWork,
     ) -> StreamId {
-        let id = self.next;
-        self.next += 2;
-        agenda.timers.insert((deadline, Timer::Opening(id)));
-        let opening = Opening::Waiting { subject, deadline };
-        let stream = Stream::new(opening, self.announced_window, self.budget.as_ref());
+        let id = self.next_id;
+        self.next_id += 2;
+        work.timers.insert((deadline, SessionTimer::StreamOpen(id)));
+        let opening = StreamOpenState::Waiting { subject, deadline };
+        let stream = StreamState::new(opening, self.announced_window, self.budget.as_ref());
         self.streams.insert(id, stream);
         self.waiting.insert(id);
         StreamId(id)
     }
 
     /// Opens the waiting streams for which the peer has places.
-    pub(super) fn begin_waiting(&mut self, agenda: &mut Agenda) {
-        while self.places > 0
+    pub(super) fn start_waiting(&mut self, work: &mut PendingWork) {
+        while self.slots > 0
             && let Some(id) = self.waiting.pop_first()
         {
             let Some(stream) = self.streams.get_mut(&id) else {
                 continue;
             };
-            let Opening::Waiting { subject, deadline } = &mut stream.opening else {
+            let StreamOpenState::Waiting { subject, deadline } = &mut stream.opening else {
                 continue;
             };
-            self.places -= 1;
-            agenda.tell(id, Frame::Open(std::mem::take(subject)));
-            stream.opening = Opening::Asked {
+            self.slots -= 1;
+            work.send_control(id, SessionFrame::Open(std::mem::take(subject)));
+            stream.opening = StreamOpenState::Requested {
                 deadline: *deadline,
             };
             stream.outbound.credit = self.peer_window;
@@ -115,139 +115,143 @@ impl Streams {
     }
 
     pub(super) fn handle_credit(&mut self, more: u32) {
-        self.places = self.places.saturating_add(more);
+        self.slots = self.slots.saturating_add(more);
     }
 
     pub(super) fn handle_open(
         &mut self,
         id: u64,
         subject: &Bytes,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
-        if id <= self.last {
-            return Err(Violation::Unexpected("Open"));
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id <= self.last_peer_id {
+            return Err(ProtocolViolationError::Unexpected("Open"));
         }
-        self.places_left = self
-            .places_left
+        self.peer_slots = self
+            .peer_slots
             .checked_sub(1)
-            .ok_or(Violation::TooMany("streams"))?;
-        self.last = id;
-        let mut stream = Stream::new(
-            Opening::Offered,
+            .ok_or(ProtocolViolationError::TooMany("streams"))?;
+        self.last_peer_id = id;
+        let mut stream = StreamState::new(
+            StreamOpenState::Incoming,
             self.announced_window,
             self.budget.as_ref(),
         );
         stream.outbound.credit = self.peer_window;
         stream.pending_subject = Some(String::from_utf8_lossy(subject).into_owned());
-        if let Some(account) = &agenda.account {
-            stream.permit = account.acquire(Resource::Streams, id, 1);
+        if let Some(account) = &work.account {
+            stream.permit = account.acquire(BudgetResource::Streams, id, 1);
         }
         let is_granted = stream.permit.is_granted();
         self.streams.insert(id, stream);
         if is_granted {
-            self.handle_granted(id, agenda);
+            self.handle_granted(id, work);
         }
         Ok(())
     }
 
     /// Offers a stream of the peer, because the budget has granted it.
-    pub(super) fn handle_granted(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
         if let Some(stream) = self.streams.get_mut(&id)
             && let Some(subject) = stream.pending_subject.take()
         {
             stream.permit.confirm();
             let id = StreamId(id);
-            agenda
-                .events
-                .push_back(Event::StreamOffered { id, subject });
+            work.events
+                .push_back(SessionEvent::IncomingStream { id, subject });
         }
     }
 
-    pub(super) fn handle_opened(&mut self, id: u64, agenda: &mut Agenda) -> Result<(), Violation> {
-        self.answered(id, "Opened", Ok(()), agenda)
+    pub(super) fn handle_opened(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        self.handle_open_result(id, "Opened", Ok(()), work)
     }
 
     pub(super) fn handle_rejected(
         &mut self,
         id: u64,
-        failure: Failure,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
-        let delivery = Delivery::Unknown;
+        failure: RemoteFailure,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        let delivery = DeliveryStatus::Unknown;
         let error = MessageError::from_failure(failure);
         let result = Err(error.unwrap_or(MessageError::TimedOut { delivery }));
-        self.answered(id, "Rejected", result, agenda)
+        self.handle_open_result(id, "Rejected", result, work)
     }
 
     /// Handles the peer's answer to a stream that this end opened. This end may have dropped the
     /// stream in the meantime.
-    fn answered(
+    fn handle_open_result(
         &mut self,
         id: u64,
         frame: &'static str,
         result: Result<(), MessageError>,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         let stream = self.streams.get_mut(&id);
-        let stream = stream.ok_or(Violation::Unexpected(frame))?;
-        let Opening::Asked { deadline } = stream.opening else {
-            return Err(Violation::Unexpected(frame));
+        let stream = stream.ok_or(ProtocolViolationError::Unexpected(frame))?;
+        let StreamOpenState::Requested { deadline } = stream.opening else {
+            return Err(ProtocolViolationError::Unexpected(frame));
         };
-        agenda.timers.remove(&(deadline, Timer::Opening(id)));
-        stream.opening = Opening::Open;
-        let is_wanted = stream.has_handle;
+        work.timers
+            .remove(&(deadline, SessionTimer::StreamOpen(id)));
+        stream.opening = StreamOpenState::Open;
+        let has_handle = stream.has_handle;
         if result.is_err() {
             self.streams.remove(&id);
         } else {
-            stream.begin(id, self.window, agenda);
+            stream.init_windows(id, self.window, work);
         }
-        if !is_wanted {
-            self.drop_handle(id, agenda);
+        if !has_handle {
+            self.drop_handle(id, work);
         }
-        if is_wanted {
+        if has_handle {
             let id = StreamId(id);
-            agenda
-                .events
-                .push_back(Event::StreamAnswered { id, result });
+            work.events
+                .push_back(SessionEvent::StreamOpenCompleted { id, result });
         }
         Ok(())
     }
 
-    pub(super) fn accept(&mut self, id: u64, agenda: &mut Agenda) -> bool {
+    pub(super) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else {
             return false;
         };
-        if !matches!(stream.opening, Opening::Offered) {
+        if !matches!(stream.opening, StreamOpenState::Incoming) {
             return false;
         }
-        stream.opening = Opening::Open;
-        agenda.tell(id, Frame::Opened);
-        stream.begin(id, self.window, agenda);
+        stream.opening = StreamOpenState::Open;
+        work.send_control(id, SessionFrame::Opened);
+        stream.init_windows(id, self.window, work);
         true
     }
 
-    pub(super) fn reject(&mut self, id: u64, failure: Failure, agenda: &mut Agenda) {
-        let is_offered = |stream: &Stream| matches!(stream.opening, Opening::Offered);
-        if self.streams.get(&id).is_some_and(is_offered) {
+    pub(super) fn reject(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+        let is_incoming =
+            |stream: &StreamState| matches!(stream.opening, StreamOpenState::Incoming);
+        if self.streams.get(&id).is_some_and(is_incoming) {
             self.streams.remove(&id);
-            agenda.tell(id, Frame::Rejected(failure));
-            agenda.credit.streams += 1;
+            work.send_control(id, SessionFrame::Rejected(failure));
+            work.credit.streams += 1;
         }
     }
 
     /// Drops a stream that was not accepted in time.
-    pub(super) fn time_out(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
         let Some(stream) = self.streams.get(&id) else {
             return;
         };
         let delivery = match stream.opening {
-            Opening::Waiting { .. } => Delivery::NotSent,
-            _ => Delivery::Unknown,
+            StreamOpenState::Waiting { .. } => DeliveryStatus::NotSent,
+            _ => DeliveryStatus::Unknown,
         };
-        let is_wanted = stream.has_handle;
-        self.drop_handle(id, agenda);
-        if is_wanted {
-            agenda.events.push_back(Event::StreamAnswered {
+        let has_handle = stream.has_handle;
+        self.drop_handle(id, work);
+        if has_handle {
+            work.events.push_back(SessionEvent::StreamOpenCompleted {
                 id: StreamId(id),
                 result: Err(MessageError::TimedOut { delivery }),
             });
@@ -258,101 +262,110 @@ impl Streams {
         &mut self,
         id: u64,
         bytes: Bytes,
-        agenda: &mut Agenda,
-    ) -> Result<Taken, StreamError> {
-        self.write_with(id, agenda, |outbound| outbound.put(bytes))
+        work: &mut PendingWork,
+    ) -> Result<WriteOutcome, StreamError> {
+        self.write_with(id, work, |outbound| outbound.write(bytes))
     }
 
     pub(super) fn write_slice(
         &mut self,
         id: u64,
         bytes: &[u8],
-        agenda: &mut Agenda,
+        work: &mut PendingWork,
     ) -> Result<usize, StreamError> {
-        self.write_with(id, agenda, |outbound| outbound.put_slice(bytes))
+        self.write_with(id, work, |outbound| outbound.write_slice(bytes))
     }
 
     fn write_with<T>(
         &mut self,
         id: u64,
-        agenda: &mut Agenda,
-        put: impl FnOnce(&mut Outbound) -> Result<T, StreamError>,
+        work: &mut PendingWork,
+        write: impl FnOnce(&mut SendHalf) -> Result<T, StreamError>,
     ) -> Result<T, StreamError> {
-        let gone = self.gone();
-        let stream = self.streams.get_mut(&id).ok_or(gone)?;
-        let taken = put(&mut stream.outbound)?;
-        Self::queue(id, stream, agenda);
-        Ok(taken)
+        let closed = self.closed_error();
+        let stream = self.streams.get_mut(&id).ok_or(closed)?;
+        let outcome = write(&mut stream.outbound)?;
+        Self::queue(id, stream, work);
+        Ok(outcome)
     }
 
-    pub(super) fn finish(&mut self, id: u64, agenda: &mut Agenda) -> Result<(), StreamError> {
-        let gone = self.gone();
-        let stream = self.streams.get_mut(&id).ok_or(gone)?;
+    pub(super) fn finish(&mut self, id: u64, work: &mut PendingWork) -> Result<(), StreamError> {
+        let closed = self.closed_error();
+        let stream = self.streams.get_mut(&id).ok_or(closed)?;
         stream.outbound.finish()?;
-        Self::queue(id, stream, agenda);
-        self.forget_if_over(id, agenda);
+        Self::queue(id, stream, work);
+        self.remove_if_closed(id, work);
         Ok(())
     }
 
-    pub(super) fn reset(&mut self, id: u64, code: u32, agenda: &mut Agenda) {
+    pub(super) fn reset(&mut self, id: u64, code: u32, work: &mut PendingWork) {
         if let Some(stream) = self.streams.get_mut(&id)
-            && stream.outbound.give_up(StreamError::Finished)
+            && stream.outbound.abort(StreamError::Finished)
         {
-            if stream.is_told() {
-                agenda.tell_on_stream(id, Frame::Reset(code));
+            if stream.is_known_to_peer() {
+                work.send_on_stream(id, SessionFrame::Reset(code));
             }
-            self.forget_if_over(id, agenda);
+            self.remove_if_closed(id, work);
         }
     }
 
-    pub(super) fn read(&mut self, id: u64, agenda: &mut Agenda) -> Result<Read, StreamError> {
-        let ended = self.ended;
+    pub(super) fn read(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<ReadOutcome, StreamError> {
+        let ended = self.close_code;
         let Some(stream) = self.streams.get_mut(&id) else {
-            return Err(self.gone());
+            return Err(self.closed_error());
         };
-        let read = stream.inbound.take(ended)?;
+        let read = stream.inbound.read(ended)?;
         if stream.inbound.is_window_due() && !stream.is_window_queued {
             stream.is_window_queued = true;
             self.windows.push_back(id);
         }
-        self.forget_if_over(id, agenda);
+        self.remove_if_closed(id, work);
         Ok(read)
     }
 
-    pub(super) fn stop(&mut self, id: u64, code: u32, agenda: &mut Agenda) {
+    pub(super) fn stop(&mut self, id: u64, code: u32, work: &mut PendingWork) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.inbound.stop()
         {
-            if stream.is_told() {
-                agenda.tell_on_stream(id, Frame::Stop(code));
+            if stream.is_known_to_peer() {
+                work.send_on_stream(id, SessionFrame::Stop(code));
             }
-            self.forget_if_over(id, agenda);
+            self.remove_if_closed(id, work);
         }
     }
 
     /// Drops a stream, because the application has dropped both halves.
-    pub(super) fn drop_handle(&mut self, id: u64, agenda: &mut Agenda) {
+    pub(super) fn drop_handle(&mut self, id: u64, work: &mut PendingWork) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
         stream.has_handle = false;
-        if let Opening::Waiting { deadline, .. } | Opening::Asked { deadline } = stream.opening {
-            agenda.timers.remove(&(deadline, Timer::Opening(id)));
+        if let StreamOpenState::Waiting { deadline, .. } | StreamOpenState::Requested { deadline } =
+            stream.opening
+        {
+            work.timers
+                .remove(&(deadline, SessionTimer::StreamOpen(id)));
         }
-        if self.ended.is_some() || matches!(stream.opening, Opening::Waiting { .. }) {
+        if self.close_code.is_some() || matches!(stream.opening, StreamOpenState::Waiting { .. }) {
             self.waiting.remove(&id);
             self.streams.remove(&id);
             return;
         }
-        if agenda.carried.is_some() && matches!(stream.opening, Opening::Asked { .. }) {
+        if work.native_frames.is_some()
+            && matches!(stream.opening, StreamOpenState::Requested { .. })
+        {
             // The transport carries no bytes of it before the peer has answered.
             return;
         }
         if stream.outbound.is_open() {
-            self.reset(id, 0, agenda);
+            self.reset(id, 0, work);
         }
-        self.stop(id, 0, agenda);
-        self.forget_if_over(id, agenda);
+        self.stop(id, 0, work);
+        self.remove_if_closed(id, work);
     }
 
     /// Handles a frame of an open stream. Frames of a stream that has ended here may still be on
@@ -360,77 +373,80 @@ impl Streams {
     pub(super) fn handle_frame(
         &mut self,
         id: u64,
-        frame: Frame,
-        agenda: &mut Agenda,
-    ) -> Result<(), Violation> {
+        frame: SessionFrame,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
         let Some(stream) = self.streams.get_mut(&id) else {
-            let is_past = id <= self.last || (id % 2 == self.next % 2 && id < self.next);
+            let is_past =
+                id <= self.last_peer_id || (id % 2 == self.next_id % 2 && id < self.next_id);
             return if is_past {
                 Ok(())
             } else {
-                Err(Violation::Unexpected("a frame of an unknown stream"))
+                Err(ProtocolViolationError::Unexpected(
+                    "a frame of an unknown stream",
+                ))
             };
         };
         match frame {
-            Frame::Data(bytes) => {
+            SessionFrame::Data(bytes) => {
                 stream.permit.record_data();
                 if stream.inbound.push(bytes)? {
-                    agenda.events.push_back(Event::Readable(StreamId(id)));
+                    work.events.push_back(SessionEvent::Readable(StreamId(id)));
                 }
             }
-            Frame::Fin => stream.end_inbound(id, Incoming::Finished, agenda)?,
-            Frame::Reset(code) => stream.end_inbound(id, Incoming::Reset(code), agenda)?,
-            Frame::Stop(code) => {
-                if stream.outbound.give_up(StreamError::Stopped(code)) {
-                    agenda.tell_on_stream(id, Frame::Reset(0));
+            SessionFrame::Fin => stream.end_inbound(id, RecvEnd::Finished, work)?,
+            SessionFrame::Reset(code) => stream.end_inbound(id, RecvEnd::Reset(code), work)?,
+            SessionFrame::Stop(code) => {
+                if stream.outbound.abort(StreamError::Stopped(code)) {
+                    work.send_on_stream(id, SessionFrame::Reset(0));
                 }
-                agenda.events.push_back(Event::Writable(StreamId(id)));
+                work.events.push_back(SessionEvent::Writable(StreamId(id)));
             }
-            Frame::Window(more) => {
+            SessionFrame::Window(more) => {
                 let credit = stream.outbound.credit.checked_add(more);
                 stream.outbound.credit = credit
                     .filter(|credit| *credit <= WINDOW_LEN_MAX)
-                    .ok_or(Violation::Credit("stream"))?;
-                Self::queue(id, stream, agenda);
+                    .ok_or(ProtocolViolationError::Credit("stream"))?;
+                Self::queue(id, stream, work);
             }
-            _ => return Err(Violation::Unexpected("a frame")),
+            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
         }
-        self.forget_if_over(id, agenda);
+        self.remove_if_closed(id, work);
         Ok(())
     }
 
     /// Records that the transport has taken bytes of a stream that it carries.
-    pub(super) fn handle_taken(&mut self, id: u64, len: u32, agenda: &mut Agenda) {
+    pub(super) fn handle_flushed(&mut self, id: u64, len: u32, work: &mut PendingWork) {
         if let Some(stream) = self.streams.get_mut(&id) {
-            stream.outbound.handle_taken(len);
-            Self::queue(id, stream, agenda);
-            self.forget_if_over(id, agenda);
+            stream.outbound.handle_flushed(len);
+            Self::queue(id, stream, work);
+            self.remove_if_closed(id, work);
         }
     }
 
     /// Sends one segment, and the end of the stream after the last one.
-    pub(super) fn take_turn(
+    pub(super) fn send_segment(
         &mut self,
         id: u64,
-        out: &mut Outgoing,
+        out: &mut SendBuffer,
         len_max: usize,
-        agenda: &mut Agenda,
+        work: &mut PendingWork,
     ) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
         stream.is_queued = false;
         if let Some(bytes) = stream.outbound.next_segment(len_max) {
-            out.push_frame(id, &Frame::Data(bytes));
+            out.push_frame(id, &SessionFrame::Data(bytes));
         }
         if stream.outbound.take_fin() {
-            out.push_frame(id, &Frame::Fin);
+            out.push_frame(id, &SessionFrame::Fin);
         }
         if stream.outbound.take_writable() {
-            agenda.events.push_back(Event::Writable(StreamId(id)));
+            work.events.push_back(SessionEvent::Writable(StreamId(id)));
         }
-        Self::queue(id, stream, agenda);
-        self.forget_if_over(id, agenda);
+        Self::queue(id, stream, work);
+        self.remove_if_closed(id, work);
     }
 
     /// Returns whether credit for a stream may be due.
@@ -450,7 +466,7 @@ impl Streams {
         while let Some(id) = self.windows.pop_front() {
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.is_window_queued = false;
-                if let Some(more) = stream.inbound.give_back(window) {
+                if let Some(more) = stream.inbound.return_credit(window) {
                     return Some((id, more));
                 }
             }
@@ -458,13 +474,14 @@ impl Streams {
         None
     }
 
-    pub(super) fn refuse_waiting(&mut self, code: Code, agenda: &mut Agenda) {
+    pub(super) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
         for id in std::mem::take(&mut self.waiting) {
-            let is_waiting = |stream: &Stream| matches!(stream.opening, Opening::Waiting { .. });
+            let is_waiting =
+                |stream: &StreamState| matches!(stream.opening, StreamOpenState::Waiting { .. });
             if self.streams.get(&id).is_some_and(is_waiting) {
-                self.drop_handle(id, agenda);
-                let delivery = Delivery::NotSent;
-                agenda.events.push_back(Event::StreamAnswered {
+                self.drop_handle(id, work);
+                let delivery = DeliveryStatus::NotSent;
+                work.events.push_back(SessionEvent::StreamOpenCompleted {
                     id: StreamId(id),
                     result: Err(MessageError::Closed { code, delivery }),
                 });
@@ -474,30 +491,30 @@ impl Streams {
 
     /// Ends all streams, because the connection has ended. Bytes that have arrived can still be
     /// read.
-    pub(super) fn end(&mut self, code: Code, agenda: &mut Agenda) {
-        self.ended = Some(code);
+    pub(super) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        self.close_code = Some(code);
         self.waiting.clear();
         self.windows.clear();
         self.streams.retain(|id, stream| {
             let id = StreamId(*id);
             let delivery = match stream.opening {
-                Opening::Waiting { .. } => Delivery::NotSent,
-                _ => Delivery::Unknown,
+                StreamOpenState::Waiting { .. } => DeliveryStatus::NotSent,
+                _ => DeliveryStatus::Unknown,
             };
-            stream.outbound.give_up(StreamError::Closed(code));
+            stream.outbound.abort(StreamError::Closed(code));
             match stream.opening {
-                Opening::Waiting { .. } | Opening::Asked { .. } => {
+                StreamOpenState::Waiting { .. } | StreamOpenState::Requested { .. } => {
                     if stream.has_handle {
-                        agenda.events.push_back(Event::StreamAnswered {
+                        work.events.push_back(SessionEvent::StreamOpenCompleted {
                             id,
                             result: Err(MessageError::Closed { code, delivery }),
                         });
                     }
                     false
                 }
-                Opening::Offered | Opening::Open => {
-                    agenda.events.push_back(Event::Readable(id));
-                    agenda.events.push_back(Event::Writable(id));
+                StreamOpenState::Incoming | StreamOpenState::Open => {
+                    work.events.push_back(SessionEvent::Readable(id));
+                    work.events.push_back(SessionEvent::Writable(id));
                     stream.has_handle && stream.pending_subject.is_none()
                 }
             }
@@ -505,8 +522,8 @@ impl Streams {
     }
 
     /// Adds to the number of streams that the peer may open.
-    pub(super) fn give_back_places(&mut self, more: u32) {
-        self.places_left += more;
+    pub(super) fn return_slots(&mut self, more: u32) {
+        self.peer_slots += more;
     }
 
     pub(super) fn len(&self) -> usize {
@@ -518,56 +535,57 @@ impl Streams {
     }
 
     /// Returns whether no stream will send or receive anything more.
-    pub(super) fn are_over(&self) -> bool {
-        let is_over = |stream: &Stream| stream.outbound.is_over() && stream.inbound.has_ended();
-        self.streams.values().all(is_over)
+    pub(super) fn all_finished(&self) -> bool {
+        let is_closed =
+            |stream: &StreamState| stream.outbound.is_closed() && stream.inbound.has_ended();
+        self.streams.values().all(is_closed)
     }
 
     /// Returns the memory that streams use.
     #[cfg(test)]
-    pub(super) fn held(&self) -> usize {
-        let bytes: usize = self.streams.values().map(Stream::held).sum();
+    pub(super) fn memory_len(&self) -> usize {
+        let bytes: usize = self.streams.values().map(StreamState::memory_len).sum();
         bytes + self.windows.len() * 8
     }
 
-    fn gone(&self) -> StreamError {
-        self.ended
+    fn closed_error(&self) -> StreamError {
+        self.close_code
             .map_or(StreamError::Finished, StreamError::Closed)
     }
 
     /// Lets a stream send its waiting bytes. They are sent at its next turn, or at once if the
     /// transport carries the stream.
-    fn queue(id: u64, stream: &mut Stream, agenda: &mut Agenda) {
-        if let Some(carried) = &mut agenda.carried {
-            while let Some(bytes) = stream.outbound.next_carried() {
-                carried.push_back((id, Frame::Data(bytes)));
+    fn queue(id: u64, stream: &mut StreamState, work: &mut PendingWork) {
+        if let Some(native) = &mut work.native_frames {
+            while let Some(bytes) = stream.outbound.next_native_segment() {
+                native.push_back((id, SessionFrame::Data(bytes)));
             }
             if stream.outbound.take_fin() {
-                carried.push_back((id, Frame::Fin));
+                native.push_back((id, SessionFrame::Fin));
             }
             if stream.outbound.take_writable() {
-                agenda.events.push_back(Event::Writable(StreamId(id)));
+                work.events.push_back(SessionEvent::Writable(StreamId(id)));
             }
-        } else if !stream.is_queued && stream.outbound.has_turn() {
+        } else if !stream.is_queued && stream.outbound.has_output() {
             stream.is_queued = true;
-            agenda.turns.push_back(Turn::Stream(id));
+            work.send_slots.push_back(SendSlot::Stream(id));
         }
     }
 
     /// Removes a stream that has ended in both directions and was dropped by the application.
-    fn forget_if_over(&mut self, id: u64, agenda: &mut Agenda) {
-        let is_over = |stream: &Stream| {
-            let is_settled = matches!(stream.opening, Opening::Open);
-            is_settled
+    fn remove_if_closed(&mut self, id: u64, work: &mut PendingWork) {
+        let is_closed = |stream: &StreamState| {
+            let is_open = matches!(stream.opening, StreamOpenState::Open);
+            is_open
                 && !stream.has_handle
-                && stream.outbound.is_over()
+                && stream.outbound.is_closed()
                 && stream.outbound.is_flushed()
-                && stream.inbound.is_over()
+                && stream.inbound.is_closed()
         };
-        if self.streams.get(&id).is_some_and(is_over) {
+        if self.streams.get(&id).is_some_and(is_closed) {
             self.streams.remove(&id);
-            if id % 2 != self.next % 2 {
-                agenda.credit.streams += 1;
+            if id % 2 != self.next_id % 2 {
+                work.credit.streams += 1;
             }
         }
     }

@@ -1,16 +1,17 @@
-//! [`Frame`]: the kinds of frames, and the bytes after their header.
+//! [`SessionFrame`]: the kinds of frames, and the bytes after their header.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    FAILURE_LEN_MAX, HEADER_LEN, Header, Malformed, SEGMENT_LEN_MAX, SUBJECT_LEN_MAX, Settings,
+    FAILURE_LEN_MAX, HEADER_LEN, SEGMENT_LEN_MAX, SUBJECT_LEN_MAX, SessionFrameHeader,
+    SessionSettings, WireError,
 };
-use phalanx_gossip::wire::codec::start_of;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::codec::truncate_str;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The encoding of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Encoding {
+pub enum PayloadEncoding {
     /// No encoding.
     #[default]
     Plain,
@@ -30,7 +31,7 @@ pub struct RequestHead {
     /// The remaining time of the caller, in milliseconds.
     pub remaining_ms: u32,
     /// The encoding of the payload.
-    pub encoding: Encoding,
+    pub encoding: PayloadEncoding,
     /// The payload's length after decoding, in bytes.
     pub len: u32,
     /// The payload's length as it is sent, in bytes.
@@ -41,7 +42,7 @@ pub struct RequestHead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHead {
     /// The encoding of the payload.
-    pub encoding: Encoding,
+    pub encoding: PayloadEncoding,
     /// The payload's length after decoding, in bytes.
     pub len: u32,
     /// The payload's length as it is sent, in bytes.
@@ -51,7 +52,7 @@ pub struct ResponseHead {
 /// The reason of the other end why a call has no reply, or why a stream was not opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Failure {
+pub enum RemoteFailure {
     /// The caller gave up first. No handler will see the call, or its reply is dropped.
     Cancelled,
     /// The handler failed.
@@ -59,7 +60,7 @@ pub enum Failure {
     /// There is no handler for the subject.
     NoHandler,
     /// The node refuses it for this reason.
-    Refused(Code),
+    Refused(RefusalCode),
     /// The reply is longer than its receiver accepts.
     ReplyTooLarge {
         /// Its length, in bytes.
@@ -73,17 +74,17 @@ pub enum Failure {
 
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Frame {
+pub enum SessionFrame {
     /// The limits of the sender. This is its first frame, and comes only once.
-    Settings(Settings),
+    Settings(SessionSettings),
     /// Asks the receiver to answer with the same number.
     Ping(u64),
     /// Answers a `Ping`.
     Pong(u64),
     /// The sender begins nothing more on this connection. Open calls and streams go on.
-    Drain,
+    Shutdown,
     /// The sender closes the connection. Nothing follows.
-    Farewell(Code),
+    GoAway(RefusalCode),
     /// The places and bytes that the receiver of this frame may use again.
     Credit {
         /// Bytes of requests.
@@ -106,7 +107,7 @@ pub enum Frame {
     /// A handler has taken the call, and no reply was wanted.
     Accepted,
     /// There will be no reply.
-    Failed(Failure),
+    Failed(RemoteFailure),
     /// Asks for the rest of a request or reply that was announced with its first byte.
     Continue,
     /// Opens a stream for this subject.
@@ -114,7 +115,7 @@ pub enum Frame {
     /// A handler has accepted the stream.
     Opened,
     /// The stream was refused.
-    Rejected(Failure),
+    Rejected(RemoteFailure),
     /// The next bytes of the stream, at least one.
     Data(Bytes),
     /// Ends the stream in this direction.
@@ -128,14 +129,14 @@ pub enum Frame {
     Window(u32),
 }
 
-impl Frame {
+impl SessionFrame {
     /// Appends the frame without its bytes of a message or stream. The caller sends these after it.
     pub fn encode_head(&self, id: u64, out: &mut BytesMut) {
         let start = out.len();
         out.put_bytes(0, HEADER_LEN);
         self.encode_fields(out);
         let len = out.len() - start - HEADER_LEN + self.data().map_or(0, Bytes::len);
-        let header = Header {
+        let header = SessionFrameHeader {
             kind: self.kind(),
             len,
             id,
@@ -163,8 +164,8 @@ impl Frame {
             Self::Settings(_) => 0x01,
             Self::Ping(_) => 0x02,
             Self::Pong(_) => 0x03,
-            Self::Drain => 0x04,
-            Self::Farewell(_) => 0x05,
+            Self::Shutdown => 0x04,
+            Self::GoAway(_) => 0x05,
             Self::Credit { .. } => 0x06,
             Self::Request(..) => 0x10,
             Self::RequestMore(_) => 0x11,
@@ -189,15 +190,15 @@ impl Frame {
     ///
     /// # Errors
     ///
-    /// [`Malformed`]. The connection cannot go on.
-    pub fn decode(kind: u8, mut payload: Bytes) -> Result<Self, Malformed> {
+    /// [`WireError`]. The connection cannot go on.
+    pub fn decode(kind: u8, mut payload: Bytes) -> Result<Self, WireError> {
         let bytes = &mut payload;
         let frame = match kind {
-            0x01 => return Settings::decode(bytes).map(Self::Settings),
+            0x01 => return SessionSettings::decode(bytes).map(Self::Settings),
             0x02 => Self::Ping(take_u64(bytes)?),
             0x03 => Self::Pong(take_u64(bytes)?),
-            0x04 => Self::Drain,
-            0x05 => Self::Farewell(take_code(bytes)?),
+            0x04 => Self::Shutdown,
+            0x05 => Self::GoAway(take_code(bytes)?),
             0x06 => Self::Credit {
                 requests: take_u32(bytes)?,
                 replies: take_u32(bytes)?,
@@ -209,54 +210,54 @@ impl Frame {
             0x13 => return Self::response(payload),
             0x14 => return Ok(Self::ResponseMore(segment(payload)?)),
             0x15 => Self::Accepted,
-            0x16 => return Failure::decode(payload).map(Self::Failed),
+            0x16 => return RemoteFailure::decode(payload).map(Self::Failed),
             0x17 => Self::Continue,
             0x20 => return subject(payload).map(Self::Open),
             0x21 => Self::Opened,
-            0x22 => return Failure::decode(payload).map(Self::Rejected),
+            0x22 => return RemoteFailure::decode(payload).map(Self::Rejected),
             0x23 => return Ok(Self::Data(segment(payload)?)),
             0x24 => Self::Fin,
             0x25 => Self::Reset(take_u32(bytes)?),
             0x26 => Self::Stop(take_u32(bytes)?),
             0x27 => Self::Window(take_u32(bytes)?),
-            _ => return Err(Malformed::Kind(kind)),
+            _ => return Err(WireError::Kind(kind)),
         };
         if payload.is_empty() {
             Ok(frame)
         } else {
-            Err(SHAPE)
+            Err(MALFORMED)
         }
     }
 
-    fn request(mut payload: Bytes) -> Result<Self, Malformed> {
+    fn request(mut payload: Bytes) -> Result<Self, WireError> {
         let bytes = &mut payload;
         let flags = take_u8(bytes)?;
         let remaining_ms = take_u32(bytes)?;
         let (len, wire_len) = (take_u32(bytes)?, take_u32(bytes)?);
         let subject_len = usize::from(take_u8(bytes)?);
         if bytes.len() < subject_len {
-            return Err(SHAPE);
+            return Err(MALFORMED);
         }
         let head = RequestHead {
             subject: subject(bytes.split_to(subject_len))?,
             wants_reply: flags & WANTS_REPLY != 0,
             remaining_ms,
-            encoding: Encoding::from_number(flags & !WANTS_REPLY)?,
+            encoding: PayloadEncoding::from_number(flags & !WANTS_REPLY)?,
             len,
             wire_len,
         };
-        first_segment(head.encoding, len, wire_len, payload.len())?;
+        check_first_segment(head.encoding, len, wire_len, payload.len())?;
         Ok(Self::Request(head, payload))
     }
 
-    fn response(mut payload: Bytes) -> Result<Self, Malformed> {
+    fn response(mut payload: Bytes) -> Result<Self, WireError> {
         let bytes = &mut payload;
         let head = ResponseHead {
-            encoding: Encoding::from_number(take_u8(bytes)?)?,
+            encoding: PayloadEncoding::from_number(take_u8(bytes)?)?,
             len: take_u32(bytes)?,
             wire_len: take_u32(bytes)?,
         };
-        first_segment(head.encoding, head.len, head.wire_len, payload.len())?;
+        check_first_segment(head.encoding, head.len, head.wire_len, payload.len())?;
         Ok(Self::Response(head, payload))
     }
 
@@ -264,7 +265,7 @@ impl Frame {
         match self {
             Self::Settings(settings) => out.put_slice(&settings.encode()),
             Self::Ping(number) | Self::Pong(number) => out.put_u64(*number),
-            Self::Farewell(code) => out.put_u16(code.number()),
+            Self::GoAway(code) => out.put_u16(code.number()),
             Self::Credit {
                 requests,
                 replies,
@@ -279,7 +280,7 @@ impl Frame {
             Self::Failed(failure) | Self::Rejected(failure) => failure.encode(out),
             Self::Open(subject) => out.put_slice(subject),
             Self::Reset(number) | Self::Stop(number) | Self::Window(number) => out.put_u32(*number),
-            Self::Drain
+            Self::Shutdown
             | Self::RequestMore(_)
             | Self::Cancel
             | Self::ResponseMore(_)
@@ -312,7 +313,7 @@ impl ResponseHead {
     }
 }
 
-impl Encoding {
+impl PayloadEncoding {
     const fn number(self) -> u8 {
         match self {
             Self::Plain => 0,
@@ -321,23 +322,23 @@ impl Encoding {
         }
     }
 
-    const fn from_number(number: u8) -> Result<Self, Malformed> {
+    const fn from_number(number: u8) -> Result<Self, WireError> {
         match number {
             0 => Ok(Self::Plain),
             1 => Ok(Self::Gzip),
             2 => Ok(Self::Snappy),
-            _ => Err(SHAPE),
+            _ => Err(MALFORMED),
         }
     }
 }
 
-impl Failure {
+impl RemoteFailure {
     fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::NoHandler => out.put_u8(1),
             Self::HandlerFailed(text) => {
                 out.put_u8(2);
-                out.put_slice(start_of(text, FAILURE_LEN_MAX).as_bytes());
+                out.put_slice(truncate_str(text, FAILURE_LEN_MAX).as_bytes());
             }
             Self::TimedOut => out.put_u8(3),
             Self::ReplyTooLarge { len, max } => {
@@ -353,13 +354,13 @@ impl Failure {
         }
     }
 
-    fn decode(mut bytes: Bytes) -> Result<Self, Malformed> {
+    fn decode(mut bytes: Bytes) -> Result<Self, WireError> {
         let bytes = &mut bytes;
         let failure = match take_u8(bytes)? {
             1 => Self::NoHandler,
             2 if bytes.len() <= FAILURE_LEN_MAX => {
                 let text = std::mem::take(bytes);
-                Self::HandlerFailed(str::from_utf8(&text).map_err(|_| SHAPE)?.to_owned())
+                Self::HandlerFailed(str::from_utf8(&text).map_err(|_| MALFORMED)?.to_owned())
             }
             3 => Self::TimedOut,
             4 => Self::ReplyTooLarge {
@@ -368,65 +369,69 @@ impl Failure {
             },
             5 => Self::Cancelled,
             6 => Self::Refused(take_code(bytes)?),
-            _ => return Err(SHAPE),
+            _ => return Err(MALFORMED),
         };
-        bytes.is_empty().then_some(failure).ok_or(SHAPE)
+        bytes.is_empty().then_some(failure).ok_or(MALFORMED)
     }
 }
 
 const WANTS_REPLY: u8 = 0x80;
-const SHAPE: Malformed = Malformed::Frame("frame");
+const MALFORMED: WireError = WireError::Frame("frame");
 
-fn subject(bytes: Bytes) -> Result<Bytes, Malformed> {
+fn subject(bytes: Bytes) -> Result<Bytes, WireError> {
     let is_subject = (1..=SUBJECT_LEN_MAX).contains(&bytes.len()) && str::from_utf8(&bytes).is_ok();
     is_subject
         .then_some(bytes)
-        .ok_or(Malformed::Frame("subject"))
+        .ok_or(WireError::Frame("subject"))
 }
 
 /// Checks the bytes of a segment. It must not be empty, so that a sender of many segments makes
 /// progress.
-fn segment(bytes: Bytes) -> Result<Bytes, Malformed> {
+fn segment(bytes: Bytes) -> Result<Bytes, WireError> {
     let is_segment = (1..=SEGMENT_LEN_MAX).contains(&bytes.len());
     is_segment
         .then_some(bytes)
-        .ok_or(Malformed::Frame("segment"))
+        .ok_or(WireError::Frame("segment"))
 }
 
-fn first_segment(
-    encoding: Encoding,
+fn check_first_segment(
+    encoding: PayloadEncoding,
     len: u32,
     wire_len: u32,
-    here: usize,
-) -> Result<(), Malformed> {
-    let is_plain = encoding == Encoding::Plain;
+    segment_len: usize,
+) -> Result<(), WireError> {
+    let is_plain = encoding == PayloadEncoding::Plain;
     let lengths = if is_plain {
         len == wire_len
     } else {
         // A payload that compression does not make shorter is sent without it.
         wire_len < len
     };
-    let gets_on = here > 0 || wire_len == 0;
-    if lengths && gets_on && here <= SEGMENT_LEN_MAX && here as u64 <= u64::from(wire_len) {
+    let makes_progress = segment_len > 0 || wire_len == 0;
+    if lengths
+        && makes_progress
+        && segment_len <= SEGMENT_LEN_MAX
+        && segment_len as u64 <= u64::from(wire_len)
+    {
         Ok(())
     } else {
-        Err(Malformed::Frame("message"))
+        Err(WireError::Frame("message"))
     }
 }
 
-fn take_u8(bytes: &mut Bytes) -> Result<u8, Malformed> {
-    bytes.try_get_u8().map_err(|_| SHAPE)
+fn take_u8(bytes: &mut Bytes) -> Result<u8, WireError> {
+    bytes.try_get_u8().map_err(|_| MALFORMED)
 }
 
-fn take_u32(bytes: &mut Bytes) -> Result<u32, Malformed> {
-    bytes.try_get_u32().map_err(|_| SHAPE)
+fn take_u32(bytes: &mut Bytes) -> Result<u32, WireError> {
+    bytes.try_get_u32().map_err(|_| MALFORMED)
 }
 
-fn take_u64(bytes: &mut Bytes) -> Result<u64, Malformed> {
-    bytes.try_get_u64().map_err(|_| SHAPE)
+fn take_u64(bytes: &mut Bytes) -> Result<u64, WireError> {
+    bytes.try_get_u64().map_err(|_| MALFORMED)
 }
 
-fn take_code(bytes: &mut Bytes) -> Result<Code, Malformed> {
-    let number = bytes.try_get_u16().map_err(|_| SHAPE)?;
-    Ok(Code::from_number(number))
+fn take_code(bytes: &mut Bytes) -> Result<RefusalCode, WireError> {
+    let number = bytes.try_get_u16().map_err(|_| MALFORMED)?;
+    Ok(RefusalCode::from_number(number))
 }

@@ -19,9 +19,9 @@
 mod frame;
 mod settings;
 
-pub use frame::{Encoding, Failure, Frame, RequestHead, ResponseHead};
+pub use frame::{PayloadEncoding, RemoteFailure, RequestHead, ResponseHead, SessionFrame};
 pub use settings::{
-    COMPRESSION_GZIP, COMPRESSION_SNAPPY, MESSAGES_VERSION, Settings, WINDOW_LEN_MAX,
+    COMPRESSION_GZIP, COMPRESSION_SNAPPY, MESSAGES_VERSION, SessionSettings, WINDOW_LEN_MAX,
 };
 
 /// The length of a frame's header, in bytes.
@@ -41,7 +41,7 @@ pub const FAILURE_LEN_MAX: usize = 1024;
 /// The reason why bytes are not a frame. This is the sender's mistake, so the connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Malformed {
+pub enum WireError {
     /// The payload does not have the shape of its kind.
     #[error("malformed {0}")]
     Frame(&'static str),
@@ -55,7 +55,7 @@ pub enum Malformed {
 
 /// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct SessionFrameHeader {
     /// The kind of frame. It may be unknown, which shows when it is decoded.
     pub kind: u8,
     /// The length of its payload, at most [`PAYLOAD_LEN_MAX`].
@@ -64,20 +64,20 @@ pub struct Header {
     pub id: u64,
 }
 
-impl Header {
+impl SessionFrameHeader {
     /// Reads a header from the start of `bytes`. Returns `None` if it is not complete yet.
     ///
     /// # Errors
     ///
-    /// [`Malformed::TooLong`], before memory is allocated for the payload.
-    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, Malformed> {
+    /// [`WireError::TooLong`], before memory is allocated for the payload.
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, WireError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_LEN>() else {
             return Ok(None);
         };
         let [kind, a, b, c, id @ ..] = *bytes;
         let len = u32::from_be_bytes([0, a, b, c]) as usize;
         if len > PAYLOAD_LEN_MAX {
-            return Err(Malformed::TooLong(len));
+            return Err(WireError::TooLong(len));
         }
         Ok(Some(Self {
             kind,

@@ -1,23 +1,23 @@
-//! [`Settings`]: the limits of an end, which are its first frame.
+//! [`SessionSettings`]: the limits of an end, which are its first frame.
 //!
 //! The payload is a list of fields. Each is `number u8, length u8 (1 to 8), value (big endian)`. A
 //! field with an unknown number is skipped, so that a later version can add fields. Each known
 //! field must be there exactly once. Only `eager_len` may be missing.
 
-use super::Malformed;
+use super::WireError;
 
 /// The version of the frames on connections of messages.
 pub const MESSAGES_VERSION: u16 = 1;
-/// The bit of gzip in [`Settings::compressions`].
+/// The bit of gzip in [`SessionSettings::compressions`].
 pub const COMPRESSION_GZIP: u8 = 1;
-/// The bit of snappy in [`Settings::compressions`].
+/// The bit of snappy in [`SessionSettings::compressions`].
 pub const COMPRESSION_SNAPPY: u8 = 2;
 /// The largest window, in bytes: 1 GiB.
 pub const WINDOW_LEN_MAX: u32 = 1 << 30;
 
 /// The limits of one end, which the other end must respect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct SessionSettings {
     /// [`MESSAGES_VERSION`] of the sender.
     pub version: u16,
     /// The longest message, request or reply, in bytes after decompression.
@@ -40,7 +40,7 @@ pub struct Settings {
     pub eager_len: u32,
 }
 
-impl Settings {
+impl SessionSettings {
     /// Returns the encoded settings.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -60,9 +60,9 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// [`Malformed`] if a field is missing, repeated, or not valid.
-    pub fn decode(mut bytes: &[u8]) -> Result<Self, Malformed> {
-        const BAD: Malformed = Malformed::Frame("settings");
+    /// [`WireError`] if a field is missing, repeated, or not valid.
+    pub fn decode(mut bytes: &[u8]) -> Result<Self, WireError> {
+        const BAD: WireError = WireError::Frame("settings");
         let mut values = [None; FIELDS];
         while let [number, len, rest @ ..] = bytes {
             let (value, rest) = rest.split_at_checked(usize::from(*len)).ok_or(BAD)?;
@@ -73,7 +73,7 @@ impl Settings {
             else {
                 continue;
             };
-            if slot.replace(number_of(value).ok_or(BAD)?).is_some() {
+            if slot.replace(read_number(value).ok_or(BAD)?).is_some() {
                 return Err(BAD);
             }
         }
@@ -92,13 +92,13 @@ impl Settings {
             compressions: (value(7)? & 0xff) as u8,
             eager_len: values[8].unwrap_or(u32::MAX),
         };
-        settings.is_sound().then_some(settings).ok_or(BAD)
+        settings.is_valid().then_some(settings).ok_or(BAD)
     }
 
     /// Returns whether an end with these settings can never get stuck. For that, no message may be
     /// longer than the part of a window that is always given back.
     #[must_use]
-    pub fn is_sound(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let least = u64::from(self.message_len_max) * 2;
         let windows = [self.requests_window, self.replies_window];
         self.version >= 1
@@ -129,7 +129,7 @@ const FIELDS: usize = 9;
 
 /// Reads a number of up to eight bytes. Larger numbers than 32 bits can have are cut, because so
 /// much is never used.
-fn number_of(bytes: &[u8]) -> Option<u32> {
+fn read_number(bytes: &[u8]) -> Option<u32> {
     if bytes.is_empty() || bytes.len() > 8 {
         return None;
     }

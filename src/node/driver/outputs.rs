@@ -4,88 +4,89 @@
 use tracing::Instrument;
 
 use super::Driver;
-use super::links::Dial;
-use crate::error::{Ended, lacks_authority};
+use super::links::PendingDial;
+use crate::error::{StopReason, unknown_issuer_detail};
 use crate::work;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{Event, Membership, Output};
 
 impl Driver {
     /// Carries out one output of the state machine.
-    pub(super) fn act(&mut self, core: &Membership, output: Output) {
+    pub(super) fn handle_output(&mut self, core: &Membership, output: Output) {
         match output {
             Output::CheckPort { check, addr } => {
-                let (how, report) = (self.dialling.clone(), self.report.clone());
-                self.tasks.spawn(work::check_port(check, addr, how, report));
+                let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
+                self.tasks
+                    .spawn(work::check_port(check, addr, config, results));
             }
             Output::Close(id) => {
-                self.forget(id);
-                self.end_messages(core, id);
+                self.remove_link(id);
+                self.close_message_connection(core, id);
                 if let Some(dial) = self.dials.remove(&id) {
                     dial.task.abort();
                 }
             }
-            Output::ConnectFailed { link, code } => self.dial_for_messages_failed(link, code),
-            Output::Event(event) => self.tell(event),
+            Output::ConnectFailed { link, code } => self.message_dial_failed(link, code),
+            Output::Event(event) => self.publish_event(event),
             Output::HandOver {
                 link,
                 peer,
                 side,
                 first,
             } => self.hand_over(core, link, peer, side, first),
-            Output::Examined(said) => {
-                if let Some(answer) = self.examining.take() {
+            Output::ConnectivityChecked(reports) => {
+                if let Some(reply) = self.connectivity_reply.take() {
                     // The caller may have stopped waiting.
-                    let _ = answer.send(Ok(said));
+                    let _ = reply.send(Ok(reports));
                 }
             }
-            Output::JudgeChain { id, judged } => {
-                let trust = self.shared.trust().expect("only a TLS node judges");
-                let report = self.report.clone();
-                self.tasks.spawn(work::judge_chain(
-                    self.surroundings(),
-                    trust,
-                    id,
-                    judged,
-                    report,
-                ));
+            Output::VerifyChain { id, chain } => {
+                let tls = self.shared.tls().expect("only a TLS node judges");
+                let results = self.result_sender.clone();
+                self.tasks
+                    .spawn(work::verify_chain(self.runtime(), tls, id, chain, results));
             }
-            Output::Open { link, addr, over } => {
+            Output::Open {
+                link,
+                addr,
+                transport,
+            } => {
                 let advertised = core.local().record().addr;
-                self.log.dialling(self.clock.now(), addr, advertised);
-                let target = (addr, self.names_of(addr));
-                let (how, report) = (self.dialling.clone(), self.report.clone());
-                let spans = self.spans_of_dial(core, link, addr);
-                let task = work::dial(link, target, over, how, report);
+                self.log
+                    .warn_if_loopback_advertised(self.clock.now(), addr, advertised);
+                let target = (addr, self.host_names(addr));
+                let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
+                let spans = self.dial_spans(core, link, addr);
+                let task = work::dial(link, target, transport, config, results);
                 let task = self.tasks.spawn(task.instrument(spans.innermost().clone()));
-                self.dials.insert(link, Dial { addr, task, spans });
+                self.dials.insert(link, PendingDial { addr, task, spans });
             }
-            Output::Rehearsed(join) => {
+            Output::DryRunFinished(join) => {
                 let refusal = self.log.refusal(join.correlation);
-                if let Some(rehearsals) = &mut self.rehearsals {
-                    rehearsals.conclude(self.clock.wall(), join, refusal);
+                if let Some(dry_run) = &mut self.dry_run {
+                    dry_run.finish(self.clock.wall(), join, refusal);
                 }
             }
             Output::Resolve(contact) => {
                 self.tasks.spawn(work::resolve(
-                    self.surroundings(),
+                    self.runtime(),
                     contact,
-                    self.report.clone(),
+                    self.result_sender.clone(),
                 ));
             }
             Output::Send(id, frame) => self.send(id, &frame),
-            Output::SignIntroduction(fields) => {
+            Output::SignIdentity(claims) => {
                 let signer = self
                     .shared
-                    .succession()
+                    .rotation()
                     .as_mut()
-                    .map(|held| held.signer(&fields));
-                let trust = signer.expect("only a TLS node signs");
+                    .map(|rotation| rotation.signer(&claims));
+                let tls = signer.expect("only a TLS node signs");
                 self.tasks.spawn(work::sign(
-                    self.surroundings(),
-                    trust,
-                    fields,
-                    self.report.clone(),
+                    self.runtime(),
+                    tls,
+                    claims,
+                    self.result_sender.clone(),
                 ));
             }
             Output::Transmit { to, payload } => {
@@ -93,38 +94,36 @@ impl Driver {
                     udp.send(to, &payload);
                 }
             }
-            Output::VerifyIntroduction { id, introduction } => {
-                let trust = self.shared.trust().expect("only a TLS node verifies");
-                let report = self.report.clone();
-                self.tasks.spawn(work::verify(
-                    self.surroundings(),
-                    trust,
-                    id,
-                    introduction,
-                    report,
-                ));
+            Output::VerifyIdentity {
+                id,
+                signed_identity: identity,
+            } => {
+                let tls = self.shared.tls().expect("only a TLS node verifies");
+                let results = self.result_sender.clone();
+                self.tasks
+                    .spawn(work::verify(self.runtime(), tls, id, identity, results));
             }
-            Output::Unheard(event) => {
-                self.note_authority(&event);
-                self.log.unheard(&event);
+            Output::SuppressedEvent(event) => {
+                self.record_unknown_issuer(&event);
+                self.log.suppressed_event(&event);
             }
             Output::Wait(_) => unreachable!("the drain ends there"),
         }
     }
 
-    fn tell(&mut self, event: Event) {
+    fn publish_event(&mut self, event: Event) {
         let now = self.clock.now();
-        self.note_authority(&event);
+        self.record_unknown_issuer(&event);
         if !self.log.event(now, &event) {
             return;
         }
         match event {
             Event::JoinRefused {
                 addr, code, cause, ..
-            } => self.company.refused(addr, code.to_mend(cause)),
+            } => self.isolation.record_refusal(addr, code.root_cause(cause)),
             Event::Ready => self.shared.set_ready(),
             Event::LeaveFinished { acknowledged } => {
-                self.ended = Some(Ended::Left { acknowledged })
+                self.stop_reason = Some(StopReason::Left { acknowledged })
             }
             Event::Stopped {
                 code,
@@ -132,11 +131,11 @@ impl Driver {
                 correlation,
             } => {
                 let refusal = self.log.refusal(correlation);
-                self.ended = Some(Ended::Refused {
+                self.stop_reason = Some(StopReason::Refused {
                     code,
                     addr,
                     by_us: refusal.by_us,
-                    detail: refusal.fault,
+                    detail: refusal.detail,
                     correlation,
                 });
             }
@@ -146,15 +145,16 @@ impl Driver {
     }
 
     /// Records the CA that the other node lacks if it refuses this one.
-    fn note_authority(&mut self, event: &Event) {
+    fn record_unknown_issuer(&mut self, event: &Event) {
         if let Event::Refused {
-            code: Code::UnknownIssuer,
+            code: RefusalCode::UnknownIssuer,
             by_us: false,
             ..
         } = event
-            && let Some(trust) = self.shared.trust()
+            && let Some(tls) = self.shared.tls()
         {
-            self.log.note_fault(lacks_authority(&trust.authority()));
+            self.log
+                .set_pending_error(unknown_issuer_detail(&tls.required_ca()));
         }
     }
 }

@@ -6,54 +6,54 @@ use std::net::SocketAddr;
 use tokio::sync::mpsc;
 
 use super::Driver;
-use crate::log::Refusal;
-use crate::rehearsal::{Attempt, Failure, OwnCertificate, Told, diagnose};
+use crate::log::LoggedRefusal;
+use crate::rehearsal::{DryRunAttempt, DryRunFailure, OwnCertificate, SkewEvidence, diagnose};
 use crate::transport::LinkError;
-use crate::transport::door::Secured;
+use crate::transport::door::SecuredStream;
 use phalanx_gossip::member::ContactPoint;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::JoinOutcome;
-use phalanx_protocol::membership::RehearsedJoin;
-use phalanx_time::{Chain, Timestamp};
+use phalanx_protocol::membership::DryRunOutcome;
+use phalanx_time::{ErrorChain, Timestamp};
 
 /// The rehearsals that are not complete.
-pub(super) struct Rehearsals {
+pub(super) struct DryRunTracker {
     certificate: Option<OwnCertificate>,
     /// The results of the dials. Each has the failure that is reported if the join gets no further.
-    dialled: BTreeMap<SocketAddr, (Attempt, Failure)>,
-    results: mpsc::UnboundedSender<Attempt>,
+    dialed: BTreeMap<SocketAddr, (DryRunAttempt, DryRunFailure)>,
+    results: mpsc::UnboundedSender<DryRunAttempt>,
 }
 
 impl Driver {
     /// Runs a node that rehearses joins at these addresses. Returns the receiver of the results.
     /// `names` has the contact points that resolve to the addresses.
-    pub(crate) fn rehearse_joins(
+    pub(crate) fn dry_run_joins(
         mut self,
         names: BTreeMap<ContactPoint, Vec<SocketAddr>>,
         addrs: Vec<SocketAddr>,
-    ) -> mpsc::UnboundedReceiver<Attempt> {
+    ) -> mpsc::UnboundedReceiver<DryRunAttempt> {
         let (sender, results) = mpsc::unbounded_channel();
-        self.names = names;
-        self.rehearsals = Some(Rehearsals {
-            certificate: self.shared.trust().as_ref().map(OwnCertificate::from),
-            dialled: BTreeMap::new(),
+        self.resolved = names;
+        self.dry_run = Some(DryRunTracker {
+            certificate: self.shared.tls().as_ref().map(OwnCertificate::from),
+            dialed: BTreeMap::new(),
             results: sender,
         });
-        tokio::spawn(self.run(|core, now| core.rehearse(now, addrs)));
+        tokio::spawn(self.run(|core, now| core.dry_run(now, addrs)));
         results
     }
 }
 
-impl Rehearsals {
+impl DryRunTracker {
     /// Records the result of a dial.
-    pub(super) fn note_dial(
+    pub(super) fn record_dial(
         &mut self,
         now: Timestamp,
         addr: SocketAddr,
-        result: &Result<Secured, LinkError>,
+        result: &Result<SecuredStream, LinkError>,
     ) {
-        let mut attempt = Attempt::new(Some(addr));
-        let mut failure = Failure::new();
+        let mut attempt = DryRunAttempt::new(Some(addr));
+        let mut failure = DryRunFailure::new();
         match result {
             Ok(secured) => {
                 attempt.session = secured.session;
@@ -61,44 +61,44 @@ impl Rehearsals {
                 failure.step = "prove";
             }
             Err(error) => {
-                if error.code != Code::Unreachable {
+                if error.code != RefusalCode::Unreachable {
                     failure.step = "secure";
                 }
-                failure.by_us = !error.is_peers_word();
+                failure.by_us = !error.is_peer_alert();
                 let source = error.source.as_ref();
-                failure.detail = source.map(|source| Chain(source).to_string());
-                attempt.skew = error
-                    .certificate_error()
-                    .and_then(|wrong| self.diagnose(now, Told::Theirs(wrong)));
+                failure.detail = source.map(|source| ErrorChain(source).to_string());
+                attempt.skew = error.certificate_error().and_then(|cert_error| {
+                    self.diagnose(now, SkewEvidence::PeerCertificate(cert_error))
+                });
             }
         }
-        self.dialled.insert(addr, (attempt, failure));
+        self.dialed.insert(addr, (attempt, failure));
     }
 
     /// Reports the result of a rehearsal. `refusal` has the facts that the log knows about the
     /// connection.
-    pub(super) fn conclude(&mut self, now: Timestamp, join: RehearsedJoin, refusal: Refusal) {
-        let dialled = self.dialled.remove(&join.addr);
+    pub(super) fn finish(&mut self, now: Timestamp, join: DryRunOutcome, refusal: LoggedRefusal) {
+        let dialed = self.dialed.remove(&join.addr);
         let (mut attempt, mut failure) =
-            dialled.unwrap_or_else(|| (Attempt::new(Some(join.addr)), Failure::new()));
+            dialed.unwrap_or_else(|| (DryRunAttempt::new(Some(join.addr)), DryRunFailure::new()));
         let is_lost = matches!(join.outcome, JoinOutcome::Unreachable { .. });
         if failure.step == "prove" && !is_lost {
             failure.by_us = refusal.by_us;
-            failure.detail = refusal.fault;
+            failure.detail = refusal.detail;
         }
         if let Some(peer) = join.peer {
             failure.step = "judge";
             attempt.member = Some(peer.id);
-            attempt.lineage = peer.lineage;
+            attempt.origin = peer.origin;
         }
         let (refused, clock) = match join.outcome {
-            JoinOutcome::Rehearsed {
+            JoinOutcome::DryRun {
                 clock,
                 refused,
                 dialed_back,
             } => {
                 let refused = refused.map(|(code, cause)| (code, cause, dialed_back));
-                (refused, Some(Told::Clock(clock)))
+                (refused, Some(SkewEvidence::PeerClock(clock)))
             }
             JoinOutcome::Refused {
                 code,
@@ -117,28 +117,35 @@ impl Rehearsals {
                 unreachable!("no rehearsal ends in this way")
             }
         };
-        let mut told = clock;
+        let mut evidence = clock;
         if let Some((code, cause, dialed_back)) = refused {
-            if matches!(code, Code::AddressMismatch | Code::DialBackFailed) {
+            if matches!(
+                code,
+                RefusalCode::AddressMismatch | RefusalCode::DialBackFailed
+            ) {
                 failure.step = "dial back";
             }
             if !failure.by_us {
-                told = told.or(Some(Told::Refusal(code)));
+                evidence = evidence.or(Some(SkewEvidence::Refusal(code)));
             }
-            attempt.failure = Some(Failure {
+            attempt.failure = Some(DryRunFailure {
                 code,
                 cause,
                 dialed_back,
                 ..failure
             });
         }
-        let skew = told.and_then(|told| self.diagnose(now, told));
+        let skew = evidence.and_then(|evidence| self.diagnose(now, evidence));
         attempt.skew = attempt.skew.or(skew);
         // There is no receiver if the doctor was interrupted.
         let _ = self.results.send(attempt);
     }
 
-    fn diagnose(&self, now: Timestamp, told: Told<'_>) -> Option<crate::rehearsal::Skew> {
-        diagnose(now, self.certificate.as_ref(), told)
+    fn diagnose(
+        &self,
+        now: Timestamp,
+        evidence: SkewEvidence<'_>,
+    ) -> Option<crate::rehearsal::ClockSkew> {
+        diagnose(now, self.certificate.as_ref(), evidence)
     }
 }

@@ -1,4 +1,4 @@
-//! [`Spans`]: the common fields of all log lines about one connection, and of those about one join.
+//! [`ConnectionSpans`]: the common fields of all log lines about one connection, and of those about one join.
 //!
 //! The fields of a connection are `link`, `peer`, `role`, `purpose`, `member` and `correlation`.
 //! `role` is `dialer` or `listener`, for this node. `member` is the id that the other end claims.
@@ -11,19 +11,19 @@ use std::net::SocketAddr;
 use tracing::Span;
 use tracing::field::{Empty, display};
 
-use phalanx_gossip::wire::hello::{Hello, Purpose};
-use phalanx_protocol::admission::{LinkFacts, LinkId};
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
+use phalanx_protocol::admission::{LinkId, LinkInfo};
 
 /// The spans of one connection, from the dial on.
 #[derive(Debug)]
-pub(super) struct Spans {
+pub(super) struct ConnectionSpans {
     is_dialed: bool,
     connection: Span,
     join: Option<Span>,
-    said: LinkFacts,
+    recorded: LinkInfo,
 }
 
-impl Spans {
+impl ConnectionSpans {
     /// Creates the span of a connection whose other end is still unknown. The span of a dial-back
     /// is within the span of its join.
     pub(super) fn new(link: LinkId, peer: SocketAddr, join: Option<&Span>) -> Self {
@@ -43,41 +43,41 @@ impl Spans {
             is_dialed,
             connection,
             join: None,
-            said: LinkFacts::default(),
+            recorded: LinkInfo::default(),
         }
     }
 
     /// Records facts that were unknown before.
-    pub(super) fn learn(&mut self, facts: LinkFacts) {
-        let said = &mut self.said;
-        if let (None, Some(purpose)) = (said.purpose, facts.purpose) {
-            said.purpose = facts.purpose;
+    pub(super) fn record(&mut self, info: LinkInfo) {
+        let recorded = &mut self.recorded;
+        if let (None, Some(purpose)) = (recorded.purpose, info.purpose) {
+            recorded.purpose = info.purpose;
             self.connection.record("purpose", purpose.as_str());
-            if purpose == Purpose::Join {
+            if purpose == LinkPurpose::Join {
                 let role = if self.is_dialed { "joiner" } else { "contact" };
                 self.join = Some(tracing::info_span!(parent: &self.connection, "join", role));
             }
         }
-        if let (None, Some(id)) = (said.correlation, facts.correlation) {
-            said.correlation = facts.correlation;
+        if let (None, Some(id)) = (recorded.correlation, info.correlation) {
+            recorded.correlation = info.correlation;
             self.connection.record("correlation", display(id));
         }
-        if let (None, Some(id)) = (&said.member, facts.member) {
+        if let (None, Some(id)) = (&recorded.member, info.member) {
             self.connection.record("member", display(&id));
-            said.member = Some(id);
+            recorded.member = Some(id);
         }
     }
 
     /// Records the facts in the other end's hello, before the core handles the hello.
-    pub(super) fn heed(&mut self, hello: &[u8]) {
+    pub(super) fn record_hello(&mut self, hello: &[u8]) {
         let Ok(hello) = Hello::decode(hello) else {
             return;
         };
-        self.learn(LinkFacts {
+        self.record(LinkInfo {
             correlation: (!self.is_dialed).then(|| hello.correlation()),
             purpose: Some(hello.purpose),
             member: Some(hello.id),
-            first: None,
+            join_link: None,
         });
     }
 

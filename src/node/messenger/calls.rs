@@ -7,25 +7,25 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::Messaging;
-use super::pool::Pool;
-use crate::transport::messages::Channel;
+use super::MessagingState;
+use super::pool::ChannelPool;
+use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 use phalanx_time::Timestamp;
 
 /// The number of members that are dialled at a time for one request to many. A thousand handshakes
 /// at once would delay the answers to probes.
-const DIALLED_MAX: usize = 64;
+const CONCURRENT_DIALS_MAX: usize = 64;
 
-impl Messaging {
-    pub(super) fn attempts<'a>(&'a self, to: &'a MemberId, timeout: Duration) -> Attempts<'a> {
-        let began = self.pool.now();
-        Attempts {
+impl MessagingState {
+    pub(super) fn attempts<'a>(&'a self, to: &'a MemberId, timeout: Duration) -> CallAttempts<'a> {
+        let started = self.pool.now();
+        CallAttempts {
             pool: &self.pool,
             to,
-            began,
-            deadline: began + timeout,
+            started,
+            deadline: started + timeout,
             dials: None,
             retries: 0,
         }
@@ -35,23 +35,23 @@ impl Messaging {
     /// is used. Counts the result, unless the caller gives up.
     pub(super) async fn call(
         &self,
-        mut attempts: Attempts<'_>,
+        mut attempts: CallAttempts<'_>,
         subject: &str,
         payload: Bytes,
         wants_reply: bool,
     ) -> Result<Bytes, MessageError> {
         let outcome = loop {
-            let (channel, left) = match attempts.next().await {
+            let (channel, remaining) = match attempts.next().await {
                 Ok(next) => next,
                 Err(error) => break Err(error),
             };
-            let reply = channel.call(subject, payload.clone(), left, wants_reply);
-            if let Some(outcome) = attempts.judge(reply.await) {
+            let reply = channel.call(subject, payload.clone(), remaining, wants_reply);
+            if let Some(outcome) = attempts.final_result(reply.await) {
                 break outcome;
             }
         };
-        let took = self.pool.now().saturating_since(attempts.began);
-        self.tally.note(took, &outcome);
+        let elapsed = self.pool.now().saturating_since(attempts.started);
+        self.recorder.record(elapsed, &outcome);
         outcome
     }
 
@@ -63,39 +63,39 @@ impl Messaging {
         subject: &str,
         payload: Bytes,
     ) -> Vec<(MemberId, Result<Bytes, MessageError>)> {
-        let dials = Arc::new(Semaphore::new(DIALLED_MAX));
+        let dials = Arc::new(Semaphore::new(CONCURRENT_DIALS_MAX));
         let subject: Arc<str> = subject.into();
         let mut calls = JoinSet::new();
-        for (place, member) in to.into_iter().enumerate() {
+        for (index, member) in to.into_iter().enumerate() {
             let (messaging, dials) = (Arc::clone(self), Arc::clone(&dials));
             let (subject, payload) = (Arc::clone(&subject), payload.clone());
             calls.spawn(async move {
                 let mut attempts = messaging.attempts(&member, messaging.options.request_timeout);
                 attempts.dials = Some(&dials);
                 let reply = messaging.call(attempts, &subject, payload, true).await;
-                (place, (member, reply))
+                (index, (member, reply))
             });
         }
         let mut replies = calls.join_all().await;
-        replies.sort_unstable_by_key(|(place, _)| *place);
+        replies.sort_unstable_by_key(|(index, _)| *index);
         replies.into_iter().map(|(_, reply)| reply).collect()
     }
 }
 
 /// Attempts to call one member, or to open one stream to it.
-pub(super) struct Attempts<'a> {
-    pool: &'a Pool,
+pub(super) struct CallAttempts<'a> {
+    pool: &'a ChannelPool,
     to: &'a MemberId,
-    began: Timestamp,
+    started: Timestamp,
     deadline: Timestamp,
     /// Limits how many members are dialled at a time.
     dials: Option<&'a Semaphore>,
     retries: u32,
 }
 
-impl Attempts<'_> {
+impl CallAttempts<'_> {
     /// Returns a channel for the next attempt, and the time for it.
-    pub(super) async fn next(&self) -> Result<(Channel, Duration), MessageError> {
+    pub(super) async fn next(&self) -> Result<(MessageChannel, Duration), MessageError> {
         let channel = self
             .pool
             .channel(self.to, self.deadline, self.dials)
@@ -104,13 +104,17 @@ impl Attempts<'_> {
     }
 
     /// Returns the result, or `None` if another attempt should follow.
-    pub(super) fn judge<T>(
+    pub(super) fn final_result<T>(
         &mut self,
-        done: Result<T, MessageError>,
+        result: Result<T, MessageError>,
     ) -> Option<Result<T, MessageError>> {
-        match done {
-            Ok(done) => Some(Ok(done)),
-            Err(error) => self.pool.judge(error, &mut self.retries).err().map(Err),
+        match result {
+            Ok(result) => Some(Ok(result)),
+            Err(error) => self
+                .pool
+                .check_retry(error, &mut self.retries)
+                .err()
+                .map(Err),
         }
     }
 }

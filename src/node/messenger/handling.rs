@@ -1,4 +1,4 @@
-//! [`Subject`]: one handler, its present work, and the messages that wait for it.
+//! [`HandlerQueue`]: one handler, its present work, and the messages that wait for it.
 //!
 //! * A handler works on a limited number of messages at a time. Further ones wait, and count
 //!   against their senders' credit. Therefore a slow handler slows its senders down, and no message
@@ -20,207 +20,215 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::request::{HandlerError, Request, Sender};
-use crate::transport::messages::{Failure, IncomingCall, Responder};
+use super::request::{HandlerError, Request, VerifiedSender};
+use crate::transport::messages::{IncomingCall, RemoteFailure, Responder};
 
 /// The number of waiting messages at which messages without a caller are removed.
-const TIDY_MIN: usize = 64;
+const PRUNE_LEN_MIN: usize = 64;
 
 /// A handler of messages.
-pub(super) type Handler = dyn Fn(Request) -> Answering + Send + Sync;
+pub(super) type Handler = dyn Fn(Request) -> HandlerFuture + Send + Sync;
 /// One message being handled.
-pub(super) type Answering = Pin<Box<dyn Future<Output = Result<Bytes, HandlerError>> + Send>>;
+pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Bytes, HandlerError>> + Send>>;
 
 /// A message that waits for its handler.
-pub(super) struct Job {
+pub(super) struct QueuedCall {
     call: IncomingCall,
-    sender: Arc<Sender>,
+    sender: Arc<VerifiedSender>,
     /// True if the sender knows that the message is taken.
-    is_taken: bool,
+    is_accepted: bool,
 }
 
 /// A message that is being handled.
-struct Handled {
-    answering: Answering,
+struct RunningCall {
+    future: HandlerFuture,
     responder: Responder,
 }
 
 /// The most messages that a subject handles and stores at the same time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct HandlerLimits {
     /// Messages that are handled at a time.
     pub(super) running: NonZeroUsize,
     /// The most one-way messages that wait and count as taken.
-    pub(super) taken: NonZeroUsize,
+    pub(super) accepted: NonZeroUsize,
     /// The most bytes of these messages. A single message may have more.
-    pub(super) taken_len: usize,
+    pub(super) accepted_len: usize,
 }
 
 /// One handler.
-pub(super) struct Subject {
+pub(super) struct HandlerQueue {
     handler: Box<Handler>,
-    limits: Limits,
+    limits: HandlerLimits,
     stop: watch::Sender<bool>,
-    line: Mutex<Line>,
+    state: Mutex<HandlerQueueState>,
 }
 
 /// The present work of a handler, and the messages that wait.
 #[derive(Default)]
-struct Line {
+struct HandlerQueueState {
     running: usize,
-    waiting: VecDeque<Job>,
+    waiting: VecDeque<QueuedCall>,
     /// The number of waiting one-way messages that count as taken, and their bytes.
-    taken: usize,
-    taken_len: usize,
+    accepted: usize,
+    accepted_len: usize,
     /// The number of waiting one-way messages that do not count as taken.
-    untaken: usize,
+    unaccepted: usize,
     /// The length of the queue at which messages without a caller are removed.
-    tidy_at: usize,
+    prune_at: usize,
     is_closed: bool,
 }
 
-impl Subject {
-    pub(super) fn new(handler: Box<Handler>, limits: Limits, stop: watch::Sender<bool>) -> Self {
+impl HandlerQueue {
+    pub(super) fn new(
+        handler: Box<Handler>,
+        limits: HandlerLimits,
+        stop: watch::Sender<bool>,
+    ) -> Self {
         Self {
             handler,
             limits,
             stop,
-            line: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
     /// Handles a message now, or queues it.
-    pub(super) fn take(self: Arc<Self>, call: IncomingCall, sender: Arc<Sender>) {
-        let mut job = Job {
+    pub(super) fn submit(self: Arc<Self>, call: IncomingCall, sender: Arc<VerifiedSender>) {
+        let mut job = QueuedCall {
             call,
             sender,
-            is_taken: false,
+            is_accepted: false,
         };
-        let mut line = self.lock();
-        if line.is_closed {
-            drop(line);
-            return job.call.refuse(Failure::NoHandler);
+        let mut state = self.lock();
+        if state.is_closed {
+            drop(state);
+            return job.call.refuse(RemoteFailure::NoHandler);
         }
-        if line.running < self.limits.running.get() {
-            line.running += 1;
-            drop(line);
+        if state.running < self.limits.running.get() {
+            state.running += 1;
+            drop(state);
             return self.run(job);
         }
-        line.tidy();
+        state.prune();
         let len = job.call.payload_len();
-        if !job.call.wants_reply() && line.untaken == 0 && line.takes(len, &self.limits) {
-            job.is_taken = job.call.accept();
+        if !job.call.wants_reply() && state.unaccepted == 0 && state.can_accept(len, &self.limits) {
+            job.is_accepted = job.call.accept();
         }
         if !job.call.park() {
             return;
         }
-        if job.is_taken {
-            line.taken += 1;
-            line.taken_len += len;
+        if job.is_accepted {
+            state.accepted += 1;
+            state.accepted_len += len;
         }
-        line.untaken += usize::from(job.is_untaken());
-        line.waiting.push_back(job);
+        state.unaccepted += usize::from(job.awaits_acceptance());
+        state.waiting.push_back(job);
     }
 
     /// Refuses the messages that wait, because the handler is no longer registered. Messages that
     /// count as taken are still handled.
     pub(super) fn close(&self) {
-        let mut line = self.lock();
-        line.is_closed = true;
-        line.untaken = 0;
-        let waiting = std::mem::take(&mut line.waiting);
-        let (taken, others) = waiting.into_iter().partition(|job| job.is_taken);
-        line.waiting = taken;
-        drop(line);
-        let others: VecDeque<Job> = others;
+        let mut state = self.lock();
+        state.is_closed = true;
+        state.unaccepted = 0;
+        let waiting = std::mem::take(&mut state.waiting);
+        let (accepted, others) = waiting.into_iter().partition(|job| job.is_accepted);
+        state.waiting = accepted;
+        drop(state);
+        let others: VecDeque<QueuedCall> = others;
         for job in others {
-            job.call.refuse(Failure::NoHandler);
+            job.call.refuse(RemoteFailure::NoHandler);
         }
     }
 
     /// Polls the handler once on the task that received the message. If it does not finish, a new
     /// task goes on.
-    fn run(self: Arc<Self>, job: Job) {
+    fn run(self: Arc<Self>, job: QueuedCall) {
         // From here on, the handler counts as active.
         let stop = self.stop.subscribe();
         let next = if job.call.is_long() {
             Some(job)
         } else {
-            let rest = self.begin(job).and_then(Handled::start);
+            let rest = self.begin(job).and_then(RunningCall::start);
             if rest.is_some() {
-                tokio::spawn(self.work(rest, stop));
+                tokio::spawn(self.run_queue(rest, stop));
                 return;
             }
             self.next()
         };
         if let Some(job) = next {
             tokio::spawn(async move {
-                let begun = self.begin_apart(job).await;
-                self.work(begun, stop).await;
+                let begun = self.begin_async(job).await;
+                self.run_queue(begun, stop).await;
             });
         }
     }
 
     /// Finishes a message that was begun, and then handles the waiting ones.
-    async fn work(self: Arc<Self>, mut begun: Option<Handled>, mut stop: watch::Receiver<bool>) {
+    async fn run_queue(
+        self: Arc<Self>,
+        mut begun: Option<RunningCall>,
+        mut stop: watch::Receiver<bool>,
+    ) {
         loop {
-            if let Some(handled) = begun.take() {
+            if let Some(running) = begun.take() {
                 tokio::select! {
                     biased;
-                    () = handled.finish() => {}
+                    () = running.finish() => {}
                     _ = stop.wait_for(|stop| *stop) => {}
                 }
             }
             match self.next() {
-                Some(job) => begun = self.begin_apart(job).await,
+                Some(job) => begun = self.begin_async(job).await,
                 None => return,
             }
         }
     }
 
     /// Begins to handle a message. Returns `None` if its caller has gone.
-    fn begin(&self, job: Job) -> Option<Handled> {
+    fn begin(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
         Some(self.handle(request, call.begin()?))
     }
 
     /// Like `begin`, but in a separate task, where it may take time.
-    async fn begin_apart(&self, job: Job) -> Option<Handled> {
+    async fn begin_async(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
         Some(self.handle(request, call.begin_long().await?))
     }
 
-    fn handle(&self, request: Request, (payload, responder): (Bytes, Responder)) -> Handled {
+    fn handle(&self, request: Request, (payload, responder): (Bytes, Responder)) -> RunningCall {
         let request = Request { payload, ..request };
-        Handled {
-            answering: (self.handler)(request),
+        RunningCall {
+            future: (self.handler)(request),
             responder,
         }
     }
 
     /// Returns the next waiting message. If none waits, a place becomes free.
-    fn next(&self) -> Option<Job> {
-        let mut line = self.lock();
-        let next = line.waiting.pop_front();
+    fn next(&self) -> Option<QueuedCall> {
+        let mut state = self.lock();
+        let next = state.waiting.pop_front();
         match &next {
-            Some(job) if job.is_taken => {
-                line.taken -= 1;
-                line.taken_len -= job.call.payload_len();
+            Some(job) if job.is_accepted => {
+                state.accepted -= 1;
+                state.accepted_len -= job.call.payload_len();
             }
-            Some(job) if job.is_untaken() => line.untaken -= 1,
+            Some(job) if job.awaits_acceptance() => state.unaccepted -= 1,
             Some(_) => {}
-            None => line.running -= 1,
+            None => state.running -= 1,
         }
-        while line.untaken > 0 && line.take_one(&self.limits) {}
+        while state.unaccepted > 0 && state.accept_next(&self.limits) {}
         next
     }
 
-    fn lock(&self) -> MutexGuard<'_, Line> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, HandlerQueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Job {
+impl QueuedCall {
     /// Returns the request without its payload, which is still packed in the call.
     fn open(self) -> (Request, IncomingCall) {
         let request = Request {
@@ -233,33 +241,33 @@ impl Job {
         (request, self.call)
     }
 
-    const fn is_untaken(&self) -> bool {
-        !self.is_taken && !self.call.wants_reply()
+    const fn awaits_acceptance(&self) -> bool {
+        !self.is_accepted && !self.call.wants_reply()
     }
 }
 
-impl Line {
+impl HandlerQueueState {
     /// Returns whether one more one-way message of this length may count as taken.
-    const fn takes(&self, len: usize, limits: &Limits) -> bool {
-        let has_room = self.taken == 0 || self.taken_len + len <= limits.taken_len;
-        self.taken < limits.taken.get() && has_room
+    const fn can_accept(&self, len: usize, limits: &HandlerLimits) -> bool {
+        let has_capacity = self.accepted == 0 || self.accepted_len + len <= limits.accepted_len;
+        self.accepted < limits.accepted.get() && has_capacity
     }
 
     /// Takes the first one-way message that does not count as taken yet, or removes it if its
     /// sender has gone. Returns `false` if there is no room for it.
-    fn take_one(&mut self, limits: &Limits) -> bool {
-        let first = self.waiting.iter().position(Job::is_untaken);
+    fn accept_next(&mut self, limits: &HandlerLimits) -> bool {
+        let first = self.waiting.iter().position(QueuedCall::awaits_acceptance);
         let first = first.expect("there is one, as counted");
         let len = self.waiting[first].call.payload_len();
-        if !self.takes(len, limits) {
+        if !self.can_accept(len, limits) {
             return false;
         }
-        self.untaken -= 1;
+        self.unaccepted -= 1;
         let job = &mut self.waiting[first];
-        job.is_taken = job.call.accept();
-        if job.is_taken {
-            self.taken += 1;
-            self.taken_len += len;
+        job.is_accepted = job.call.accept();
+        if job.is_accepted {
+            self.accepted += 1;
+            self.accepted_len += len;
         } else {
             self.waiting.remove(first);
         }
@@ -268,23 +276,27 @@ impl Line {
 
     /// Removes messages whose callers have gone, before they are more than the others. Their
     /// payloads are already dropped.
-    fn tidy(&mut self) {
-        if self.waiting.len() >= self.tidy_at {
+    fn prune(&mut self) {
+        if self.waiting.len() >= self.prune_at {
             self.waiting.retain(|job| job.call.is_wanted());
-            self.untaken = self.waiting.iter().filter(|job| job.is_untaken()).count();
-            self.tidy_at = TIDY_MIN.max(self.waiting.len() * 2);
+            self.unaccepted = self
+                .waiting
+                .iter()
+                .filter(|job| job.awaits_acceptance())
+                .count();
+            self.prune_at = PRUNE_LEN_MIN.max(self.waiting.len() * 2);
         }
     }
 }
 
-impl Handled {
+impl RunningCall {
     /// Polls the handler once. Returns the rest of the work, or `None` if the handler has ended.
     fn start(mut self) -> Option<Self> {
         // This waker wakes nothing. Therefore the task that goes on must first poll the handler.
         let mut cx = Context::from_waker(Waker::noop());
-        match poll_guarded(&mut self.answering, &mut cx) {
-            Poll::Ready(answer) => {
-                self.responder.reply(answer);
+        match poll_guarded(&mut self.future, &mut cx) {
+            Poll::Ready(reply) => {
+                self.responder.reply(reply);
                 None
             }
             Poll::Pending => Some(self),
@@ -293,26 +305,29 @@ impl Handled {
 
     /// Polls the handler until it answers, or until its caller has gone.
     async fn finish(mut self) {
-        let answer = tokio::select! {
+        let reply = tokio::select! {
             biased;
-            answer = poll_fn(|cx| poll_guarded(&mut self.answering, cx)) => Some(answer),
+            reply = poll_fn(|cx| poll_guarded(&mut self.future, cx)) => Some(reply),
             () = self.responder.cancelled() => None,
         };
-        if let Some(answer) = answer {
-            self.responder.reply(answer);
+        if let Some(reply) = reply {
+            self.responder.reply(reply);
         }
     }
 }
 
 /// Polls a handler. A panic counts as a failure.
-fn poll_guarded(answering: &mut Answering, cx: &mut Context<'_>) -> Poll<Result<Bytes, Failure>> {
-    let poll = AssertUnwindSafe(|| answering.as_mut().poll(cx));
+fn poll_guarded(
+    future: &mut HandlerFuture,
+    cx: &mut Context<'_>,
+) -> Poll<Result<Bytes, RemoteFailure>> {
+    let poll = AssertUnwindSafe(|| future.as_mut().poll(cx));
     match catch_unwind(poll) {
-        Ok(poll) => poll.map_err(Failure::from),
+        Ok(poll) => poll.map_err(RemoteFailure::from),
         // This node's log already has the text of the panic. The sender does not need it.
         Err(_) => {
             let text = "the handler panicked".to_owned();
-            Poll::Ready(Err(Failure::HandlerFailed(text)))
+            Poll::Ready(Err(RemoteFailure::HandlerFailed(text)))
         }
     }
 }

@@ -29,18 +29,18 @@ use tokio_stream::Stream;
 use tonic::transport::server;
 use tower_service::Service;
 
-use super::request::Sender;
-use super::{HandlerError, IncomingStream, Messenger, Registration};
+use super::request::VerifiedSender;
+use super::{HandlerError, HandlerGuard, IncomingStream, Messenger};
 use crate::transport::messages::ByteStream;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 
-/// The time after which a [`Client`] closes an unused connection. A new one costs one round trip.
+/// The time after which a [`HttpClient`] closes an unused connection. A new one costs one round trip.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client for the HTTP servers of other members. See [`Messenger::http_client`]. Clones are
 /// cheap, and use the same connections.
-pub type Client = legacy::Client<Connector, Body>;
+pub type HttpClient = legacy::Client<HttpConnector, Body>;
 
 impl Messenger {
     /// Accepts HTTP connections for a subject, until the listener is dropped. It replaces a handler
@@ -59,15 +59,15 @@ impl Messenger {
     /// [`serve_with_incoming`](tonic::transport::server::Router::serve_with_incoming).
     ///
     /// A client waits until its connection is accepted, for
-    /// [`MessagingOptions::request_timeout`](crate::MessagingOptions::request_timeout) at most.
+    /// [`MessagingConfig::request_timeout`](crate::MessagingConfig::request_timeout) at most.
     ///
     /// # Panics
     ///
     /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`.
     #[must_use]
-    pub fn listener(&self, subject: &str) -> Listener {
+    pub fn listener(&self, subject: &str) -> HttpListener {
         let (sender, incoming) = mpsc::channel(1);
-        let registration = self.handle_streams_with(subject, sender, async |sender, stream| {
+        let guard = self.handle_streams_with(subject, sender, async |sender, stream| {
             let (open, closed) = oneshot::channel();
             let sent = sender.send((stream, open)).await;
             sent.map_err(|_| HandlerError::new("the server accepts no more connections"))?;
@@ -75,15 +75,15 @@ impl Messenger {
             let _ = closed.await;
             Ok(())
         });
-        let local = Sender {
+        let local = VerifiedSender {
             id: self.0.local.clone(),
             certificate: None,
         };
-        Listener {
+        HttpListener {
             incoming,
             leaving: self.0.leaving.subscribe(),
-            local: Peer(Arc::new(local)),
-            _registration: registration,
+            local: HttpPeer(Arc::new(local)),
+            _guard: guard,
         }
     }
 
@@ -97,7 +97,7 @@ impl Messenger {
     /// # }
     /// ```
     #[must_use]
-    pub fn http_client(&self, subject: &str) -> Client {
+    pub fn http_client(&self, subject: &str) -> HttpClient {
         legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -106,14 +106,14 @@ impl Messenger {
 
     /// Returns a connector for other HTTP clients, which reaches the listeners of a subject by member
     /// id. With tonic, pass it to
-    /// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
+    /// [`connect_with_connector`](tonic::transport::QuicEndpoint::connect_with_connector).
     ///
     /// [`Node::leave`](crate::Node::leave) waits for the connections of the client, even for idle
     /// ones. Therefore drop the client first, or let it close idle connections, like
     /// [`Messenger::http_client`] does.
     #[must_use]
-    pub fn connector(&self, subject: &str) -> Connector {
-        Connector {
+    pub fn connector(&self, subject: &str) -> HttpConnector {
+        HttpConnector {
             messenger: self.clone(),
             subject: subject.into(),
         }
@@ -163,15 +163,15 @@ fn member(uri: &Uri) -> Option<MemberId> {
 ///
 /// This stream ends when the node has stopped. `axum::serve` ends only with
 /// [`with_graceful_shutdown`](axum::serve::Serve::with_graceful_shutdown): see
-/// [`Listener::leaving`].
-pub struct Listener {
+/// [`HttpListener::leaving`].
+pub struct HttpListener {
     incoming: mpsc::Receiver<(IncomingStream, oneshot::Sender<()>)>,
     leaving: watch::Receiver<bool>,
-    local: Peer,
-    _registration: Registration,
+    local: HttpPeer,
+    _guard: HandlerGuard,
 }
 
-impl Listener {
+impl HttpListener {
     /// Waits until the node begins to leave, or has stopped. Pass it to the server as the signal
     /// for its graceful shutdown. The server then finishes its open requests and closes idle
     /// connections. Otherwise [`Node::leave`](crate::Node::leave) would wait for these connections.
@@ -189,7 +189,7 @@ impl Listener {
         incoming.map(|stream| {
             let (stream, open) = stream?;
             Some(HttpStream {
-                peer: Peer(Arc::clone(&stream.sender)),
+                peer: HttpPeer(Arc::clone(&stream.sender)),
                 stream: stream.accept(),
                 _open: open,
             })
@@ -197,11 +197,11 @@ impl Listener {
     }
 }
 
-impl axum::serve::Listener for Listener {
+impl axum::serve::Listener for HttpListener {
     type Io = HttpStream;
-    type Addr = Peer;
+    type Addr = HttpPeer;
 
-    async fn accept(&mut self) -> (HttpStream, Peer) {
+    async fn accept(&mut self) -> (HttpStream, HttpPeer) {
         match poll_fn(|cx| self.poll_accept(cx)).await {
             Some(stream) => {
                 let peer = stream.peer.clone();
@@ -212,12 +212,12 @@ impl axum::serve::Listener for Listener {
     }
 
     /// Returns this node's id.
-    fn local_addr(&self) -> io::Result<Peer> {
+    fn local_addr(&self) -> io::Result<HttpPeer> {
         Ok(self.local.clone())
     }
 }
 
-impl Stream for Listener {
+impl Stream for HttpListener {
     type Item = Result<HttpStream, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -225,7 +225,7 @@ impl Stream for Listener {
     }
 }
 
-impl fmt::Debug for Listener {
+impl fmt::Debug for HttpListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Listener").finish_non_exhaustive()
     }
@@ -233,13 +233,13 @@ impl fmt::Debug for Listener {
 
 /// The member at the other end of an HTTP connection. The member has proven who it is.
 ///
-/// Handlers of axum get it as `ConnectInfo<Peer>`, if the router is served with
-/// `router.into_make_service_with_connect_info::<Peer>()`. Services of tonic find it with
-/// `request.extensions().get::<Peer>()`.
+/// Handlers of axum get it as `ConnectInfo<HttpPeer>`, if the router is served with
+/// `router.into_make_service_with_connect_info::<HttpPeer>()`. Services of tonic find it with
+/// `request.extensions().get::<HttpPeer>()`.
 #[derive(Clone, Debug)]
-pub struct Peer(Arc<Sender>);
+pub struct HttpPeer(Arc<VerifiedSender>);
 
-impl Peer {
+impl HttpPeer {
     /// Returns its member id.
     #[must_use]
     pub fn id(&self) -> &MemberId {
@@ -253,22 +253,22 @@ impl Peer {
     }
 }
 
-impl fmt::Display for Peer {
+impl fmt::Display for HttpPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.id.fmt(f)
     }
 }
 
-impl connect_info::Connected<axum::serve::IncomingStream<'_, Listener>> for Peer {
-    fn connect_info(stream: axum::serve::IncomingStream<'_, Listener>) -> Self {
+impl connect_info::Connected<axum::serve::IncomingStream<'_, HttpListener>> for HttpPeer {
+    fn connect_info(stream: axum::serve::IncomingStream<'_, HttpListener>) -> Self {
         stream.remote_addr().clone()
     }
 }
 
-/// An HTTP connection that a [`Listener`] has accepted.
+/// An HTTP connection that a [`HttpListener`] has accepted.
 pub struct HttpStream {
     stream: ByteStream,
-    peer: Peer,
+    peer: HttpPeer,
     /// This is dropped with the connection.
     _open: oneshot::Sender<()>,
 }
@@ -276,15 +276,15 @@ pub struct HttpStream {
 impl HttpStream {
     /// Returns the member at the other end.
     #[must_use]
-    pub fn peer(&self) -> &Peer {
+    pub fn peer(&self) -> &HttpPeer {
         &self.peer
     }
 }
 
 impl server::Connected for HttpStream {
-    type ConnectInfo = Peer;
+    type ConnectInfo = HttpPeer;
 
-    fn connect_info(&self) -> Peer {
+    fn connect_info(&self) -> HttpPeer {
         self.peer.clone()
     }
 }
@@ -325,19 +325,19 @@ impl fmt::Debug for HttpStream {
     }
 }
 
-/// Connects HTTP clients to members, for `hyper_util::client::legacy::Client` and for tonic's
-/// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
+/// Connects HTTP clients to members, for `hyper_util::client::legacy::HttpClient` and for tonic's
+/// [`connect_with_connector`](tonic::transport::QuicEndpoint::connect_with_connector).
 ///
 /// The host of the URI is the member id. See [`host`]. The scheme has no effect, because the
 /// connection is as secure as all others of the cluster. If the connection fails, the client's
 /// error has a [`MessageError`] among its sources.
 #[derive(Clone, Debug)]
-pub struct Connector {
+pub struct HttpConnector {
     messenger: Messenger,
     subject: Arc<str>,
 }
 
-impl Service<Uri> for Connector {
+impl Service<Uri> for HttpConnector {
     type Response = TokioIo<ByteStream>;
     type Error = MessageError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, MessageError>> + Send>>;

@@ -41,28 +41,30 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
-pub use options::{MESSAGE_LEN_MAX, MessagingOptions};
+pub use options::{MESSAGE_LEN_MAX, MessagingConfig};
 pub use pool::MessagingStats;
-pub use registry::Registration;
-pub use request::{HandlerError, IncomingStream, Reply, Request};
-pub use tally::CallOutcomes;
+pub use registry::HandlerGuard;
+pub use request::{HandlerError, IncomingStream, IntoReply, Request};
+pub use tally::RequestStats;
 
-use crate::clock::Clock;
-use crate::error::Ended;
-use crate::transport::messages::{self, ByteStream, Channel, Failure, Inbox, IncomingCall};
+use crate::clock::NodeClock;
+use crate::error::StopReason;
+use crate::transport::messages::{
+    self, ByteStream, Inbox, IncomingCall, MessageChannel, RemoteFailure,
+};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 pub use phalanx_messages::MessageError;
 use phalanx_messages::wire::RESERVED_SUBJECTS;
-use phalanx_messages::{ConnectionId, ConnectionPool, NodeTask, Presented};
-use pool::Pool;
-use registry::{Registry, is_subject};
-pub(crate) use request::Sender;
-use tally::Tally;
+use phalanx_messages::{CertFingerprint, ConnectionPool, PoolConnectionId, PoolNodeTask};
+use pool::ChannelPool;
+use registry::{HandlerRegistry, is_application_subject};
+pub(crate) use request::VerifiedSender;
+use tally::RequestRecorder;
 
 /// The time for which a leaving node still accepts new work, because the other members need some
 /// time to learn that it leaves.
-const NEWS: Duration = Duration::from_millis(250);
+const LEAVE_GRACE_PERIOD: Duration = Duration::from_millis(250);
 /// The text of the panic if a handler is registered for a subject that cannot have one.
 const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin with phalanx/";
 
@@ -74,11 +76,11 @@ const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin wi
 /// order than they were sent. Use a stream if the order matters. A message that may have arrived is
 /// never sent again.
 #[derive(Clone)]
-pub struct Messenger(Arc<Messaging>);
+pub struct Messenger(Arc<MessagingState>);
 
 impl Messenger {
     /// Registers a handler for the requests and one-way messages of a subject, until the
-    /// registration is dropped. Keep it, or call [`Registration::forever`]. It replaces a handler of
+    /// registration is dropped. Keep it, or call [`HandlerGuard::forever`]. It replaces a handler of
     /// the same subject.
     ///
     /// ```no_run
@@ -97,7 +99,7 @@ impl Messenger {
     /// # }
     /// ```
     ///
-    /// [`Reply`] has the types that a handler may return, and [`HandlerError`] the errors that `?`
+    /// [`IntoReply`] has the types that a handler may return, and [`HandlerError`] the errors that `?`
     /// converts. A handler that uses variables of its surroundings needs
     /// [`Messenger::handle_with`].
     ///
@@ -111,18 +113,18 @@ impl Messenger {
     /// handle such subjects themselves.
     #[doc(alias = "rpc")]
     #[doc(alias = "serve")]
-    pub fn handle<H, F>(&self, subject: &str, handler: H) -> Registration
+    pub fn handle<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
     where
         // The compiler shows the next line if a handler captures a variable.
         H: Fn(Request) -> F + Send + Sync + 'static, // `handle_with` takes state
-        F: Future<Output: Reply> + Send + 'static,
+        F: Future<Output: IntoReply> + Send + 'static,
     {
-        assert!(is_subject(subject), "{NOT_A_SUBJECT}");
+        assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
         let handler = Arc::new(handler);
         let boxed = Box::new(move |request| {
             let handler = Arc::clone(&handler);
-            let answering = async move { handler(request).await.into_reply() };
-            Box::pin(answering) as handling::Answering
+            let future = async move { handler(request).await.into_reply() };
+            Box::pin(future) as handling::HandlerFuture
         });
         self.0.registry.handle(subject, boxed)
     }
@@ -145,11 +147,11 @@ impl Messenger {
     ///
     /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
     /// handle such subjects themselves.
-    pub fn handle_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> Registration
+    pub fn handle_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
         H: Fn(S, Request) -> F + Send + Sync + 'static,
-        F: Future<Output: Reply> + Send + 'static,
+        F: Future<Output: IntoReply> + Send + 'static,
     {
         self.handle(subject, move |request| handler(state.clone(), request))
     }
@@ -165,17 +167,17 @@ impl Messenger {
     ///
     /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
     /// handle such subjects themselves.
-    pub fn handle_streams<H, F>(&self, subject: &str, handler: H) -> Registration
+    pub fn handle_streams<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
     where
         H: Fn(IncomingStream) -> F + Send + Sync + 'static, // `handle_streams_with` takes state
-        F: Future<Output: Reply> + Send + 'static,
+        F: Future<Output: IntoReply> + Send + 'static,
     {
-        assert!(is_subject(subject), "{NOT_A_SUBJECT}");
+        assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
         let handler = Arc::new(handler);
         let boxed = Box::new(move |stream| {
             let handler = Arc::clone(&handler);
             let handling = async move { handler(stream).await.into_reply().map(drop) };
-            Box::pin(handling) as registry::StreamHandling
+            Box::pin(handling) as registry::StreamHandlerFuture
         });
         self.0.registry.handle_streams(subject, boxed)
     }
@@ -186,17 +188,17 @@ impl Messenger {
     /// # Panics
     ///
     /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`.
-    pub fn handle_streams_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> Registration
+    pub fn handle_streams_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
         H: Fn(S, IncomingStream) -> F + Send + Sync + 'static,
-        F: Future<Output: Reply> + Send + 'static,
+        F: Future<Output: IntoReply> + Send + 'static,
     {
         self.handle_streams(subject, move |stream| handler(state.clone(), stream))
     }
 
     /// Sends a request to a member, and waits for the reply, for
-    /// [`MessagingOptions::request_timeout`] at most. Dropping the future cancels the request and
+    /// [`MessagingConfig::request_timeout`] at most. Dropping the future cancels the request and
     /// its handler.
     ///
     /// # Errors
@@ -211,7 +213,8 @@ impl Messenger {
         payload: impl Into<Bytes>,
     ) -> Result<Bytes, MessageError> {
         let timeout = self.0.options.request_timeout;
-        self.request_within(timeout, to, subject, payload).await
+        self.request_with_timeout(timeout, to, subject, payload)
+            .await
     }
 
     /// Like [`Messenger::request`], but with another time limit.
@@ -219,7 +222,7 @@ impl Messenger {
     /// # Errors
     ///
     /// As [`Messenger::request`].
-    pub async fn request_within(
+    pub async fn request_with_timeout(
         &self,
         timeout: Duration,
         to: &MemberId,
@@ -232,7 +235,7 @@ impl Messenger {
     }
 
     /// Sends a request to many members at the same time, and waits for all replies, for
-    /// [`MessagingOptions::request_timeout`] at most. Returns them in the order of the members. A
+    /// [`MessagingConfig::request_timeout`] at most. Returns them in the order of the members. A
     /// member that is in the list twice gets two requests.
     ///
     /// `to` may have ids, references to ids, or members of a [live view](crate::Node::live). Dropping
@@ -273,7 +276,7 @@ impl Messenger {
         payload: impl Into<Bytes>,
     ) -> Result<(), MessageError> {
         let timeout = self.0.options.request_timeout;
-        self.send_within(timeout, to, subject, payload).await
+        self.send_with_timeout(timeout, to, subject, payload).await
     }
 
     /// Like [`Messenger::send`], but with another time limit.
@@ -281,7 +284,7 @@ impl Messenger {
     /// # Errors
     ///
     /// As [`Messenger::send`].
-    pub async fn send_within(
+    pub async fn send_with_timeout(
         &self,
         timeout: Duration,
         to: &MemberId,
@@ -289,8 +292,8 @@ impl Messenger {
         payload: impl Into<Bytes>,
     ) -> Result<(), MessageError> {
         let attempts = self.0.attempts(to, timeout);
-        let taken = self.0.call(attempts, subject, payload.into(), false);
-        taken.await.map(drop)
+        let accepted = self.0.call(attempts, subject, payload.into(), false);
+        accepted.await.map(drop)
     }
 
     /// Opens a stream to a member. It carries bytes in order and in both directions, until the ends
@@ -306,7 +309,7 @@ impl Messenger {
         subject: &str,
     ) -> Result<ByteStream, MessageError> {
         let timeout = self.0.options.request_timeout;
-        self.open_stream_within(timeout, to, subject).await
+        self.open_stream_with_timeout(timeout, to, subject).await
     }
 
     /// Like [`Messenger::open_stream`], but with another time limit. The limit does not affect an
@@ -315,7 +318,7 @@ impl Messenger {
     /// # Errors
     ///
     /// As [`Messenger::open_stream`].
-    pub async fn open_stream_within(
+    pub async fn open_stream_with_timeout(
         &self,
         timeout: Duration,
         to: &MemberId,
@@ -323,9 +326,9 @@ impl Messenger {
     ) -> Result<ByteStream, MessageError> {
         let mut attempts = self.0.attempts(to, timeout);
         loop {
-            let (channel, left) = attempts.next().await?;
-            let opened = channel.open_stream(subject, left).await;
-            if let Some(opened) = attempts.judge(opened) {
+            let (channel, remaining) = attempts.next().await?;
+            let opened = channel.open_stream(subject, remaining).await;
+            if let Some(opened) = attempts.final_result(opened) {
                 return opened;
             }
         }
@@ -345,11 +348,11 @@ impl fmt::Debug for Messenger {
 }
 
 /// The state that all messengers of a node share with its driver.
-pub(super) struct Messaging {
-    options: MessagingOptions,
-    pub(super) pool: Pool,
-    registry: Arc<Registry>,
-    tally: Tally,
+pub(super) struct MessagingState {
+    options: MessagingConfig,
+    pub(super) pool: ChannelPool,
+    registry: Arc<HandlerRegistry>,
+    recorder: RequestRecorder,
     local: MemberId,
     /// True after the node has begun to leave, or has stopped.
     leaving: watch::Sender<bool>,
@@ -357,22 +360,22 @@ pub(super) struct Messaging {
     is_closed: watch::Sender<bool>,
 }
 
-impl Messaging {
+impl MessagingState {
     /// Creates the state, and the receiver of the pool's requests to the driver. `certificate` is
     /// the SHA-256 of the node's own certificate.
     pub(super) fn new(
         local: MemberId,
         certificate: Option<[u8; 32]>,
-        options: MessagingOptions,
-        clock: Clock,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<NodeTask>) {
+        options: MessagingConfig,
+        clock: NodeClock,
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<PoolNodeTask>) {
         let (sender, tasks) = mpsc::unbounded_channel();
         let messaging = Self {
             local: local.clone(),
             options,
-            pool: Pool::new(ConnectionPool::new(local, certificate), clock, sender),
-            registry: Arc::new(Registry::new(options)),
-            tally: Tally::default(),
+            pool: ChannelPool::new(ConnectionPool::new(local, certificate), clock, sender),
+            registry: Arc::new(HandlerRegistry::new(options)),
+            recorder: RequestRecorder::default(),
             leaving: watch::Sender::default(),
             is_closed: watch::Sender::default(),
         };
@@ -385,15 +388,15 @@ impl Messaging {
 
     /// Answers requests that other nodes themselves send with a [`RESERVED_SUBJECTS`] subject,
     /// until the node stops.
-    pub(super) fn answer(
+    pub(super) fn handle_reserved(
         &self,
         subject: &str,
-        answer: impl Fn(&MemberId, &[u8]) -> Vec<u8> + Send + Sync + 'static,
+        respond: impl Fn(&MemberId, &[u8]) -> Vec<u8> + Send + Sync + 'static,
     ) {
         debug_assert!(subject.starts_with(RESERVED_SUBJECTS), "{subject}");
         let handler = Box::new(move |request: Request| {
-            let answer = answer(request.sender(), request.payload());
-            Box::pin(std::future::ready(Ok(answer.into()))) as handling::Answering
+            let respond = respond(request.sender(), request.payload());
+            Box::pin(std::future::ready(Ok(respond.into()))) as handling::HandlerFuture
         });
         self.registry.handle(subject, handler).forever();
     }
@@ -401,33 +404,33 @@ impl Messaging {
     pub(super) fn stats(&self) -> MessagingStats {
         MessagingStats {
             subjects: self.registry.len(),
-            outcomes: self.tally.outcomes(),
+            requests: self.recorder.stats(),
             ..self.pool.stats()
         }
     }
 }
 
 // Called by the driver.
-impl Messaging {
+impl MessagingState {
     /// Begins to use a connection on which the node has presented this certificate. The returned
     /// future runs the connection, and ends with it.
     pub(super) fn open(
         self: &Arc<Self>,
-        sender: Sender,
-        id: ConnectionId,
-        leaf: Presented,
-        opened: messages::Opened,
-    ) -> impl Future<Output = messages::Closed> + Send + 'static {
+        sender: VerifiedSender,
+        id: PoolConnectionId,
+        leaf: CertFingerprint,
+        opened: messages::MessageIo,
+    ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
         let to = sender.id.clone();
         let (channel, task) = self.connect(sender, opened);
         self.pool.add(&to, id, leaf, channel);
-        let place = PlaceInPool {
+        let guard = PoolGuard {
             messaging: Arc::clone(self),
             to,
             id,
         };
         async move {
-            let _place = place;
+            let _guard = guard;
             task.await
         }
     }
@@ -435,87 +438,87 @@ impl Messaging {
     /// Serves the other end of a node's connection with itself.
     pub(super) fn serve_locally(
         &self,
-        sender: Sender,
-        opened: messages::Opened,
-    ) -> impl Future<Output = messages::Closed> + Send + 'static {
+        sender: VerifiedSender,
+        opened: messages::MessageIo,
+    ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
         self.connect(sender, opened).1
     }
 
     fn connect(
         &self,
-        sender: Sender,
-        opened: messages::Opened,
+        sender: VerifiedSender,
+        opened: messages::MessageIo,
     ) -> (
-        Channel,
-        impl Future<Output = messages::Closed> + Send + 'static,
+        MessageChannel,
+        impl Future<Output = messages::ChannelClosed> + Send + 'static,
     ) {
-        let inbox = Arc::new(Door {
+        let inbox = Arc::new(Dispatcher {
             registry: Arc::clone(&self.registry),
             is_closed: (sender.id != self.local).then(|| self.is_closed.subscribe()),
             sender: Arc::new(sender),
         });
-        let surroundings = Arc::clone(&self.pool.clock.surroundings);
-        messages::open(opened, (&self.options).into(), inbox, surroundings)
+        let runtime = Arc::clone(&self.pool.clock.runtime);
+        messages::open(opened, (&self.options).into(), inbox, runtime)
     }
 
     /// Runs the timers of connections until it is dropped.
-    pub(super) async fn tend(self: Arc<Self>) {
-        let drain = async {
+    pub(super) async fn run_timers(self: Arc<Self>) {
+        let shutdown = async {
             let mut leaving = self.leaving.subscribe();
             let _ = leaving.wait_for(|leaving| *leaving).await;
             // Active handlers may have to send requests to other members. Therefore connections are
             // drained after that.
-            if tokio::time::timeout(NEWS, self.registry.finished())
+            if tokio::time::timeout(LEAVE_GRACE_PERIOD, self.registry.finished())
                 .await
                 .is_err()
             {
                 self.is_closed.send_replace(true);
                 self.registry.finished().await;
             }
-            self.pool.feed(|pool, _| pool.drain());
+            self.pool.feed(|pool, _| pool.shutdown());
         };
-        tokio::join!(self.pool.tend(), drain);
+        tokio::join!(self.pool.run_timers(), shutdown);
     }
 
     /// Returns whether handlers, requests or streams are active.
-    pub(super) fn is_used(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         let MessagingStats { calls, streams, .. } = self.pool.stats();
-        calls + streams > 0 || self.registry.is_at_work()
+        calls + streams > 0 || self.registry.is_busy()
     }
 
-    /// Lets open work finish. After that, or after `patience`, the pool asks the driver to leave,
-    /// with [`NodeTask::Leave`].
-    pub(super) fn leave(&self, patience: Duration) {
+    /// Lets open work finish. After that, or after `timeout`, the pool asks the driver to leave,
+    /// with [`PoolNodeTask::Leave`].
+    pub(super) fn leave(&self, timeout: Duration) {
         self.leaving.send_replace(true);
-        self.pool.feed(|pool, now| pool.leave(now + patience));
+        self.pool.feed(|pool, now| pool.leave(now + timeout));
     }
 
     /// Closes all connections and drops all handlers, because the node has ended.
-    pub(super) fn stop(&self, ended: &Ended) {
+    pub(super) fn stop(&self, stop_reason: &StopReason) {
         self.leaving.send_replace(true);
-        let (code, reason) = match ended {
-            Ended::Refused { code, .. } => (*code, ended.to_string()),
-            _ => (Code::Leaving, String::new()),
+        let (code, reason) = match stop_reason {
+            StopReason::Refused { code, .. } => (*code, stop_reason.to_string()),
+            _ => (RefusalCode::Leaving, String::new()),
         };
         self.pool.feed(|pool, _| pool.stop(code, reason));
         self.registry.stop();
     }
 }
 
-impl fmt::Debug for Messaging {
+impl fmt::Debug for MessagingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Messaging").finish_non_exhaustive()
     }
 }
 
 /// A connection's place in the pool. It exists as long as the task of the connection.
-struct PlaceInPool {
-    messaging: Arc<Messaging>,
+struct PoolGuard {
+    messaging: Arc<MessagingState>,
     to: MemberId,
-    id: ConnectionId,
+    id: PoolConnectionId,
 }
 
-impl Drop for PlaceInPool {
+impl Drop for PoolGuard {
     fn drop(&mut self) {
         self.messaging.pool.remove(&self.to, self.id);
     }
@@ -523,15 +526,15 @@ impl Drop for PlaceInPool {
 
 /// Passes the messages of one connection to the handlers, in the name of the member at the other
 /// end.
-struct Door {
-    registry: Arc<Registry>,
-    sender: Arc<Sender>,
-    /// See [`Messaging::is_closed`]. This is `None` if the node itself is at the other end, because
+struct Dispatcher {
+    registry: Arc<HandlerRegistry>,
+    sender: Arc<VerifiedSender>,
+    /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end, because
     /// its handlers may need each other to finish.
     is_closed: Option<watch::Receiver<bool>>,
 }
 
-impl Door {
+impl Dispatcher {
     /// Returns whether this node refuses new work for a subject. It never refuses the questions
     /// that other nodes themselves ask.
     fn is_closed(&self, subject: &str) -> bool {
@@ -540,17 +543,17 @@ impl Door {
     }
 }
 
-impl Inbox for Door {
+impl Inbox for Dispatcher {
     fn call(&self, call: IncomingCall) {
         match self.is_closed(call.subject()) {
-            true => call.refuse(Failure::Refused(Code::Leaving)),
+            true => call.refuse(RemoteFailure::Refused(RefusalCode::Leaving)),
             false => self.registry.call(&self.sender, call),
         }
     }
 
     fn stream(&self, stream: messages::OfferedStream) {
         match self.is_closed(stream.subject()) {
-            true => stream.refuse(Failure::Refused(Code::Leaving)),
+            true => stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving)),
             false => self.registry.stream(&self.sender, stream),
         }
     }

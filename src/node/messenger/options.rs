@@ -1,9 +1,9 @@
-//! [`MessagingOptions`]: the settings for messages and streams.
+//! [`MessagingConfig`]: the settings for messages and streams.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
-use super::handling::Limits;
+use super::handling::HandlerLimits;
 use phalanx_messages::{Compression, SessionOptions};
 
 /// The longest message that may be configured, in bytes: 512 MiB.
@@ -11,9 +11,9 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 
 /// The settings for messages and streams.
 ///
-/// Build it with `..MessagingOptions::default()`, because later versions add fields.
+/// Build it with `..MessagingConfig::default()`, because later versions add fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MessagingOptions {
+pub struct MessagingConfig {
     /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
     /// have no such limit. Each connection in use can take up to four times as much memory.
     pub message_len_max: u64,
@@ -44,7 +44,7 @@ pub struct MessagingOptions {
     pub queue_len_max: NonZeroUsize,
 }
 
-impl Default for MessagingOptions {
+impl Default for MessagingConfig {
     /// Returns Zeebe's defaults, as far as Zeebe has these settings. These are 4 MiB, no
     /// compression, a heartbeat every 5 s, a lost connection after 15 s, and requests of 15 s.
     fn default() -> Self {
@@ -64,20 +64,20 @@ impl Default for MessagingOptions {
     }
 }
 
-impl MessagingOptions {
+impl MessagingConfig {
     /// Returns the limits of each subject.
-    pub(super) fn limits(&self) -> Limits {
-        Limits {
+    pub(super) fn limits(&self) -> HandlerLimits {
+        HandlerLimits {
             running: self.handlers_max,
-            taken: self.queue_len_max,
-            taken_len: SessionOptions::from(self).settings().requests_window as usize,
+            accepted: self.queue_len_max,
+            accepted_len: SessionOptions::from(self).settings().requests_window as usize,
         }
     }
 }
 
-impl From<&MessagingOptions> for SessionOptions {
+impl From<&MessagingConfig> for SessionOptions {
     /// Returns the options of each connection.
-    fn from(options: &MessagingOptions) -> Self {
+    fn from(options: &MessagingConfig) -> Self {
         let message_len_max = options.message_len_max.min(MESSAGE_LEN_MAX);
         Self {
             message_len_max: u32::try_from(message_len_max).expect("it fits"),

@@ -1,4 +1,4 @@
-//! [`Pool`]: the node's open connections for messages. [`ConnectionPool`] makes the decisions. This
+//! [`ChannelPool`]: the node's open connections for messages. [`ConnectionPool`] makes the decisions. This
 //! module keeps the channels, the clock, and the callers that wait.
 //!
 //! A request asks the [`ConnectionPool`] only if there is no known open channel to its member.
@@ -10,34 +10,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::tally::CallOutcomes;
-use crate::clock::Clock;
-use crate::transport::messages::Channel;
+use super::tally::RequestStats;
+use crate::clock::NodeClock;
+use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{
-    Caller, ConnectionId, ConnectionPool, Delivery, MessageError, NodeTask, PoolOutput, Presented,
+    CertFingerprint, ConnectionPool, DeliveryStatus, MessageError, PoolConnectionId, PoolNodeTask,
+    PoolOutput, PoolWaiter,
 };
 use phalanx_time::Timestamp;
 
 /// The node's connections for messages.
-pub(crate) struct Pool {
-    pub(super) clock: Clock,
+pub(crate) struct ChannelPool {
+    pub(super) clock: NodeClock,
     /// Requests to the driver.
-    tasks: mpsc::UnboundedSender<NodeTask>,
-    state: Mutex<State>,
-    /// Notifies [`Pool::tend`] that something is due earlier than it expects.
-    is_early: Notify,
+    tasks: mpsc::UnboundedSender<PoolNodeTask>,
+    state: Mutex<PoolState>,
+    /// Notifies [`ChannelPool::run_timers`] that something is due earlier than it expects.
+    deadline_moved: Notify,
 }
 
-struct State {
+struct PoolState {
     pool: ConnectionPool,
-    channels: BTreeMap<ConnectionId, Channel>,
+    channels: BTreeMap<PoolConnectionId, MessageChannel>,
     /// The channel for new requests to a member, until it closes or is replaced.
-    routes: BTreeMap<MemberId, Route>,
-    callers: BTreeMap<Caller, Waiting>,
+    routes: BTreeMap<MemberId, ChannelRoute>,
+    callers: BTreeMap<PoolWaiter, ChannelRequest>,
     /// The number of callers that had to wait.
-    waited: u64,
-    /// The time of the next call of [`Pool::tend`].
+    waiter_count: u64,
+    /// The time of the next call of [`ChannelPool::run_timers`].
     wakes_at: Timestamp,
     /// The bytes on connections that have ended.
     bytes_in: u64,
@@ -45,15 +46,15 @@ struct State {
 }
 
 #[derive(Clone)]
-struct Route {
-    id: ConnectionId,
-    channel: Channel,
+struct ChannelRoute {
+    id: PoolConnectionId,
+    channel: MessageChannel,
 }
 
 /// A caller that waits for a connection.
-struct Waiting {
+struct ChannelRequest {
     to: MemberId,
-    answer: oneshot::Sender<Result<Route, MessageError>>,
+    reply: oneshot::Sender<Result<ChannelRoute, MessageError>>,
 }
 
 /// The present use of all message connections.
@@ -75,22 +76,22 @@ pub struct MessagingStats {
     /// The subjects that have a handler here.
     pub subjects: usize,
     /// The results of this node's requests and one-way messages.
-    pub outcomes: CallOutcomes,
+    pub requests: RequestStats,
 }
 
 // Called on behalf of callers.
-impl Pool {
+impl ChannelPool {
     pub(super) fn new(
         pool: ConnectionPool,
-        clock: Clock,
-        tasks: mpsc::UnboundedSender<NodeTask>,
+        clock: NodeClock,
+        tasks: mpsc::UnboundedSender<PoolNodeTask>,
     ) -> Self {
-        let state = State {
+        let state = PoolState {
             pool,
             channels: BTreeMap::new(),
             routes: BTreeMap::new(),
             callers: BTreeMap::new(),
-            waited: 0,
+            waiter_count: 0,
             wakes_at: Timestamp::MAX,
             bytes_in: 0,
             bytes_out: 0,
@@ -99,7 +100,7 @@ impl Pool {
             clock,
             tasks,
             state: Mutex::new(state),
-            is_early: Notify::new(),
+            deadline_moved: Notify::new(),
         }
     }
 
@@ -110,15 +111,15 @@ impl Pool {
         to: &MemberId,
         deadline: Timestamp,
         dials: Option<&Semaphore>,
-    ) -> Result<Channel, MessageError> {
+    ) -> Result<MessageChannel, MessageError> {
         loop {
             let known = self.lock().routes.get(to).cloned();
             let route = match known {
                 Some(route) => route,
                 None => {
-                    let place = dials.map(Semaphore::acquire);
-                    let _place = match place {
-                        Some(place) => place.await.ok(),
+                    let permit = dials.map(Semaphore::acquire);
+                    let _permit = match permit {
+                        Some(permit) => permit.await.ok(),
                         None => None,
                     };
                     self.route(to, deadline).await?
@@ -128,36 +129,44 @@ impl Pool {
                 return Ok(route.channel);
             }
             self.with(|state, _| {
-                state.forget_route(to, route.id);
+                state.remove_route(to, route.id);
                 state.pool.handle_unusable(to, route.id);
             });
         }
     }
 
-    async fn route(&self, to: &MemberId, deadline: Timestamp) -> Result<Route, MessageError> {
-        let (sender, answer) = oneshot::channel();
+    async fn route(
+        &self,
+        to: &MemberId,
+        deadline: Timestamp,
+    ) -> Result<ChannelRoute, MessageError> {
+        let (sender, reply) = oneshot::channel();
         let caller = self.with(|state, _| {
-            state.waited += 1;
-            let caller = Caller {
+            state.waiter_count += 1;
+            let caller = PoolWaiter {
                 deadline,
-                number: state.waited,
+                id: state.waiter_count,
             };
-            let waiting = Waiting {
+            let waiting = ChannelRequest {
                 to: to.clone(),
-                answer: sender,
+                reply: sender,
             };
             state.callers.insert(caller, waiting);
             state.pool.connect(to, caller);
             caller
         });
-        let _place = PlaceInLine { pool: self, caller };
-        answer.await.unwrap_or(Err(STOPPED))
+        let _guard = WaiterGuard { pool: self, caller };
+        reply.await.unwrap_or(Err(STOPPED))
     }
 
     /// Returns `Ok` if a failed request may be tried on another channel. Otherwise returns the
     /// error for the caller.
-    pub(super) fn judge(&self, error: MessageError, retries: &mut u32) -> Result<(), MessageError> {
-        self.lock().pool.judge(error, retries)
+    pub(super) fn check_retry(
+        &self,
+        error: MessageError,
+        retries: &mut u32,
+    ) -> Result<(), MessageError> {
+        self.lock().pool.check_retry(error, retries)
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -168,14 +177,14 @@ impl Pool {
     pub(super) fn stats(&self) -> MessagingStats {
         let state = self.lock();
         let mut stats = MessagingStats {
-            waiting: state.pool.callers(),
+            waiting: state.pool.waiter_count(),
             bytes_in: state.bytes_in,
             bytes_out: state.bytes_out,
             ..MessagingStats::default()
         };
         for (id, channel) in &state.channels {
             let usage = channel.usage();
-            stats.connections += usize::from(matches!(id, ConnectionId::Remote(_)));
+            stats.connections += usize::from(matches!(id, PoolConnectionId::Remote(_)));
             stats.calls += usage.calls;
             stats.streams += usage.streams;
             stats.bytes_in += usage.bytes_in;
@@ -186,14 +195,20 @@ impl Pool {
 }
 
 // Called by the driver.
-impl Pool {
+impl ChannelPool {
     /// Gives the [`ConnectionPool`] one input, and carries out its outputs.
     pub(crate) fn feed<T>(&self, input: impl FnOnce(&mut ConnectionPool, Timestamp) -> T) -> T {
         self.with(|state, now| input(&mut state.pool, now))
     }
 
     /// Begins to use a connection on which the node has presented this certificate.
-    pub(super) fn add(&self, to: &MemberId, id: ConnectionId, leaf: Presented, channel: Channel) {
+    pub(super) fn add(
+        &self,
+        to: &MemberId,
+        id: PoolConnectionId,
+        leaf: CertFingerprint,
+        channel: MessageChannel,
+    ) {
         self.with(|state, _| {
             state.channels.insert(id, channel);
             // The new channel may be better.
@@ -203,20 +218,20 @@ impl Pool {
     }
 
     /// Forgets a connection that has ended.
-    pub(super) fn remove(&self, to: &MemberId, id: ConnectionId) {
+    pub(super) fn remove(&self, to: &MemberId, id: PoolConnectionId) {
         self.with(|state, _| {
             if let Some(channel) = state.channels.remove(&id) {
                 let usage = channel.usage();
                 state.bytes_in += usage.bytes_in;
                 state.bytes_out += usage.bytes_out;
             }
-            state.forget_route(to, id);
+            state.remove_route(to, id);
             state.pool.handle_closed(id);
         });
     }
 
     /// Carries out the work that is due, until it is dropped.
-    pub(super) async fn tend(&self) {
+    pub(super) async fn run_timers(&self) {
         loop {
             let next = {
                 let mut state = self.lock();
@@ -224,29 +239,29 @@ impl Pool {
                 state.wakes_at = next.unwrap_or(Timestamp::MAX);
                 next
             };
-            let early = self.is_early.notified();
+            let moved = self.deadline_moved.notified();
             match next {
-                Some(at) => drop(timeout(self.clock.until(at), early).await),
-                None => early.await,
+                Some(at) => drop(timeout(self.clock.until(at), moved).await),
+                None => moved.await,
             }
             self.feed(ConnectionPool::handle_timeout);
         }
     }
 
-    fn with<T>(&self, input: impl FnOnce(&mut State, Timestamp) -> T) -> T {
+    fn with<T>(&self, input: impl FnOnce(&mut PoolState, Timestamp) -> T) -> T {
         let mut state = self.lock();
         let result = input(&mut state, self.clock.now());
         while let Some(output) = state.pool.poll_output() {
             match output {
-                PoolOutput::Answer { caller, result } => state.answer(caller, result),
+                PoolOutput::Checkout { waiter, result } => state.notify_waiter(waiter, result),
                 PoolOutput::Close(id, code) => {
                     if let Some(channel) = state.channels.get(&id) {
                         channel.close_with(code);
                     }
                 }
-                PoolOutput::Drain(id) => {
+                PoolOutput::Shutdown(id) => {
                     if let Some(channel) = state.channels.get(&id) {
-                        channel.drain();
+                        channel.shutdown();
                     }
                 }
                 // If the driver is gone, the pool is stopped, or will be soon.
@@ -255,22 +270,26 @@ impl Pool {
         }
         let next = state.pool.next_timeout();
         if next.is_some_and(|at| at < state.wakes_at) {
-            self.is_early.notify_one();
+            self.deadline_moved.notify_one();
         }
         result
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn answer(&mut self, caller: Caller, result: Result<ConnectionId, MessageError>) {
-        let Some(Waiting { to, answer }) = self.callers.remove(&caller) else {
+impl PoolState {
+    fn notify_waiter(
+        &mut self,
+        caller: PoolWaiter,
+        result: Result<PoolConnectionId, MessageError>,
+    ) {
+        let Some(ChannelRequest { to, reply }) = self.callers.remove(&caller) else {
             return;
         };
-        let route = result.map(|id| Route {
+        let route = result.map(|id| ChannelRoute {
             id,
             channel: self.channels[&id].clone(),
         });
@@ -278,10 +297,10 @@ impl State {
             self.routes.insert(to, route.clone());
         }
         // The caller may have given up.
-        let _ = answer.send(route);
+        let _ = reply.send(route);
     }
 
-    fn forget_route(&mut self, to: &MemberId, id: ConnectionId) {
+    fn remove_route(&mut self, to: &MemberId, id: PoolConnectionId) {
         if self.routes.get(to).is_some_and(|route| route.id == id) {
             self.routes.remove(to);
         }
@@ -289,22 +308,22 @@ impl State {
 }
 
 /// A caller's place in the queue. The caller waits as long as this exists.
-struct PlaceInLine<'a> {
-    pool: &'a Pool,
-    caller: Caller,
+struct WaiterGuard<'a> {
+    pool: &'a ChannelPool,
+    caller: PoolWaiter,
 }
 
-impl Drop for PlaceInLine<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.pool.with(|state, _| {
             if let Some(waiting) = state.callers.remove(&self.caller) {
-                state.pool.give_up(&waiting.to, self.caller);
+                state.pool.cancel(&waiting.to, self.caller);
             }
         });
     }
 }
 
 const STOPPED: MessageError = MessageError::NodeStopped {
-    delivery: Delivery::NotSent,
+    delivery: DeliveryStatus::NotSent,
     reason: String::new(),
 };

@@ -1,4 +1,4 @@
-//! [`Registry`]: the handler of each subject. [`Registration`]: keeps a handler registered.
+//! [`HandlerRegistry`]: the handler of each subject. [`HandlerGuard`]: keeps a handler registered.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,48 +8,49 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Wea
 
 use tokio::sync::watch;
 
-use super::handling::{Handler, Subject};
-use super::options::MessagingOptions;
-use super::request::{HandlerError, IncomingStream, Sender};
-use crate::transport::messages::{self, Failure, IncomingCall};
+use super::handling::{Handler, HandlerQueue};
+use super::options::MessagingConfig;
+use super::request::{HandlerError, IncomingStream, VerifiedSender};
+use crate::transport::messages::{self, IncomingCall, RemoteFailure};
 use phalanx_messages::wire::{RESERVED_SUBJECTS, SUBJECT_LEN_MAX};
 
 /// A handler of streams.
-pub(super) type StreamHandler = dyn Fn(IncomingStream) -> StreamHandling + Send + Sync;
+pub(super) type StreamHandler = dyn Fn(IncomingStream) -> StreamHandlerFuture + Send + Sync;
 /// One stream being handled.
-pub(super) type StreamHandling = Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
+pub(super) type StreamHandlerFuture =
+    Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
 
 /// The handlers by subject.
-pub(super) struct Registry {
-    options: MessagingOptions,
-    /// One table for each [`Kind`].
-    tables: RwLock<[Table; 2]>,
-    registered: AtomicU64,
+pub(super) struct HandlerRegistry {
+    options: MessagingConfig,
+    /// One table for each [`HandlerKind`].
+    tables: RwLock<[HandlerTable; 2]>,
+    next_id: AtomicU64,
     /// True after the node has stopped. All handlers end then. Each running handler has a receiver.
     stop: watch::Sender<bool>,
 }
 
 /// The handlers of one kind by subject, each with the number of its registration.
-type Table = BTreeMap<String, (u64, Registered)>;
+type HandlerTable = BTreeMap<String, (u64, RegisteredHandler)>;
 
 #[derive(Clone)]
-enum Registered {
-    Messages(Arc<Subject>),
+enum RegisteredHandler {
+    Messages(Arc<HandlerQueue>),
     Streams(Arc<StreamHandler>),
 }
 
-impl Registered {
+impl RegisteredHandler {
     /// Refuses the messages that wait for the handler, because it is no longer registered.
     fn close(&self) {
-        if let Self::Messages(subject) = self {
-            subject.close();
+        if let Self::Messages(queue) = self {
+            queue.close();
         }
     }
 }
 
 /// The kind of a registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum HandlerKind {
     Messages,
     Streams,
 }
@@ -59,36 +60,36 @@ enum Kind {
 /// [`MessageError::NoHandler`](phalanx_messages::MessageError::NoHandler). `let _ = …` drops it at
 /// once, and `let _name = …` keeps it until the end of the block.
 #[must_use = "dropping it removes the handler. Keep it, or call `forever`"]
-pub struct Registration {
-    registry: Weak<Registry>,
-    kind: Kind,
+pub struct HandlerGuard {
+    registry: Weak<HandlerRegistry>,
+    kind: HandlerKind,
     subject: String,
-    number: u64,
+    id: u64,
     /// Closes after the handler is dropped. Its present work delays that.
     handler: watch::Receiver<()>,
 }
 
-impl Registry {
-    pub(super) fn new(options: MessagingOptions) -> Self {
+impl HandlerRegistry {
+    pub(super) fn new(options: MessagingConfig) -> Self {
         Self {
             options,
             tables: RwLock::default(),
-            registered: AtomicU64::new(0),
+            next_id: AtomicU64::new(0),
             stop: watch::Sender::new(false),
         }
     }
 
     /// Registers a handler of messages. It replaces an earlier one of the same subject.
-    pub(super) fn handle(self: &Arc<Self>, subject: &str, handler: Box<Handler>) -> Registration {
+    pub(super) fn handle(self: &Arc<Self>, subject: &str, handler: Box<Handler>) -> HandlerGuard {
         let (alive, dropped) = watch::channel(());
         let handler = Box::new(move |request| {
             let _dropped_with_the_handler = &alive;
             handler(request)
         });
         let limits = self.options.limits();
-        let handled = Arc::new(Subject::new(handler, limits, self.stop.clone()));
-        let registered = Registered::Messages(handled);
-        self.insert(Kind::Messages, subject, registered, dropped)
+        let queue = Arc::new(HandlerQueue::new(handler, limits, self.stop.clone()));
+        let registered = RegisteredHandler::Messages(queue);
+        self.insert(HandlerKind::Messages, subject, registered, dropped)
     }
 
     /// Registers a handler of streams. It replaces an earlier one of the same subject.
@@ -96,67 +97,67 @@ impl Registry {
         self: &Arc<Self>,
         subject: &str,
         handler: Box<StreamHandler>,
-    ) -> Registration {
+    ) -> HandlerGuard {
         let (alive, dropped) = watch::channel(());
         let handler: Arc<StreamHandler> = Arc::new(move |stream| {
             let _dropped_with_the_handler = &alive;
             handler(stream)
         });
-        let registered = Registered::Streams(handler);
-        self.insert(Kind::Streams, subject, registered, dropped)
+        let registered = RegisteredHandler::Streams(handler);
+        self.insert(HandlerKind::Streams, subject, registered, dropped)
     }
 
     /// Registers a handler, which may replace another one.
     fn insert(
         self: &Arc<Self>,
-        kind: Kind,
+        kind: HandlerKind,
         subject: &str,
-        registered: Registered,
+        registered: RegisteredHandler,
         handler: watch::Receiver<()>,
-    ) -> Registration {
-        let number = self.registered.fetch_add(1, Ordering::Relaxed);
-        let entry = (number, registered);
-        let former = self.write()[kind as usize].insert(subject.to_owned(), entry);
-        if let Some((_, former)) = former {
-            former.close();
+    ) -> HandlerGuard {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let entry = (id, registered);
+        let previous = self.write()[kind as usize].insert(subject.to_owned(), entry);
+        if let Some((_, previous)) = previous {
+            previous.close();
         }
         if *self.stop.borrow() {
             self.stop();
         }
-        Registration {
+        HandlerGuard {
             registry: Arc::downgrade(self),
             kind,
             subject: subject.to_owned(),
-            number,
+            id,
             handler,
         }
     }
 
     /// Passes a member's request or message to its handler.
-    pub(super) fn call(&self, sender: &Arc<Sender>, call: IncomingCall) {
-        match self.find(Kind::Messages, call.subject()) {
-            Some(Registered::Messages(subject)) => subject.take(call, Arc::clone(sender)),
-            _ => call.refuse(Failure::NoHandler),
+    pub(super) fn call(&self, sender: &Arc<VerifiedSender>, call: IncomingCall) {
+        match self.find(HandlerKind::Messages, call.subject()) {
+            Some(RegisteredHandler::Messages(queue)) => queue.submit(call, Arc::clone(sender)),
+            _ => call.refuse(RemoteFailure::NoHandler),
         }
     }
 
     /// Passes a member's stream to its handler.
-    pub(super) fn stream(&self, sender: &Arc<Sender>, stream: messages::OfferedStream) {
-        let found = self.find(Kind::Streams, stream.subject());
-        let Some(Registered::Streams(handler)) = found else {
-            return stream.refuse(Failure::NoHandler);
+    pub(super) fn stream(&self, sender: &Arc<VerifiedSender>, stream: messages::OfferedStream) {
+        let found = self.find(HandlerKind::Streams, stream.subject());
+        let Some(RegisteredHandler::Streams(handler)) = found else {
+            return stream.refuse(RemoteFailure::NoHandler);
         };
         let (stream, unanswered) = IncomingStream::new(Arc::clone(sender), stream);
         let sender = Arc::clone(sender);
         let mut stop = self.stop.subscribe();
         tokio::spawn(async move {
             let subject = stream.subject().to_owned();
-            let ended = tokio::select! {
+            let result = tokio::select! {
                 biased;
-                ended = handler(stream) => ended,
+                result = handler(stream) => result,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
-            let Err(error) = ended else { return };
+            let Err(error) = result else { return };
             tracing::debug!(member = %sender.id, subject, "a handler of streams failed: {error}");
             if let Ok(stream) = { unanswered }.try_recv() {
                 stream.refuse(error.into());
@@ -169,7 +170,9 @@ impl Registry {
     pub(super) fn len(&self) -> usize {
         let tables = self.read();
         let subjects = tables.iter().flat_map(BTreeMap::keys);
-        subjects.filter(|subject| is_subject(subject)).count()
+        subjects
+            .filter(|subject| is_application_subject(subject))
+            .count()
     }
 
     /// Waits until no handler is active.
@@ -177,7 +180,7 @@ impl Registry {
         self.stop.closed().await;
     }
 
-    pub(super) fn is_at_work(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         !self.stop.is_closed()
     }
 
@@ -190,38 +193,41 @@ impl Registry {
         }
     }
 
-    fn find(&self, kind: Kind, subject: &str) -> Option<Registered> {
+    fn find(&self, kind: HandlerKind, subject: &str) -> Option<RegisteredHandler> {
         let tables = self.read();
         let (_, registered) = tables[kind as usize].get(subject)?;
         Some(registered.clone())
     }
 
-    fn remove(&self, kind: Kind, subject: &str, number: u64) {
+    fn remove(&self, kind: HandlerKind, subject: &str, id: u64) {
         let mut tables = self.write();
         let table = &mut tables[kind as usize];
-        if table.get(subject).is_some_and(|(held, _)| *held == number) {
-            let former = table.remove(subject);
+        if table
+            .get(subject)
+            .is_some_and(|(current, _)| *current == id)
+        {
+            let previous = table.remove(subject);
             drop(tables);
-            former.expect("just seen").1.close();
+            previous.expect("just seen").1.close();
         }
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, [Table; 2]> {
+    fn read(&self) -> RwLockReadGuard<'_, [HandlerTable; 2]> {
         self.tables.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, [Table; 2]> {
+    fn write(&self) -> RwLockWriteGuard<'_, [HandlerTable; 2]> {
         self.tables.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns whether applications may register a handler for a subject.
-pub(super) fn is_subject(subject: &str) -> bool {
+pub(super) fn is_application_subject(subject: &str) -> bool {
     let has_length = !subject.is_empty() && subject.len() <= SUBJECT_LEN_MAX;
     has_length && !subject.starts_with(RESERVED_SUBJECTS)
 }
 
-impl Registration {
+impl HandlerGuard {
     /// Returns the subject.
     #[must_use]
     pub fn subject(&self) -> &str {
@@ -236,9 +242,9 @@ impl Registration {
     /// Unregisters the handler, and waits until its present work has ended.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node, jobs: phalanx_node::Registration) {
+    /// # async fn example(node: phalanx_node::Node, jobs: phalanx_node::HandlerGuard) {
     /// # let patience = std::time::Duration::from_secs(20);
-    /// node.retire(patience).await; // The others give it no more jobs.
+    /// node.drain(patience).await; // The others give it no more jobs.
     /// jobs.finish().await;
     /// // Here no job is at work, and the node can still call others.
     /// node.leave(patience).await;
@@ -252,15 +258,15 @@ impl Registration {
     }
 }
 
-impl Drop for Registration {
+impl Drop for HandlerGuard {
     fn drop(&mut self) {
         if let Some(registry) = self.registry.upgrade() {
-            registry.remove(self.kind, &self.subject, self.number);
+            registry.remove(self.kind, &self.subject, self.id);
         }
     }
 }
 
-impl fmt::Debug for Registration {
+impl fmt::Debug for HandlerGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registration")
             .field("kind", &self.kind)
@@ -274,8 +280,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applications_cannot_handle_what_nodes_handle_themselves() {
-        for (subject, is_theirs) in [
+    fn applications_cannot_register_reserved_subjects() {
+        for (subject, is_allowed) in [
             ("echo", true),
             ("phalanx", true),
             ("phalanxes/notice", true),
@@ -285,7 +291,7 @@ mod tests {
             (&"x".repeat(SUBJECT_LEN_MAX), true),
             (&"x".repeat(SUBJECT_LEN_MAX + 1), false),
         ] {
-            assert_eq!(is_subject(subject), is_theirs, "{subject:?}");
+            assert_eq!(is_application_subject(subject), is_allowed, "{subject:?}");
         }
     }
 }

@@ -9,13 +9,13 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::transport::messages::{self, ByteStream, Failure};
+use crate::transport::messages::{self, ByteStream, RemoteFailure};
 use phalanx_gossip::member::MemberId;
-use phalanx_time::Chain;
+use phalanx_time::ErrorChain;
 
 /// The proven other end of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Sender {
+pub(crate) struct VerifiedSender {
     pub(crate) id: MemberId,
     /// The SHA-256 of its end-entity certificate, or `None` without TLS.
     pub(crate) certificate: Option<[u8; 32]>,
@@ -24,7 +24,7 @@ pub(crate) struct Sender {
 /// A request, or a one-way message, on its way to its handler.
 #[derive(Clone, Debug)]
 pub struct Request {
-    pub(super) sender: Arc<Sender>,
+    pub(super) sender: Arc<VerifiedSender>,
     pub(super) subject: String,
     pub(super) payload: Bytes,
     pub(super) wants_reply: bool,
@@ -106,11 +106,11 @@ impl fmt::Display for HandlerError {
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self(Chain(&*error.into()).to_string())
+        Self(ErrorChain(&*error.into()).to_string())
     }
 }
 
-impl From<HandlerError> for Failure {
+impl From<HandlerError> for RemoteFailure {
     fn from(HandlerError(text): HandlerError) -> Self {
         Self::HandlerFailed(text)
     }
@@ -127,7 +127,7 @@ impl From<HandlerError> for Failure {
     note = "in a handler, `?` converts other errors, so that `Ok(…)` needs no type",
     note = "a function with another error: `async |request| Ok(your_function(request).await?)`"
 )]
-pub trait Reply {
+pub trait IntoReply {
     /// Returns the payload of the reply.
     ///
     /// # Errors
@@ -136,25 +136,25 @@ pub trait Reply {
     fn into_reply(self) -> Result<Bytes, HandlerError>;
 }
 
-impl<T: Reply> Reply for Result<T, HandlerError> {
+impl<T: IntoReply> IntoReply for Result<T, HandlerError> {
     fn into_reply(self) -> Result<Bytes, HandlerError> {
         self?.into_reply()
     }
 }
 
-impl Reply for () {
+impl IntoReply for () {
     fn into_reply(self) -> Result<Bytes, HandlerError> {
         Ok(Bytes::new())
     }
 }
 
-impl<const LEN: usize> Reply for [u8; LEN] {
+impl<const LEN: usize> IntoReply for [u8; LEN] {
     fn into_reply(self) -> Result<Bytes, HandlerError> {
         Ok(Bytes::copy_from_slice(&self))
     }
 }
 
-impl<const LEN: usize> Reply for &'static [u8; LEN] {
+impl<const LEN: usize> IntoReply for &'static [u8; LEN] {
     fn into_reply(self) -> Result<Bytes, HandlerError> {
         Ok(Bytes::from_static(self))
     }
@@ -162,7 +162,7 @@ impl<const LEN: usize> Reply for &'static [u8; LEN] {
 
 macro_rules! reply {
     ($($type:ty),*) => {
-        $(impl Reply for $type {
+        $(impl IntoReply for $type {
             fn into_reply(self) -> Result<Bytes, HandlerError> {
                 Ok(self.into())
             }
@@ -183,19 +183,19 @@ reply!(
 /// A stream that another member opens. The handler accepts or refuses it. If the handler drops it,
 /// the stream is refused when the handler ends. The member then reads the error of the handler.
 pub struct IncomingStream {
-    pub(super) sender: Arc<Sender>,
+    pub(super) sender: Arc<VerifiedSender>,
     subject: String,
     /// The stream until it is accepted or refused, and the sender that returns it if it is dropped.
-    offer: Option<(messages::OfferedStream, Dropped)>,
+    offer: Option<(messages::OfferedStream, DroppedStreamSender)>,
 }
 
 /// Receives a stream that the handler has dropped.
-type Dropped = oneshot::Sender<messages::OfferedStream>;
+type DroppedStreamSender = oneshot::Sender<messages::OfferedStream>;
 
 impl IncomingStream {
     /// Returns the stream, and the receiver that gets it back if the handler drops it.
     pub(super) fn new(
-        sender: Arc<Sender>,
+        sender: Arc<VerifiedSender>,
         stream: messages::OfferedStream,
     ) -> (Self, oneshot::Receiver<messages::OfferedStream>) {
         let (dropped, unanswered) = oneshot::channel();
@@ -234,8 +234,8 @@ impl IncomingStream {
     }
 
     /// Refuses the stream. The sender reads the reason.
-    pub fn refuse(mut self, why: impl Into<HandlerError>) {
-        self.take().refuse(why.into().into());
+    pub fn refuse(mut self, reason: impl Into<HandlerError>) {
+        self.take().refuse(reason.into().into());
     }
 
     fn take(&mut self) -> messages::OfferedStream {

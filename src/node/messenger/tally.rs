@@ -1,22 +1,22 @@
-//! [`Tally`]: counts the results of this node's requests, for its operators.
+//! [`RequestRecorder`]: counts the results of this node's requests, for its operators.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use phalanx_gossip::swim::RoundTrips;
+use phalanx_gossip::swim::RttHistogram;
 use phalanx_messages::MessageError;
 
 /// The results of this node's own requests and one-way messages since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct CallOutcomes {
+pub struct RequestStats {
     /// The round trips of successful calls. For a request, they end with the reply. For a message,
     /// they end when it is taken.
-    pub succeeded: RoundTrips,
+    pub succeeded: RttHistogram,
     failed: [u64; MessageError::NAMES.len()],
 }
 
-impl CallOutcomes {
+impl RequestStats {
     /// Returns the number of failed calls by the name of the error, in alphabetical order.
     pub fn failed(&self) -> impl Iterator<Item = (&'static str, u64)> {
         MessageError::NAMES.into_iter().zip(self.failed)
@@ -25,22 +25,22 @@ impl CallOutcomes {
 
 /// Counts the results of calls.
 #[derive(Debug, Default)]
-pub(super) struct Tally(Mutex<CallOutcomes>);
+pub(super) struct RequestRecorder(Mutex<RequestStats>);
 
-impl Tally {
-    pub(super) fn note<T>(&self, took: Duration, outcome: &Result<T, MessageError>) {
-        let mut outcomes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+impl RequestRecorder {
+    pub(super) fn record<T>(&self, elapsed: Duration, outcome: &Result<T, MessageError>) {
+        let mut stats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
-            Ok(_) => outcomes.succeeded.note(took),
+            Ok(_) => stats.succeeded.record(elapsed),
             Err(error) => {
                 let names = &MessageError::NAMES;
                 let index = names.iter().position(|name| *name == error.name());
-                outcomes.failed[index.expect("every name is listed")] += 1;
+                stats.failed[index.expect("every name is listed")] += 1;
             }
         }
     }
 
-    pub(super) fn outcomes(&self) -> CallOutcomes {
+    pub(super) fn stats(&self) -> RequestStats {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -48,12 +48,12 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use phalanx_gossip::wire::refusal::Code;
-    use phalanx_messages::Delivery;
+    use phalanx_gossip::wire::refusal::RefusalCode;
+    use phalanx_messages::DeliveryStatus;
 
     #[test]
-    fn every_end_of_a_call_is_counted_under_its_name() {
-        let (code, delivery) = (Code::Busy, Delivery::NotSent);
+    fn request_results_are_counted_by_error_name() {
+        let (code, delivery) = (RefusalCode::Busy, DeliveryStatus::NotSent);
         let (len, max, message, reason) = (2, 1, String::new(), String::new());
         let errors = [
             MessageError::Closed { code, delivery },
@@ -69,14 +69,14 @@ mod tests {
             MessageError::Unreachable { code },
         ];
         assert!(MessageError::NAMES.is_sorted());
-        let tally = Tally::default();
+        let recorder = RequestRecorder::default();
         for error in errors {
-            tally.note::<()>(Duration::ZERO, &Err(error));
+            recorder.record::<()>(Duration::ZERO, &Err(error));
         }
-        tally.note(Duration::from_millis(3), &Ok(()));
-        let outcomes = tally.outcomes();
-        assert!(outcomes.failed().all(|(_, count)| count == 1));
-        assert_eq!(outcomes.succeeded.count(), 1);
-        assert_eq!(outcomes.succeeded.sum, Duration::from_millis(3));
+        recorder.record(Duration::from_millis(3), &Ok(()));
+        let stats = recorder.stats();
+        assert!(stats.failed().all(|(_, count)| count == 1));
+        assert_eq!(stats.succeeded.count(), 1);
+        assert_eq!(stats.succeeded.sum, Duration::from_millis(3));
     }
 }

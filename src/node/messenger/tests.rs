@@ -12,11 +12,11 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{Ended, Node, NodeBuilder};
+use crate::{Node, NodeBuilder, StopReason};
 use phalanx_protocol::membership::LiveMember;
 
 /// The longest time for any step of a test.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn id(text: &str) -> MemberId {
     MemberId::new(text).unwrap()
@@ -30,24 +30,27 @@ pub(super) fn node(id: &str) -> NodeBuilder {
 pub(super) async fn cluster(count: usize) -> Vec<Node> {
     let first = node("0").start().await.unwrap();
     let mut nodes = vec![first];
-    for number in 1..count {
+    for index in 1..count {
         let contact = nodes[0].addr();
-        let joiner = node(&number.to_string()).contact_point(contact);
+        let joiner = node(&index.to_string()).contact_point(contact);
         let joiner = joiner.start().await.unwrap();
-        timeout(PATIENCE, joiner.joined()).await.unwrap().unwrap();
+        timeout(TEST_TIMEOUT, joiner.joined())
+            .await
+            .unwrap()
+            .unwrap();
         nodes.push(joiner);
     }
     let known = nodes[0].wait_until(|live| live.len() == count);
-    timeout(PATIENCE, known).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
     nodes
 }
 
 /// Sends a request to the node's own handler. Returns the reply, or the text of the error.
-async fn ask(node: &Node, subject: &str, payload: &str) -> String {
+async fn request_self(node: &Node, subject: &str, payload: &str) -> String {
     let to = node.local().record().id.clone();
     let messenger = node.messenger();
     let reply = messenger.request(&to, subject, payload.to_owned());
-    match timeout(PATIENCE, reply).await.unwrap() {
+    match timeout(TEST_TIMEOUT, reply).await.unwrap() {
         Ok(reply) => String::from_utf8(reply.to_vec()).unwrap(),
         Err(error) => error.to_string(),
     }
@@ -73,11 +76,11 @@ async fn foreign(request: Request) -> anyhow::Result<String> {
 }
 
 /// A service with methods, as programs use it.
-struct Service {
+struct MultiplierService {
     factor: i64,
 }
 
-impl Service {
+impl MultiplierService {
     async fn shared(self: Arc<Self>, request: Request) -> Result<String, HandlerError> {
         self.borrowed(request).await
     }
@@ -90,12 +93,12 @@ impl Service {
 
 /// The program needs no additional types for any of these handlers.
 #[tokio::test]
-async fn handlers_compile_as_people_write_them() {
+async fn handlers_accept_common_signatures() {
     let node = node("1").start().await.unwrap();
     let messenger = node.messenger();
     let hits = Arc::new(AtomicUsize::new(0));
     let log = Arc::new(Mutex::new(Vec::new()));
-    let service = Arc::new(Service { factor: 3 });
+    let service = Arc::new(MultiplierService { factor: 3 });
     let _handlers = [
         messenger.handle("closure", async |request| {
             let text = str::from_utf8(request.payload())?;
@@ -137,7 +140,7 @@ async fn handlers_compile_as_people_write_them() {
         messenger.handle_with("unit", Arc::clone(&log), async |log, _| {
             log.lock().unwrap().push("unit".to_owned());
         }),
-        messenger.handle_with("shared", Arc::clone(&service), Service::shared),
+        messenger.handle_with("shared", Arc::clone(&service), MultiplierService::shared),
         messenger.handle_with("borrowed", service, async |service, request| {
             service.borrowed(request).await
         }),
@@ -171,13 +174,17 @@ async fn handlers_compile_as_people_write_them() {
         ("shared", "5", "15"),
         ("borrowed", "6", "18"),
     ] {
-        assert_eq!(ask(&node, subject, payload).await, reply, "{subject}");
+        assert_eq!(
+            request_self(&node, subject, payload).await,
+            reply,
+            "{subject}"
+        );
     }
     assert_eq!(*log.lock().unwrap(), ["line", "unit"]);
 }
 
 #[test]
-fn an_error_has_the_text_of_its_causes_once() {
+fn handler_error_prints_each_cause_once() {
     let io = io::Error::new(io::ErrorKind::NotFound, "no such file");
     let deep = anyhow::Error::new(io).context("cannot read the key");
     let deep = deep.context("cannot start");
@@ -186,15 +193,15 @@ fn an_error_has_the_text_of_its_causes_once() {
 
     #[derive(Debug, thiserror::Error)]
     #[error("cannot parse: {0}")]
-    struct Repeats(#[from] std::num::ParseIntError);
-    let repeats = Repeats("x".parse::<i64>().unwrap_err());
+    struct WrappedParseError(#[from] std::num::ParseIntError);
+    let repeats = WrappedParseError("x".parse::<i64>().unwrap_err());
     let text = "cannot parse: invalid digit found in string";
     assert_eq!(HandlerError::from(repeats).to_string(), text);
     assert_eq!(HandlerError::from("plain"), HandlerError::new("plain"));
 }
 
 #[tokio::test]
-async fn handlers_of_streams_have_state_and_may_fail() {
+async fn stateful_stream_handler_reports_errors() {
     let node = node("1").start().await.unwrap();
     let messenger = node.messenger();
     let allowed = Arc::new(AtomicUsize::new(1));
@@ -219,7 +226,7 @@ async fn handlers_of_streams_have_state_and_may_fail() {
         ("echo", "no number: invalid digit found in string"),
         ("silent", "the handler gave no answer"),
     ] {
-        let refused = timeout(PATIENCE, messenger.open_stream(&to, subject)).await;
+        let refused = timeout(TEST_TIMEOUT, messenger.open_stream(&to, subject)).await;
         let message = text.to_owned();
         let expected = MessageError::HandlerFailed { message };
         assert_eq!(refused.unwrap().err(), Some(expected));
@@ -227,37 +234,37 @@ async fn handlers_of_streams_have_state_and_may_fail() {
 }
 
 #[tokio::test]
-async fn requests_to_many_are_answered_in_order_and_at_the_same_time() {
+async fn request_all_runs_concurrently_and_keeps_order() {
     let nodes = cluster(3).await;
     // No handler answers before all have received the request.
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
-    let _names = [0, 1, 2].map(|number| {
-        let state = (Arc::clone(&barrier), number);
-        let messenger = nodes[number].messenger();
-        messenger.handle_with("name", state, async |(barrier, number), request| {
+    let _names = [0, 1, 2].map(|index| {
+        let state = (Arc::clone(&barrier), index);
+        let messenger = nodes[index].messenger();
+        messenger.handle_with("name", state, async |(barrier, index), request| {
             barrier.wait().await;
             let text = str::from_utf8(request.payload())?;
-            Ok(format!("{text} {number}"))
+            Ok(format!("{text} {index}"))
         })
     });
     let messenger = nodes[0].messenger();
     let to = ["2", "absent", "0", "1", "2"].map(id);
     // A spawned task requires that the future is `Send`.
-    let asking = tokio::spawn({
+    let requests = tokio::spawn({
         let (messenger, to) = (messenger.clone(), to.clone());
         async move { messenger.request_all(&to, "name", "I am").await }
     });
-    let replies = timeout(PATIENCE, asking).await.unwrap().unwrap();
+    let replies = timeout(TEST_TIMEOUT, requests).await.unwrap().unwrap();
     let ids: Vec<_> = replies.iter().map(|(id, _)| id.clone()).collect();
     assert_eq!(ids, to);
     let replies = replies.into_iter().map(|(_, reply)| reply);
-    let said = |text: &'static str| Ok(Bytes::from(text));
+    let replied = |text: &'static str| Ok(Bytes::from(text));
     let expected = [
-        said("I am 2"),
+        replied("I am 2"),
         Err(MessageError::NotAMember),
-        said("I am 0"),
-        said("I am 1"),
-        said("I am 2"),
+        replied("I am 0"),
+        replied("I am 1"),
+        replied("I am 2"),
     ];
     assert!(replies.eq(expected));
 
@@ -265,28 +272,28 @@ async fn requests_to_many_are_answered_in_order_and_at_the_same_time() {
     assert!(none.is_empty());
     // The iterator must not prevent the future from being `Send`.
     let node = nodes[0].clone();
-    let asking = tokio::spawn(async move {
+    let requests = tokio::spawn(async move {
         let live = node.live();
         let owners = live.owners("key", 2).into_iter().map(LiveMember::id);
         let owners = node.messenger().request_all(owners, "unheard", "").await;
         assert_eq!(owners.len(), 2);
         node.messenger().request_all(&*live, "unheard", "").await
     });
-    let unheard = timeout(PATIENCE, asking).await.unwrap().unwrap();
+    let unhandled = timeout(TEST_TIMEOUT, requests).await.unwrap().unwrap();
     let no_handler = |(_, reply)| reply == Err(MessageError::NoHandler);
-    assert_eq!(unheard.len(), 3);
-    assert!(unheard.into_iter().all(no_handler));
+    assert_eq!(unhandled.len(), 3);
+    assert!(unhandled.into_iter().all(no_handler));
 }
 
 /// Work that goes on until the gate opens, and then needs another member.
 #[derive(Clone)]
-struct Work {
+struct GatedJob {
     begun: Arc<Semaphore>,
     gate: Arc<Semaphore>,
     messenger: Messenger,
 }
 
-impl Work {
+impl GatedJob {
     fn new(node: &Node) -> Self {
         Self {
             begun: Arc::new(Semaphore::new(0)),
@@ -303,12 +310,12 @@ impl Work {
 }
 
 #[tokio::test]
-async fn a_node_that_leaves_finishes_work_of_all_kinds() {
+async fn leave_waits_for_requests_and_streams() {
     let nodes = cluster(2).await;
     let [leaving, other] = &nodes[..] else {
         unreachable!("there are two");
     };
-    let work = Work::new(leaving);
+    let work = GatedJob::new(leaving);
     let stored = Arc::new(AtomicUsize::new(0));
     let stores = other.messenger();
     let _store = stores.handle_with("store", Arc::clone(&stored), async |stored, _| {
@@ -322,7 +329,7 @@ async fn a_node_that_leaves_finishes_work_of_all_kinds() {
         stream.write_all(&work.run().await?).await?;
         Ok(stream.shutdown().await?)
     });
-    let slow = Work::new(other);
+    let slow = GatedJob::new(other);
     let _slow = stores.handle_with("slow", slow.clone(), async |slow, _| slow.run().await);
 
     let _quick = messenger.handle("quick", async |_| {});
@@ -341,18 +348,18 @@ async fn a_node_that_leaves_finishes_work_of_all_kinds() {
         let _ = work.begun.acquire_many(4).await;
         let _ = slow.begun.acquire().await;
     };
-    timeout(PATIENCE, all_begun).await.unwrap();
+    timeout(TEST_TIMEOUT, all_begun).await.unwrap();
 
     let node = leaving.clone();
-    let left = tokio::spawn(async move { node.leave(PATIENCE).await });
+    let left = tokio::spawn(async move { node.leave(TEST_TIMEOUT).await });
     // The other members give the node no more work. Soon it also accepts none.
-    let retired = other.wait_until(|live| live.get(&id("0")).is_none());
-    timeout(PATIENCE, retired).await.unwrap().unwrap();
-    let code = Code::Leaving;
+    let drained = other.wait_until(|live| live.get(&id("0")).is_none());
+    timeout(TEST_TIMEOUT, drained).await.unwrap().unwrap();
+    let code = RefusalCode::Leaving;
     let refused = async {
         while stores.request(&id("0"), "quick", "").await != Err(MessageError::Refused { code }) {}
     };
-    timeout(PATIENCE, refused).await.unwrap();
+    timeout(TEST_TIMEOUT, refused).await.unwrap();
     assert!(!left.is_finished());
 
     work.gate.add_permits(4);
@@ -363,33 +370,33 @@ async fn a_node_that_leaves_finishes_work_of_all_kinds() {
     let mut text = String::new();
     feed.read_to_string(&mut text).await.unwrap();
     assert_eq!(text, "stored");
-    let left = timeout(PATIENCE / 2, left).await.unwrap();
-    assert_eq!(left.unwrap(), Ended::Left { acknowledged: 1 });
+    let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
+    assert_eq!(left.unwrap(), StopReason::Left { acknowledged: 1 });
     assert_eq!(stored.load(Ordering::SeqCst), 5);
 }
 
 #[tokio::test]
-async fn a_node_that_leaves_cuts_off_what_takes_longer() {
+async fn leave_cancels_requests_after_timeout() {
     let nodes = cluster(2).await;
-    let work = Work::new(&nodes[0]);
+    let work = GatedJob::new(&nodes[0]);
     let messenger = nodes[0].messenger();
     let _job = messenger.handle_with("job", work.clone(), async |work, _| work.run().await);
     let caller = nodes[1].messenger();
     let call = tokio::spawn(async move { caller.request(&id("0"), "job", "").await });
     let _ = work.begun.acquire().await;
     let left = nodes[0].leave(Duration::from_millis(200));
-    let left = timeout(PATIENCE / 2, left).await.unwrap();
-    assert_eq!(left, Ended::Left { acknowledged: 1 });
+    let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
+    assert_eq!(left, StopReason::Left { acknowledged: 1 });
     let error = call.await.unwrap().unwrap_err();
-    assert_eq!(error.delivery(), phalanx_messages::Delivery::Unknown);
+    assert_eq!(error.delivery(), phalanx_messages::DeliveryStatus::Unknown);
 }
 
 #[tokio::test]
-async fn a_program_can_wait_for_its_handlers() {
+async fn handler_guard_finish_waits_for_running_handlers() {
     let nodes = cluster(2).await;
     let _store = nodes[1].messenger().handle("store", async |_| "stored");
     let (messenger, caller) = (nodes[0].messenger(), nodes[1].messenger());
-    let (jobs, feeds) = (Work::new(&nodes[0]), Work::new(&nodes[0]));
+    let (jobs, feeds) = (GatedJob::new(&nodes[0]), GatedJob::new(&nodes[0]));
     let job = messenger.handle_with("job", jobs.clone(), async |work, _| work.run().await);
     let feed = messenger.handle_streams_with("feed", feeds.clone(), async |work, stream| {
         let _stream = stream.accept();
@@ -397,16 +404,16 @@ async fn a_program_can_wait_for_its_handlers() {
     });
     caller.send(&id("0"), "job", "").await.unwrap();
     let _feed = caller.open_stream(&id("0"), "feed").await.unwrap();
-    for (registration, work) in [(job, jobs), (feed, feeds)] {
-        let _ = timeout(PATIENCE, work.begun.acquire()).await.unwrap();
-        let mut finishing = Box::pin(registration.finish());
+    for (guard, work) in [(job, jobs), (feed, feeds)] {
+        let _ = timeout(TEST_TIMEOUT, work.begun.acquire()).await.unwrap();
+        let mut finishing = Box::pin(guard.finish());
         let soon = Duration::from_millis(10);
         assert!(
             timeout(soon, &mut finishing).await.is_err(),
             "it is at work"
         );
         work.gate.add_permits(1);
-        timeout(PATIENCE, finishing).await.unwrap();
+        timeout(TEST_TIMEOUT, finishing).await.unwrap();
     }
     for gone in [
         caller.send(&id("0"), "job", "").await,

@@ -1,331 +1,333 @@
 //! [`METRICS`]: the table of all metrics, with their meaning and the way to read them.
 
-use super::{Kind, Put, Reading, Row};
+use super::{Emit, MetricDefinition, MetricKind, MetricsSnapshot};
 use crate::MessagingStats;
 use phalanx_gossip::member::{MemberState, Role};
 use phalanx_gossip::wire::message::MessageKind;
-use phalanx_protocol::membership::{DatagramStats, Standing, Traffic};
+use phalanx_protocol::membership::{DatagramStats, QuorumStatus, TrafficStats};
 
 /// Every metric of a node, in the order of its page in the documentation.
-pub const METRICS: &[Row<Reading>] = &[
-    Row {
+pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
+    MetricDefinition {
         name: "phalanx_build_info",
         labels: &["version"],
         help: "1, with the version of the program.",
-        read: Kind::Gauge(|_, put| put(&[env!("CARGO_PKG_VERSION")], 1.0)),
+        read: MetricKind::Gauge(|_, put| put(&[env!("CARGO_PKG_VERSION")], 1.0)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_ready",
         labels: &[],
         help: "1 when the node has joined its cluster, or found that it is alone.",
-        read: Kind::Gauge(|reading, put| put(&[], f64::from(u8::from(reading.is_ready)))),
+        read: MetricKind::Gauge(|reading, put| put(&[], f64::from(u8::from(reading.is_ready)))),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_members",
         labels: &["state"],
         help: "Members in the view of this node, including itself.",
-        read: Kind::Gauge(members),
+        read: MetricKind::Gauge(members),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_live_members",
         labels: &["role"],
         help: "Alive and suspect members, including this node.",
-        read: Kind::Gauge(live_members),
+        read: MetricKind::Gauge(live_members),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_cluster_info",
         labels: &["lineage"],
         help: "1, with the identity of the cluster, if this node has met another member. Nodes with different values are in different clusters.",
-        read: Kind::Gauge(|reading, put| {
-            if let Some(lineage) = reading.lineage {
+        read: MetricKind::Gauge(|reading, put| {
+            if let Some(lineage) = reading.origin {
                 put(&[&lineage.to_string()], 1.0);
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_standing",
         labels: &[],
         help: "1 if the node is with the majority of the voters, 0 if it is not, and -1 if it cannot know.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             let standing = reading
-                .tally
-                .map_or(Standing::Unsure, |tally| tally.standing);
+                .quorum
+                .map_or(QuorumStatus::Unsure, |tally| tally.status);
             let value = match standing {
-                Standing::Majority => 1.0,
-                Standing::Minority => 0.0,
+                QuorumStatus::Majority => 1.0,
+                QuorumStatus::Minority => 0.0,
                 _ => -1.0,
             };
             put(&[], value);
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_voters_answering",
         labels: &[],
         help: "Voters that answer this node, including itself if it is one.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             put(
                 &[],
-                reading.tally.map_or(0.0, |tally| tally.answering as f64),
+                reading.quorum.map_or(0.0, |tally| tally.responding as f64),
             );
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_members_unstable",
         labels: &[],
         help: "Unstable members. `phalanx_members` also counts them, by their present state.",
-        read: Kind::Gauge(|reading, put| {
-            let unstable = reading.members.iter().filter(|member| member.is_unstable());
+        read: MetricKind::Gauge(|reading, put| {
+            let unstable = reading.members.iter().filter(|member| member.is_flapping());
             put(&[], unstable.count() as f64);
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_members_untrusted",
         labels: &[],
         help: "Members that others see, but whose certificates this node does not trust.",
-        read: Kind::Gauge(|reading, put| put(&[], reading.untrusted as f64)),
+        read: MetricKind::Gauge(|reading, put| put(&[], reading.untrusted as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_pairs_without_udp",
         labels: &["reason"],
         help: "Live members that exchange no datagrams with this node, because they are lost on the way or one of the two has no socket.",
-        read: Kind::Gauge(pairs_without_udp),
+        read: MetricKind::Gauge(pairs_without_udp),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_probes_total",
         labels: &[],
         help: "Probes started.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.probes_started as f64)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_probe_failures_total",
         labels: &[],
         help: "Probes without any answer, not even through other members or over TCP.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.probes_failed as f64)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_probe_round_trip_seconds",
         labels: &[],
         help: "Round trips of pings.",
-        read: Kind::Histogram(|reading| reading.stats.membership.swim.round_trips),
+        read: MetricKind::Histogram(|reading| reading.stats.membership.swim.round_trips),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_suspicions_total",
         labels: &[],
         help: "Suspicions after probes of this node.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.suspicions_raised as f64)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_false_alarms_total",
         labels: &[],
         help: "Suspicions after probes of this node that were refuted.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.false_alarms as f64)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_refutations_total",
         labels: &[],
         help: "Suspicions about itself that this node has refuted.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.refutations as f64)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_local_health_score",
         labels: &[],
         help: "Slowness of this node itself, which extends its probes. 0 is healthy.",
-        read: Kind::Gauge(|reading, put| put(&[], f64::from(reading.stats.membership.awareness))),
+        read: MetricKind::Gauge(|reading, put| {
+            put(&[], f64::from(reading.stats.membership.awareness))
+        }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_late_wakes_total",
         labels: &[],
         help: "Times that the process stood still for more than a quarter of the probe interval.",
-        read: Kind::Counter(|reading, put| put(&[], reading.stats.late_wakes as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.late_wakes as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagrams_sent_total",
         labels: &["kind"],
         help: "Datagrams sent, by their first message.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             traffic(&reading.datagrams().sent_by_kind, put, |one| one.datagrams)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagrams_sent_bytes_total",
         labels: &["kind"],
         help: "Payloads of these datagrams, in bytes.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             traffic(&reading.datagrams().sent_by_kind, put, |one| one.bytes)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagrams_received_total",
         labels: &["kind"],
         help: "Datagrams received and accepted, by their first message.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             traffic(&reading.datagrams().received_by_kind, put, |one| {
                 one.datagrams
             })
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagrams_received_bytes_total",
         labels: &["kind"],
         help: "Payloads of these datagrams, in bytes.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             traffic(&reading.datagrams().received_by_kind, put, |one| one.bytes)
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagrams_dropped_total",
         labels: &["reason"],
         help: "Datagrams received and dropped.",
-        read: Kind::Counter(datagrams_dropped),
+        read: MetricKind::Counter(datagrams_dropped),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_datagram_errors_total",
         labels: &[],
         help: "Errors of the datagram socket.",
-        read: Kind::Counter(|reading, put| put(&[], reading.stats.datagram_errors as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.datagram_errors as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_updates_received_total",
         labels: &["news"],
         help: "Updates received by gossip, by whether they were new.",
-        read: Kind::Counter(updates),
+        read: MetricKind::Counter(updates),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_push_pulls_total",
         labels: &["outcome"],
         help: "Syncs that have ended.",
-        read: Kind::Counter(|reading, put| {
-            let exchanges = reading.stats.membership.exchanges;
+        read: MetricKind::Counter(|reading, put| {
+            let exchanges = reading.stats.membership.syncs;
             put(&["completed"], exchanges.completed as f64);
             put(&["failed"], exchanges.failed as f64);
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_connections",
         labels: &[],
         help: "Proven connections to other members.",
-        read: Kind::Gauge(|reading, put| put(&[], reading.stats.membership.links as f64)),
+        read: MetricKind::Gauge(|reading, put| put(&[], reading.stats.membership.links as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_connection_overflows_total",
         labels: &[],
         help: "Connections closed, because the other end did not read.",
-        read: Kind::Counter(|reading, put| put(&[], reading.stats.overflows as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.overflows as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_quic_fallbacks_total",
         labels: &[],
         help: "Message connections that use TCP although this node has QUIC.",
-        read: Kind::Counter(|reading, put| put(&[], reading.stats.quic_fallbacks as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.quic_fallbacks as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_handshakes_total",
         labels: &["side", "outcome", "code", "key_exchange"],
         help: "Handshakes of new connections. `key_exchange` is none for plaintext.",
-        read: Kind::Counter(handshakes),
+        read: MetricKind::Counter(handshakes),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_refusals_total",
         labels: &["code"],
         help: "Refusals by this node or by others.",
-        read: Kind::Counter(|reading, put| {
+        read: MetricKind::Counter(|reading, put| {
             for refusal in &reading.refusals {
                 put(&[refusal.code.as_str()], refusal.count as f64);
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_records_checked_total",
         labels: &["verdict"],
         help: "Signatures of new records that were checked. TLS only.",
-        read: Kind::Counter(records),
+        read: MetricKind::Counter(records),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_certificate_expiry_seconds",
         labels: &["certificate"],
         help: "Expiry in seconds since 1970 of this node's certificate, and of the first one among live members. TLS only.",
-        read: Kind::Gauge(certificate_expiry),
+        read: MetricKind::Gauge(certificate_expiry),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_certificate_waiting",
         labels: &[],
         help: "1 while a new certificate waits until the other members trust it. TLS only.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             if let Some(status) = &reading.certificates {
                 put(&[], f64::from(u8::from(status.next.is_some())));
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_trust_former_anchors",
         labels: &[],
         help: "Certificates that are still trusted, but no longer in the node's files. TLS only.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             if let Some(status) = &reading.certificates {
-                put(&[], status.former.len() as f64);
+                put(&[], status.previous_anchors.len() as f64);
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_connections",
         labels: &[],
         help: "Connections to other members for messages and byte streams.",
-        read: Kind::Gauge(|reading, put| put(&[], reading.messaging().connections as f64)),
+        read: MetricKind::Gauge(|reading, put| put(&[], reading.messaging().connections as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_in_flight",
         labels: &["what"],
         help: "Open calls and byte streams of both ends, and callers that wait for a connection.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             let messaging = reading.messaging();
             put(&["calls"], messaging.calls as f64);
             put(&["streams"], messaging.streams as f64);
             put(&["waiting"], messaging.waiting as f64);
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_call_seconds",
         labels: &[],
         help: "Duration of successful calls of this node.",
-        read: Kind::Histogram(|reading| reading.messaging().outcomes.succeeded),
+        read: MetricKind::Histogram(|reading| reading.messaging().requests.succeeded),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_call_failures_total",
         labels: &["error"],
         help: "Failed calls of this node.",
-        read: Kind::Counter(|reading, put| {
-            for (error, count) in reading.messaging().outcomes.failed() {
+        read: MetricKind::Counter(|reading, put| {
+            for (error, count) in reading.messaging().requests.failed() {
                 put(&[error], count as f64);
             }
         }),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_received_bytes_total",
         labels: &[],
         help: "Bytes received on these connections.",
-        read: Kind::Counter(|reading, put| put(&[], reading.messaging().bytes_in as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.messaging().bytes_in as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_messaging_sent_bytes_total",
         labels: &[],
         help: "Bytes sent on these connections.",
-        read: Kind::Counter(|reading, put| put(&[], reading.messaging().bytes_out as f64)),
+        read: MetricKind::Counter(|reading, put| put(&[], reading.messaging().bytes_out as f64)),
     },
-    Row {
+    MetricDefinition {
         name: "phalanx_queue_depth",
         labels: &["queue"],
         help: "Waiting updates for gossip, records without an introduction, and commands for the node.",
-        read: Kind::Gauge(|reading, put| {
+        read: MetricKind::Gauge(|reading, put| {
             put(&["updates"], reading.stats.membership.updates_queued as f64);
             put(
                 &["records"],
@@ -336,7 +338,7 @@ pub const METRICS: &[Row<Reading>] = &[
     },
 ];
 
-impl Reading {
+impl MetricsSnapshot {
     const fn messaging(&self) -> &MessagingStats {
         &self.stats.messaging
     }
@@ -346,27 +348,27 @@ impl Reading {
     }
 }
 
-fn members(reading: &Reading, put: &mut Put<'_>) {
+fn members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     use MemberState::{Alive, Dead, Left, Suspect};
     for state in [Alive, Suspect, Dead, Left] {
-        let held = reading
+        let matching = snapshot
             .members
             .iter()
             .filter(|member| member.state() == state);
-        put(&[state.as_str()], held.count() as f64);
+        emit(&[state.as_str()], matching.count() as f64);
     }
 }
 
-fn live_members(reading: &Reading, put: &mut Put<'_>) {
+fn live_members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     for role in [Role::Broker, Role::Gateway] {
-        let live = reading.members.iter();
+        let live = snapshot.members.iter();
         let live = live.filter(|it| it.state().is_live() && it.record().role == role);
-        put(&[role.as_str()], live.count() as f64);
+        emit(&[role.as_str()], live.count() as f64);
     }
 }
 
-fn pairs_without_udp(reading: &Reading, put: &mut Put<'_>) {
-    let Some((local, others)) = reading.members.split_first() else {
+fn pairs_without_udp(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    let Some((local, others)) = snapshot.members.split_first() else {
         return;
     };
     let live = || others.iter().filter(|member| member.state().is_live());
@@ -374,22 +376,22 @@ fn pairs_without_udp(reading: &Reading, put: &mut Put<'_>) {
     let has_none = live()
         .filter(|member| !(local.record().udp && member.record().udp))
         .count();
-    put(&["lost"], lost as f64);
-    put(&["no_socket"], has_none as f64);
+    emit(&["lost"], lost as f64);
+    emit(&["no_socket"], has_none as f64);
 }
 
 fn traffic(
-    traffic: &[Traffic; MessageKind::ALL.len()],
-    put: &mut Put<'_>,
-    of: fn(&Traffic) -> u64,
+    traffic: &[TrafficStats; MessageKind::ALL.len()],
+    emit: &mut Emit<'_>,
+    of: fn(&TrafficStats) -> u64,
 ) {
     for (kind, one) in MessageKind::ALL.iter().zip(traffic) {
-        put(&[kind.as_str()], of(one) as f64);
+        emit(&[kind.as_str()], of(one) as f64);
     }
 }
 
-fn datagrams_dropped(reading: &Reading, put: &mut Put<'_>) {
-    let stats = reading.datagrams();
+fn datagrams_dropped(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    let stats = snapshot.datagrams();
     for (reason, count) in [
         ("bad_tag", stats.bad_tag),
         ("malformed", stats.malformed),
@@ -400,19 +402,19 @@ fn datagrams_dropped(reading: &Reading, put: &mut Put<'_>) {
         ("unknown_key", stats.unknown_key),
         ("unknown_sender", stats.unknown_sender),
     ] {
-        put(&[reason], count as f64);
+        emit(&[reason], count as f64);
     }
 }
 
-fn updates(reading: &Reading, put: &mut Put<'_>) {
-    let stats = &reading.stats.membership.swim;
-    let known = stats.updates_received.saturating_sub(stats.updates_news);
-    put(&["true"], stats.updates_news as f64);
-    put(&["false"], known as f64);
+fn updates(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    let stats = &snapshot.stats.membership.swim;
+    let known = stats.updates_received.saturating_sub(stats.updates_new);
+    emit(&["true"], stats.updates_new as f64);
+    emit(&["false"], known as f64);
 }
 
-fn handshakes(reading: &Reading, put: &mut Put<'_>) {
-    for handshake in &reading.handshakes {
+fn handshakes(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    for handshake in &snapshot.handshakes {
         let side = if handshake.is_dialed {
             "dialer"
         } else {
@@ -425,32 +427,32 @@ fn handshakes(reading: &Reading, put: &mut Put<'_>) {
         };
         let code = handshake.code.map_or("", |code| code.as_str());
         let key_exchange = handshake.key_exchange.unwrap_or_default();
-        put(&[side, outcome, code, key_exchange], handshake.count as f64);
+        emit(&[side, outcome, code, key_exchange], handshake.count as f64);
     }
 }
 
-fn records(reading: &Reading, put: &mut Put<'_>) {
-    if reading.certificates.is_none() {
+fn records(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    if snapshot.certificates.is_none() {
         return;
     }
-    let records = &reading.stats.membership.records;
-    for (verdict, count) in [
-        ("crowded", records.crowded),
+    let records = &snapshot.stats.membership.records;
+    for (result, count) in [
+        ("crowded", records.sybil_limited),
         ("forged", records.forged),
         ("other_key", records.other_key),
-        ("parked", records.parked),
+        ("parked", records.deferred),
         ("verified", records.verified),
     ] {
-        put(&[verdict], count as f64);
+        emit(&[result], count as f64);
     }
 }
 
-fn certificate_expiry(reading: &Reading, put: &mut Put<'_>) {
-    let Some(status) = &reading.certificates else {
+fn certificate_expiry(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+    let Some(status) = &snapshot.certificates else {
         return;
     };
     let soonest = status.soonest.as_ref().map(|soonest| soonest.not_after);
     let soonest = soonest.map_or(status.not_after, |other| other.min(status.not_after));
-    put(&["own"], status.not_after.as_secs() as f64);
-    put(&["soonest"], soonest.as_secs() as f64);
+    emit(&["own"], status.not_after.as_secs() as f64);
+    emit(&["soonest"], soonest.as_secs() as f64);
 }

@@ -1,4 +1,4 @@
-//! The formats of Prometheus: the text format, and [`Collector`] for a registry.
+//! The formats of Prometheus: the text format, and [`PrometheusCollector`] for a registry.
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -11,9 +11,9 @@ use prometheus::{TEXT_FORMAT, TextEncoder};
 use tokio::sync::mpsc;
 
 use super::{METRICS, Metric, MetricValue};
-use crate::command::Command;
+use crate::command::DriverCommand;
 use crate::handle::Node;
-use crate::shared::Shared;
+use crate::shared::NodeState;
 
 /// The content type of the text format, version 0.0.4.
 pub const CONTENT_TYPE: &str = TEXT_FORMAT;
@@ -27,16 +27,16 @@ pub fn text(metrics: impl IntoIterator<Item = Metric>) -> String {
     encoded.expect("every family has a name, a type and values")
 }
 
-/// The metrics of one node, for a [`prometheus::Registry`]. See [`Node::collector`].
+/// The metrics of one node, for a [`prometheus::HandlerRegistry`]. See [`Node::collector`].
 #[derive(Debug)]
-pub struct Collector {
+pub struct PrometheusCollector {
     member: String,
     descs: Vec<Desc>,
-    shared: Weak<Shared>,
-    commands: mpsc::WeakSender<Command>,
+    shared: Weak<NodeState>,
+    commands: mpsc::WeakSender<DriverCommand>,
 }
 
-impl Collector {
+impl PrometheusCollector {
     pub(super) fn new(node: &Node) -> Self {
         let member = node.local().record().id.to_string();
         let descs = METRICS.iter().map(|row| {
@@ -59,7 +59,7 @@ impl Collector {
     }
 }
 
-impl prometheus::core::Collector for Collector {
+impl prometheus::core::Collector for PrometheusCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.descs.iter().collect()
     }

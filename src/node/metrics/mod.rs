@@ -1,8 +1,8 @@
-//! The metrics of a node, as values, as text, and for the `prometheus::Registry` of the program.
+//! The metrics of a node, as values, as text, and for the `prometheus::HandlerRegistry` of the program.
 //!
 //! The core counts in plain integers, and returns them on request. Therefore metrics delay no
 //! datagram. One table, [`METRICS`], has the name, the meaning and the reading of each metric. The
-//! management port adds its own [`Row`]s, and a test writes `docs/METRICS.md` from both.
+//! management port adds its own [`MetricDefinition`]s, and a test writes `docs/METRICS.md` from both.
 //!
 //! | module | owns |
 //! |---|---|
@@ -14,12 +14,12 @@ mod catalogue;
 mod exposition;
 mod reading;
 
-use phalanx_protocol::membership::{ROUND_TRIP_BOUNDS, RoundTrips};
+use phalanx_protocol::membership::{RTT_BUCKET_BOUNDS, RttHistogram};
 
 use super::handle::Node;
 pub use catalogue::METRICS;
-pub use exposition::{CONTENT_TYPE, Collector, text};
-pub use reading::Reading;
+pub use exposition::{CONTENT_TYPE, PrometheusCollector, text};
+pub use reading::MetricsSnapshot;
 
 /// One value of a metric of a node.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,7 +57,7 @@ pub enum MetricValue {
 
 /// A metric in a table, with its meaning and the function that reads it from an `R`.
 #[derive(Debug)]
-pub struct Row<R> {
+pub struct MetricDefinition<R> {
     /// The name with its unit, and with `_total` for counters, as Prometheus requires.
     pub name: &'static str,
     /// The names of its labels.
@@ -65,30 +65,30 @@ pub struct Row<R> {
     /// The meaning, in one line.
     pub help: &'static str,
     /// Its kind, and the function that reads it.
-    pub read: Kind<R>,
+    pub read: MetricKind<R>,
 }
 
 /// The kind of a metric, and the function that reads it from an `R`.
 #[derive(Debug)]
-pub enum Kind<R> {
+pub enum MetricKind<R> {
     /// A number that only rises.
-    Counter(Values<R>),
+    Counter(ReadMetric<R>),
     /// A number that rises and falls.
-    Gauge(Values<R>),
+    Gauge(ReadMetric<R>),
     /// A distribution of times.
-    Histogram(fn(&R) -> RoundTrips),
+    Histogram(fn(&R) -> RttHistogram),
 }
 
 /// Passes each value of a metric to a function.
-pub type Values<R> = fn(&R, &mut Put<'_>);
+pub type ReadMetric<R> = fn(&R, &mut Emit<'_>);
 /// Receives the values of the labels, and the value of the metric.
-pub type Put<'a> = dyn FnMut(&[&str], f64) + 'a;
+pub type Emit<'a> = dyn FnMut(&[&str], f64) + 'a;
 
-impl<R> Row<R> {
+impl<R> MetricDefinition<R> {
     /// Reads all values that the metric has now.
-    pub fn metrics(&self, reading: &R) -> Vec<Metric> {
+    pub fn metrics(&self, snapshot: &R) -> Vec<Metric> {
         let mut metrics = Vec::new();
-        let mut put = |labels: &[&str], value| {
+        let mut emit = |labels: &[&str], value| {
             debug_assert_eq!(self.labels.len(), labels.len(), "{}", self.name);
             let labels = labels.iter().map(|&value| value.to_owned());
             metrics.push(Metric {
@@ -99,30 +99,30 @@ impl<R> Row<R> {
             });
         };
         match self.read {
-            Kind::Counter(read) => read(reading, &mut |labels, value| {
-                put(labels, MetricValue::Counter(value));
+            MetricKind::Counter(read) => read(snapshot, &mut |labels, value| {
+                emit(labels, MetricValue::Counter(value));
             }),
-            Kind::Gauge(read) => read(reading, &mut |labels, value| {
-                put(labels, MetricValue::Gauge(value));
+            MetricKind::Gauge(read) => read(snapshot, &mut |labels, value| {
+                emit(labels, MetricValue::Gauge(value));
             }),
-            Kind::Histogram(read) => put(&[], read(reading).into()),
+            MetricKind::Histogram(read) => emit(&[], read(snapshot).into()),
         }
         metrics
     }
 }
 
-impl From<RoundTrips> for MetricValue {
-    fn from(trips: RoundTrips) -> Self {
+impl From<RttHistogram> for MetricValue {
+    fn from(histogram: RttHistogram) -> Self {
         let mut cumulative = 0;
-        let classes = ROUND_TRIP_BOUNDS.iter().zip(trips.counts);
-        let buckets = classes.map(|(bound, count)| {
+        let counts = RTT_BUCKET_BOUNDS.iter().zip(histogram.counts);
+        let buckets = counts.map(|(bound, count)| {
             cumulative += count;
             (bound.as_secs_f64(), cumulative)
         });
         Self::Histogram {
             buckets: buckets.collect(),
-            count: trips.count(),
-            sum: trips.sum.as_secs_f64(),
+            count: histogram.count(),
+            sum: histogram.sum.as_secs_f64(),
         }
     }
 }
@@ -131,8 +131,8 @@ impl Node {
     /// Returns all metrics, for a program with its own metrics library. `docs/METRICS.md` has their
     /// table.
     pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
-        let reading = Reading::of(self);
-        METRICS.iter().flat_map(move |row| row.metrics(&reading))
+        let snapshot = MetricsSnapshot::capture(self);
+        METRICS.iter().flat_map(move |row| row.metrics(&snapshot))
     }
 
     /// Returns all metrics in the text format of Prometheus. Serve them with the content type
@@ -143,12 +143,12 @@ impl Node {
         text(self.metrics())
     }
 
-    /// Returns the metrics for a [`prometheus::Registry`]. They have the label `member` with the id
+    /// Returns the metrics for a [`prometheus::HandlerRegistry`]. They have the label `member` with the id
     /// of this node, so one registry can have several nodes. The registry does not keep the node
     /// running.
     #[must_use]
-    pub fn collector(&self) -> Collector {
-        Collector::new(self)
+    pub fn collector(&self) -> PrometheusCollector {
+        PrometheusCollector::new(self)
     }
 }
 

@@ -1,39 +1,39 @@
-//! [`Reading`]: the data for all metrics, read at one time.
+//! [`MetricsSnapshot`]: the data for all metrics, read at one time.
 
 use std::sync::Arc;
 
-use crate::{CertificateStatus, HandshakeCount, Node, NodeStats, Operator};
-use phalanx_gossip::member::Lineage;
+use crate::{AdminHandle, CertificateStatus, HandshakeCount, Node, NodeStats};
+use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::{Refusal, Tally};
+use phalanx_protocol::membership::{QuorumCount, RefusalStats};
 
 /// The data for all metrics, read at one time.
 #[derive(Debug)]
-pub struct Reading {
+pub struct MetricsSnapshot {
     pub(super) members: Arc<[Member]>,
     pub(super) stats: NodeStats,
     pub(super) handshakes: Vec<HandshakeCount>,
-    pub(super) refusals: Vec<Refusal>,
+    pub(super) refusals: Vec<RefusalStats>,
     pub(super) certificates: Option<CertificateStatus>,
     pub(super) is_ready: bool,
-    pub(super) lineage: Option<Lineage>,
+    pub(super) origin: Option<ClusterOrigin>,
     pub(super) untrusted: usize,
-    pub(super) tally: Option<Tally>,
+    pub(super) quorum: Option<QuorumCount>,
 }
 
-impl Reading {
-    pub(super) fn of(node: &Node) -> Self {
-        let operator = Operator::new(node);
+impl MetricsSnapshot {
+    pub(super) fn capture(node: &Node) -> Self {
+        let admin = AdminHandle::new(node);
         Self {
             members: node.members(),
-            stats: operator.stats(),
-            handshakes: operator.handshakes(),
+            stats: admin.stats(),
+            handshakes: admin.handshakes(),
             refusals: node.refusals(),
-            certificates: operator.certificate_status(),
+            certificates: admin.certificate_status(),
             is_ready: node.is_ready(),
-            lineage: operator.cluster().lineage,
-            untrusted: operator.untrusted().len(),
-            tally: operator.tally(),
+            origin: admin.cluster().origin,
+            untrusted: admin.untrusted().len(),
+            quorum: admin.quorum_count(),
         }
     }
 }

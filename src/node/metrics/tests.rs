@@ -19,7 +19,7 @@ fn gather(registry: &Registry) -> String {
 }
 
 #[tokio::test]
-async fn one_registry_holds_the_program_and_several_nodes() {
+async fn prometheus_registry_collects_several_nodes() {
     let registry = Registry::new();
     let orders = IntCounter::new("shop_orders_total", "Orders.").unwrap();
     registry.register(Box::new(orders.clone())).unwrap();
@@ -42,18 +42,18 @@ async fn one_registry_holds_the_program_and_several_nodes() {
 
     // The registry does not keep a node running, and reports no node that has ended.
     drop(two);
-    let patience = Duration::from_secs(10);
+    let timeout = Duration::from_secs(10);
     let gone = async {
         while gather(&registry).contains("member=\"2\"") {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(patience, gone).await.unwrap();
+    tokio::time::timeout(timeout, gone).await.unwrap();
     assert!(gather(&registry).contains("member=\"1\""));
 }
 
 #[tokio::test]
-async fn values_and_text_say_the_same() {
+async fn metrics_text_matches_metric_values() {
     let node = start("1").await;
     let ready = node.metrics().find(|metric| metric.name == "phalanx_ready");
     assert_eq!(ready.unwrap().value, MetricValue::Gauge(1.0));

@@ -8,33 +8,33 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use super::super::error::StartError;
 use super::super::options::NodeConfig;
-use super::super::start::{Ground, prepare};
-use super::report::Attempt;
+use super::super::start::{BoundResources, prepare};
+use super::report::DryRunAttempt;
 use crate::transport::Transport;
 use crate::transport::tcp::BindError;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// Prepares the resources of a node. If its port is taken, binds any free port, and returns the
 /// error too.
-pub(super) async fn prepare_beside(
+pub(super) async fn prepare_with_fallback_port(
     config: &NodeConfig,
-) -> Result<(Ground, Option<BindError>), StartError> {
+) -> Result<(BoundResources, Option<BindError>), StartError> {
     match prepare(config.clone()).await {
-        Err(StartError::Bind(taken)) if taken.source.kind() == io::ErrorKind::AddrInUse => {
-            let elsewhere = NodeConfig {
+        Err(StartError::Bind(in_use)) if in_use.source.kind() == io::ErrorKind::AddrInUse => {
+            let fallback = NodeConfig {
                 bind_port: 0,
                 advertised_port: config.advertised_port.or(Some(config.bind_port)),
                 transport: Transport::Tcp,
                 ..config.clone()
             };
-            Ok((prepare(elsewhere).await?, Some(taken)))
+            Ok((prepare(fallback).await?, Some(in_use)))
         }
         prepared => Ok((prepared?, None)),
     }
 }
 
 /// Returns an address at which this machine reaches its own listener.
-pub(super) fn here(bound: SocketAddr) -> SocketAddr {
+pub(super) fn local_dial_addr(bound: SocketAddr) -> SocketAddr {
     let ip = match bound.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -44,20 +44,27 @@ pub(super) fn here(bound: SocketAddr) -> SocketAddr {
 }
 
 /// Returns whether the node itself has the port. If so, corrects the results.
-pub(super) fn is_itself(taken: &BindError, answers: &mut BTreeMap<SocketAddr, Attempt>) -> bool {
-    let has_our_id = |attempt: &Attempt| {
+pub(super) fn recognize_running_node(
+    in_use: &BindError,
+    attempts: &mut BTreeMap<SocketAddr, DryRunAttempt>,
+) -> bool {
+    let has_our_id = |attempt: &DryRunAttempt| {
         let failure = attempt.failure.as_ref();
-        failure.is_some_and(|failure| failure.code == Code::MemberIdInUse)
+        failure.is_some_and(|failure| failure.code == RefusalCode::MemberIdInUse)
     };
-    if !answers.get(&here(taken.addr)).is_some_and(has_our_id) {
+    if !attempts
+        .get(&local_dial_addr(in_use.addr))
+        .is_some_and(has_our_id)
+    {
         return false;
     }
-    for (addr, attempt) in answers {
+    for (addr, attempt) in attempts {
         let failure = attempt.failure.as_ref();
-        let is_met = failure.is_some_and(|failure| failure.cause == Some(Code::NotPending));
-        let is_port = addr.port() == taken.addr.port();
-        attempt.is_itself |= has_our_id(attempt) && is_port && is_ours(addr.ip());
-        if is_met || attempt.is_itself {
+        let reached_running_node =
+            failure.is_some_and(|failure| failure.cause == Some(RefusalCode::NotPending));
+        let is_same_port = addr.port() == in_use.addr.port();
+        attempt.is_itself |= has_our_id(attempt) && is_same_port && is_local_ip(addr.ip());
+        if reached_running_node || attempt.is_itself {
             attempt.failure = None;
         }
     }
@@ -65,6 +72,6 @@ pub(super) fn is_itself(taken: &BindError, answers: &mut BTreeMap<SocketAddr, At
 }
 
 /// Returns whether an address belongs to this machine. Only such an address can be bound.
-fn is_ours(ip: IpAddr) -> bool {
+fn is_local_ip(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }

@@ -3,7 +3,7 @@
 //! A rehearsal does the same as the start of a node. It loads the same files, binds the same port,
 //! resolves the same names, and dials every address with the node's own credentials. The same
 //! driver runs the node. The only difference is that it asks each contact point to check a join
-//! ([`Membership::rehearse`](phalanx_protocol::membership::Membership::rehearse)), and does not
+//! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)), and does not
 //! join.
 //!
 //! | module | owns |
@@ -20,30 +20,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use report::{Attempt, Failure, JoinReport, OwnCertificate};
-pub use skew::Skew;
-pub(crate) use skew::{Told, diagnose};
+pub use report::{DryRunAttempt, DryRunFailure, DryRunReport, OwnCertificate};
+pub use skew::ClockSkew;
+pub(crate) use skew::{SkewEvidence, diagnose};
 
 use super::error::StartError;
 use super::options::NodeConfig;
 use super::start::assemble;
-use beside::{here, is_itself, prepare_beside};
+use beside::{local_dial_addr, prepare_with_fallback_port, recognize_running_node};
 
 /// The longest time for connecting and for a handshake. It is short, because an operator waits.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Rehearses joins of a node through all its contact points.
 ///
 /// # Errors
 ///
 /// [`StartError`] if the node could not start. A node that is already running is not an error.
-pub async fn rehearse_joins(mut config: NodeConfig) -> Result<JoinReport, StartError> {
-    config.handshake_timeout = config.handshake_timeout.min(PATIENCE);
-    let (ground, taken) = prepare_beside(&config).await?;
+pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, StartError> {
+    config.handshake_timeout = config.handshake_timeout.min(DRY_RUN_TIMEOUT);
+    let (resources, in_use) = prepare_with_fallback_port(&config).await?;
     let mut contacts = Vec::new();
     for point in &config.contact_points {
-        let surroundings = &ground.dialling.surroundings;
-        let addrs = surroundings.resolve(&point.host, point.port).await;
+        let runtime = &resources.dial_config.runtime;
+        let addrs = runtime.resolve(&point.host, point.port).await;
         contacts.push((point.clone(), addrs));
     }
     let names: BTreeMap<_, Vec<SocketAddr>> = contacts
@@ -51,20 +51,22 @@ pub async fn rehearse_joins(mut config: NodeConfig) -> Result<JoinReport, StartE
         .filter_map(|(point, addrs)| Some((point.clone(), addrs.as_ref().ok()?.clone())))
         .collect();
     let mut addrs: BTreeSet<SocketAddr> = names.values().flatten().copied().collect();
-    addrs.extend(taken.as_ref().map(|taken| here(taken.addr)));
-    let mut report = JoinReport {
-        id: ground.options.local.id.clone(),
-        bound: taken.as_ref().map_or(ground.bound, |taken| taken.addr),
-        advertised: ground.options.local.advertised,
-        udp: ground.udp.is_some(),
-        runs: taken.is_some(),
-        certificate: ground.trust.as_ref().map(OwnCertificate::from),
-        ready_apart: ground.options.ready_apart,
+    addrs.extend(in_use.as_ref().map(|in_use| local_dial_addr(in_use.addr)));
+    let mut report = DryRunReport {
+        id: resources.options.local.id.clone(),
+        bound: in_use
+            .as_ref()
+            .map_or(resources.bound, |in_use| in_use.addr),
+        advertised: resources.options.local.advertised,
+        udp: resources.udp.is_some(),
+        is_running: in_use.is_some(),
+        certificate: resources.tls.as_ref().map(OwnCertificate::from),
+        ready_on_tls_mismatch: resources.options.ready_on_tls_mismatch,
         contacts: Vec::new(),
     };
-    let (node, driver) = assemble(&config, ground);
+    let (node, driver) = assemble(&config, resources);
     let count = addrs.len();
-    let mut results = driver.rehearse_joins(names, addrs.into_iter().collect());
+    let mut results = driver.dry_run_joins(names, addrs.into_iter().collect());
     let mut attempts = BTreeMap::new();
     while attempts.len() < count
         && let Some(attempt) = results.recv().await
@@ -73,10 +75,10 @@ pub async fn rehearse_joins(mut config: NodeConfig) -> Result<JoinReport, StartE
         attempts.insert(addr, attempt);
     }
     node.leave(Duration::ZERO).await;
-    if let Some(taken) = taken
-        && !is_itself(&taken, &mut attempts)
+    if let Some(in_use) = in_use
+        && !recognize_running_node(&in_use, &mut attempts)
     {
-        return Err(taken.into());
+        return Err(in_use.into());
     }
     for (point, addrs) in contacts {
         let attempts = match addrs {
@@ -84,7 +86,7 @@ pub async fn rehearse_joins(mut config: NodeConfig) -> Result<JoinReport, StartE
                 let found = addrs.iter().filter_map(|addr| attempts.get(addr).cloned());
                 found.collect()
             }
-            Err(error) => vec![Attempt::unresolved(&error)],
+            Err(error) => vec![DryRunAttempt::unresolved(&error)],
         };
         report.contacts.push((point, attempts));
     }

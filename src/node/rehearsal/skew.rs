@@ -1,4 +1,4 @@
-//! [`Skew`]: a difference between clocks. It is checked before a certificate is reported as the
+//! [`ClockSkew`]: a difference between clocks. It is checked before a certificate is reported as the
 //! cause.
 //!
 //! If a contact point checks a rehearsed join, it sends its time. If it refuses our certificate
@@ -10,17 +10,17 @@
 use std::time::Duration;
 
 use super::report::OwnCertificate;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::VerifyError;
 
 /// The difference between the clocks of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Skew {
+pub struct ClockSkew {
     /// True if the clock of this node is ahead.
     pub ours_is_ahead: bool,
     /// The difference.
-    pub by: Duration,
+    pub amount: Duration,
     /// True if the value is exact, because the contact point has sent its time. Otherwise it is the
     /// least difference, if the clocks are the cause and not a different certificate of a CA.
     pub is_exact: bool,
@@ -28,58 +28,58 @@ pub struct Skew {
 
 /// The information from a contact point.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Told<'a> {
+pub(crate) enum SkewEvidence<'a> {
     /// The contact point's time.
-    Clock(Timestamp),
+    PeerClock(Timestamp),
     /// The contact point's certificate is not valid by the clock here.
-    Theirs(&'a VerifyError),
+    PeerCertificate(&'a VerifyError),
     /// The contact point refuses this node.
-    Refusal(Code),
+    Refusal(RefusalCode),
 }
 
 /// Returns the difference between the clocks, if it is large enough to matter.
 pub(crate) fn diagnose(
     now: Timestamp,
     ours: Option<&OwnCertificate>,
-    told: Told<'_>,
-) -> Option<Skew> {
-    let skew = |ours_is_ahead, by| {
-        Some(Skew {
+    evidence: SkewEvidence<'_>,
+) -> Option<ClockSkew> {
+    let skew = |ours_is_ahead, amount| {
+        Some(ClockSkew {
             ours_is_ahead,
-            by,
+            amount,
             is_exact: false,
         })
     };
-    match (told, ours) {
-        (Told::Clock(theirs), _) => {
-            let by = now
+    match (evidence, ours) {
+        (SkewEvidence::PeerClock(theirs), _) => {
+            let amount = now
                 .saturating_since(theirs)
                 .max(theirs.saturating_since(now));
-            (by >= NOTABLE).then_some(Skew {
+            (amount >= SKEW_MIN).then_some(ClockSkew {
                 ours_is_ahead: now > theirs,
-                by,
+                amount,
                 is_exact: true,
             })
         }
-        (Told::Theirs(VerifyError::NotYetValid { not_before, .. }), _) => {
+        (SkewEvidence::PeerCertificate(VerifyError::NotYetValid { not_before, .. }), _) => {
             skew(false, not_before.saturating_since(now))
         }
-        (Told::Theirs(VerifyError::Expired { not_after, .. }), _) => {
+        (SkewEvidence::PeerCertificate(VerifyError::Expired { not_after, .. }), _) => {
             skew(true, now.saturating_since(*not_after))
         }
-        (Told::Refusal(Code::CertificateNotYetValid), Some(ours)) => {
+        (SkewEvidence::Refusal(RefusalCode::CertificateNotYetValid), Some(ours)) => {
             skew(true, now.saturating_since(ours.not_before))
         }
-        (Told::Refusal(Code::CertificateExpired), Some(ours)) => {
+        (SkewEvidence::Refusal(RefusalCode::CertificateExpired), Some(ours)) => {
             skew(false, ours.not_after.saturating_since(now))
         }
-        (Told::Refusal(Code::GenerationTooFar), _) => skew(true, DAY),
+        (SkewEvidence::Refusal(RefusalCode::GenerationTooFar), _) => skew(true, DAY),
         _ => None,
     }
 }
 
 /// The largest difference that is ignored. It includes the time that the answer takes.
-const NOTABLE: Duration = Duration::from_secs(5);
+const SKEW_MIN: Duration = Duration::from_secs(5);
 const DAY: Duration = Duration::from_secs(86_400);
 
 #[cfg(test)]
@@ -92,7 +92,7 @@ mod tests {
 
     /// Each row has the information, the clock that is ahead, and the difference.
     #[test]
-    fn clocks_are_looked_at_before_certificates_are_blamed() {
+    fn clock_skew_is_inferred_from_certificate_errors() {
         let ours = OwnCertificate {
             key_sha256: Fingerprint::from_bytes([1; 32]),
             subject: "CN=one".to_owned(),
@@ -113,27 +113,33 @@ mod tests {
             issuer: "CN=authority".to_owned(),
         };
         let rows = [
-            (Told::Clock(NOW - HOUR), Some((true, HOUR))),
-            (Told::Clock(NOW + HOUR), Some((false, HOUR))),
-            (Told::Clock(NOW + Duration::from_secs(4)), None),
-            (Told::Theirs(&not_yet_valid), Some((false, HOUR))),
-            (Told::Theirs(&expired), Some((true, HOUR))),
-            (Told::Theirs(&other), None),
+            (SkewEvidence::PeerClock(NOW - HOUR), Some((true, HOUR))),
+            (SkewEvidence::PeerClock(NOW + HOUR), Some((false, HOUR))),
+            (SkewEvidence::PeerClock(NOW + Duration::from_secs(4)), None),
             (
-                Told::Refusal(Code::CertificateNotYetValid),
+                SkewEvidence::PeerCertificate(&not_yet_valid),
+                Some((false, HOUR)),
+            ),
+            (SkewEvidence::PeerCertificate(&expired), Some((true, HOUR))),
+            (SkewEvidence::PeerCertificate(&other), None),
+            (
+                SkewEvidence::Refusal(RefusalCode::CertificateNotYetValid),
                 Some((true, HOUR)),
             ),
             (
-                Told::Refusal(Code::CertificateExpired),
+                SkewEvidence::Refusal(RefusalCode::CertificateExpired),
                 Some((false, 2 * HOUR)),
             ),
-            (Told::Refusal(Code::GenerationTooFar), Some((true, DAY))),
-            (Told::Refusal(Code::UnknownIssuer), None),
+            (
+                SkewEvidence::Refusal(RefusalCode::GenerationTooFar),
+                Some((true, DAY)),
+            ),
+            (SkewEvidence::Refusal(RefusalCode::UnknownIssuer), None),
         ];
-        for (told, expected) in rows {
-            let found = diagnose(NOW, Some(&ours), told);
-            let found = found.map(|skew| (skew.ours_is_ahead, skew.by));
-            assert_eq!(found, expected, "{told:?}");
+        for (evidence, expected) in rows {
+            let found = diagnose(NOW, Some(&ours), evidence);
+            let found = found.map(|skew| (skew.ours_is_ahead, skew.amount));
+            assert_eq!(found, expected, "{evidence:?}");
         }
     }
 }

@@ -8,14 +8,16 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Cluster, ClusterOptions, PATIENCE, SIZE, until};
-use crate::{DEFAULT_CLUSTER, EventStream, Node, NodeEvent, Operator};
-use phalanx_gossip::member::{Incarnation, MemberId, MemberRecord, MemberState, Participation};
+use super::cluster::{SIZE, TEST_TIMEOUT, TappedCluster, TappedClusterOptions, wait_until};
+use crate::{AdminHandle, DEFAULT_CLUSTER, EventStream, Node, StreamItem};
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MemberRecord, MemberState};
 use phalanx_gossip::wire::datagram::parse;
 use phalanx_gossip::wire::frame::WireKey;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, MessageKind, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, encode_record, record_body, record_statement};
-use phalanx_protocol::membership::{Event, Hostile, Invention, Stats, UNREACHED_MAX};
+use phalanx_protocol::membership::{
+    ByzantineNode, Event, MembershipStats, SybilMember, UNVALIDATED_PER_KEY_MAX,
+};
 use phalanx_protocol::seal::{EPOCH_JUMP_MAX, GossipKey};
 
 /// The pause before an attack is repeated.
@@ -24,25 +26,25 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const FORGED_INCARNATION: u32 = 1_000_000;
 
 /// A cluster whose last member is hostile.
-struct Attack {
-    cluster: Cluster,
+struct ByzantineCluster {
+    cluster: TappedCluster,
     /// The events of the honest nodes.
     events: Vec<EventStream>,
 }
 
-impl Attack {
-    async fn start(options: ClusterOptions) -> Self {
-        let cluster = Cluster::form_with(options).await;
+impl ByzantineCluster {
+    async fn start(options: TappedClusterOptions) -> Self {
+        let cluster = TappedCluster::form_with(options).await;
         let events = cluster.nodes[..SIZE - 1].iter().map(Node::events).collect();
         let attack = Self { cluster, events };
         let nodes = &attack.cluster.nodes;
         let are_validated = || {
             nodes.iter().all(|node| {
                 let members = node.members();
-                members[1..].iter().all(|member| member.is_reached())
+                members[1..].iter().all(|member| member.is_validated())
             })
         };
-        until("all addresses are validated", are_validated, || {
+        wait_until("all addresses are validated", are_validated, || {
             attack.describe()
         })
         .await;
@@ -65,18 +67,18 @@ impl Attack {
     /// Runs one step of an attack in the attacker's driver, which then sends the outputs.
     async fn run<T: Send + 'static>(
         &self,
-        step: impl FnOnce(&mut Hostile<'_>) -> T + Send + 'static,
+        step: impl FnOnce(&mut ByzantineNode<'_>) -> T + Send + 'static,
     ) -> T {
         let result = self
             .attacker()
-            .act(|core, now| step(&mut Hostile::new(core, now)));
+            .run_on_driver(|core, now| step(&mut ByzantineNode::new(core, now)));
         result.await.expect("the attacker runs")
     }
 
     /// Repeats a step until it has had its effect, because datagrams and dials can fail.
     async fn repeat(
         &self,
-        step: impl Fn(&mut Hostile<'_>) + Clone + Send + 'static,
+        step: impl Fn(&mut ByzantineNode<'_>) + Clone + Send + 'static,
         has_arrived: impl Fn() -> bool,
     ) {
         let repeated = async {
@@ -87,37 +89,37 @@ impl Attack {
         };
         tokio::select! {
             biased;
-            () = until("the attack has arrived", has_arrived, || self.describe()) => {}
+            () = wait_until("the attack has arrived", has_arrived, || self.describe()) => {}
             () = repeated => {}
         }
     }
 
     /// Invents a member with the attacker's certificate, and adds it to the attacker's view.
-    async fn invent(&self, name: &str, addr: SocketAddr) -> Invention {
-        let trust = self.attacker().shared.trust().unwrap();
+    async fn create_sybil(&self, name: &str, addr: SocketAddr) -> SybilMember {
+        let tls = self.attacker().shared.tls().unwrap();
         let id = MemberId::new(name).unwrap();
-        let mut invention = self.run(move |it| it.invent(&trust, &id, addr)).await;
-        let is_verified = || self.with_attacker(|it| it.is_verified(&invention));
-        until("the invention is verified", is_verified, String::new).await;
+        let mut sybil = self.run(move |it| it.create_sybil(&tls, &id, addr)).await;
+        let is_verified = || self.with_attacker(|it| it.is_verified(&sybil));
+        wait_until("the invention is verified", is_verified, String::new).await;
         self.run(move |attacker| {
-            attacker.announce(&mut invention);
-            invention
+            attacker.announce(&mut sybil);
+            sybil
         })
         .await
     }
 
     /// Borrows the attacker for a call that has no outputs.
-    fn with_attacker<T>(&self, call: impl FnOnce(&mut Hostile<'_>) -> T) -> T {
+    fn with_attacker<T>(&self, call: impl FnOnce(&mut ByzantineNode<'_>) -> T) -> T {
         let shared = &self.attacker().shared;
         let mut core = shared.core();
-        call(&mut Hostile::new(&mut core, shared.clock.now()))
+        call(&mut ByzantineNode::new(&mut core, shared.clock.now()))
     }
 
     /// Asserts that the honest nodes run, that news spreads between them, and that none of them was
     /// ever removed from the view of another one.
     async fn assert_unharmed(mut self) {
         for node in self.honest() {
-            assert!(node.responds().await);
+            assert!(node.health_check().await);
             node.set_metadata("attack", "over").await.unwrap();
         }
         let is_known_to_all = |owner: &Node| {
@@ -129,16 +131,16 @@ impl Attack {
             })
         };
         let agree = || self.honest().iter().all(is_known_to_all);
-        until("the honest nodes agree", agree, || self.describe()).await;
+        wait_until("the honest nodes agree", agree, || self.describe()).await;
 
         let honest: Vec<_> = self.honest().iter().map(id).collect();
         for stream in &mut self.events {
             while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
                 match event {
-                    NodeEvent::Happened(
+                    StreamItem::Event(
                         Event::MemberDied { record, .. } | Event::MemberLeft(record),
                     ) => assert!(!honest.contains(&record.id), "{record:?} was removed"),
-                    NodeEvent::Missed(count) => panic!("{count} events were not checked"),
+                    StreamItem::Lagged(count) => panic!("{count} events were not checked"),
                     _ => {}
                 }
             }
@@ -151,14 +153,14 @@ fn id(node: &Node) -> MemberId {
     node.local().id().clone()
 }
 
-fn stats(node: &Node) -> Stats {
-    Operator::new(node).stats().membership
+fn stats(node: &Node) -> MembershipStats {
+    AdminHandle::new(node).stats().membership
 }
 
 /// Returns newer records of a member, each with another lie, signed by the attacker.
-fn forge_records(attacker: &Hostile<'_>, original: &MemberRecord) -> Vec<Vec<u8>> {
+fn forge_records(attacker: &ByzantineNode<'_>, original: &MemberRecord) -> Vec<Vec<u8>> {
     let changes: [fn(&mut MemberRecord); 4] = [
-        |record| record.participation = Participation::Left,
+        |record| record.lifecycle = Lifecycle::Left,
         |record| record.addr.set_port(9),
         |record| record.udp = false,
         |record| record.generation = record.generation.next(),
@@ -174,21 +176,21 @@ fn forge_records(attacker: &Hostile<'_>, original: &MemberRecord) -> Vec<Vec<u8>
 }
 
 #[tokio::test]
-async fn forged_records_change_no_view() {
+async fn forged_records_do_not_change_views() {
     for udp in [true, false] {
-        let options = ClusterOptions {
+        let options = TappedClusterOptions {
             udp,
-            ..ClusterOptions::default()
+            ..TappedClusterOptions::default()
         };
-        let attack = Attack::start(options).await;
+        let attack = ByzantineCluster::start(options).await;
         let victim = &attack.honest()[0];
         let original = attack.honest()[1].local().record().clone();
         let forgeries = attack.with_attacker(|it| forge_records(it, &original));
         let count = forgeries.len() as u64;
         let to = id(victim);
-        let send = move |attacker: &mut Hostile<'_>| {
+        let send = move |attacker: &mut ByzantineNode<'_>| {
             if udp {
-                attacker.say(&to, &GossipMessage::Gossip, &forgeries);
+                attacker.send_message(&to, &GossipMessage::Gossip, &forgeries);
             } else {
                 let mut body = Vec::new();
                 encode_message(&GossipMessage::Gossip, &mut body);
@@ -207,8 +209,8 @@ async fn forged_records_change_no_view() {
 }
 
 #[tokio::test]
-async fn false_accusations_remove_no_member() {
-    let attack = Attack::start(ClusterOptions::default()).await;
+async fn false_accusations_do_not_remove_members() {
+    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
     for kind in [AccusationKind::Suspect, AccusationKind::Dead] {
         let refutations = |node| stats(node).swim.refutations;
         let before: Vec<_> = attack.honest().iter().map(refutations).collect();
@@ -217,44 +219,48 @@ async fn false_accusations_remove_no_member() {
             nodes.all(|(node, before)| refutations(node) > *before)
         };
         let spared = id(attack.attacker());
-        let accuse = move |attacker: &mut Hostile<'_>| attacker.accuse_all_but(&spared, kind);
+        let accuse = move |attacker: &mut ByzantineNode<'_>| attacker.accuse_all_but(&spared, kind);
         attack.repeat(accuse, all_have_refuted).await;
     }
     attack.assert_unharmed().await;
 }
 
 #[tokio::test]
-async fn invented_members_stay_within_limit() {
-    let attack = Attack::start(ClusterOptions::default()).await;
+async fn sybil_members_stay_within_limit() {
+    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
     let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = third_party.local_addr().unwrap();
     // The attacker is the only validated member with its key, which allows two more.
-    let limit = UNREACHED_MAX + 2;
-    let mut inventions = Vec::new();
-    for number in 0..limit + 10 {
-        inventions.push(attack.invent(&format!("invented-{number}"), addr).await);
+    let limit = UNVALIDATED_PER_KEY_MAX + 2;
+    let mut sybils = Vec::new();
+    for index in 0..limit + 10 {
+        sybils.push(
+            attack
+                .create_sybil(&format!("invented-{index}"), addr)
+                .await,
+        );
     }
-    let inventions = Arc::new(Mutex::new(inventions));
+    let sybils = Arc::new(Mutex::new(sybils));
     for victim in attack.honest() {
         let to = id(victim);
-        let inventions = Arc::clone(&inventions);
-        let announce = move |attacker: &mut Hostile<'_>| {
+        let sybils = Arc::clone(&sybils);
+        let announce = move |attacker: &mut ByzantineNode<'_>| {
             // On a slow machine, the attacker's own node may have declared some of them dead.
             if attacker.live().len() < limit + 10 {
-                for invention in inventions.lock().unwrap().iter_mut() {
-                    attacker.announce(invention);
+                for sybil in sybils.lock().unwrap().iter_mut() {
+                    attacker.announce(sybil);
                 }
             }
-            attacker.push_pull(&to);
+            attacker.sync(&to);
         };
-        let is_limit_reached = || stats(victim).records.crowded > 0;
+        let is_limit_reached = || stats(victim).records.sybil_limited > 0;
         attack.repeat(announce, is_limit_reached).await;
 
         let members = victim.members();
-        let invented = members.iter().filter(|it| it.record().addr == addr);
-        let invented: Vec<_> = invented.collect();
-        assert!((1..=limit).contains(&invented.len()), "{}", invented.len());
-        assert!(invented.iter().all(|member| !member.is_reached()));
+        let admitted = members.iter().filter(|it| it.record().addr == addr);
+        let admitted: Vec<_> = admitted.collect();
+        assert!((1..=limit).contains(&admitted.len()), "{}", admitted.len());
+        assert!(admitted.iter().all(|member| !member.is_validated()));
     }
     attack.assert_unharmed().await;
 }
@@ -267,7 +273,9 @@ async fn receive_ping(socket: &UdpSocket, sender: &MemberId) -> u64 {
         let datagram = parse(&buffer[..len]).unwrap();
         let message = GossipBody::decode(datagram.body).unwrap().message;
         if let GossipMessage::Ping {
-            probe, asked: None, ..
+            probe,
+            origin: None,
+            ..
         } = message
             && datagram.header.sender == sender.as_str()
         {
@@ -277,19 +285,19 @@ async fn receive_ping(socket: &UdpSocket, sender: &MemberId) -> u64 {
 }
 
 #[tokio::test]
-async fn guessed_acks_validate_no_address() {
-    let attack = Attack::start(ClusterOptions::default()).await;
+async fn guessed_acks_do_not_validate_address() {
+    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
     let victim = &attack.honest()[0];
     let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = third_party.local_addr().unwrap();
-    let mut invention = attack.invent("invented", addr).await;
-    let invented = MemberId::new("invented").unwrap();
+    let mut sybil = attack.create_sybil("invented", addr).await;
+    let sybil_id = MemberId::new("invented").unwrap();
     let to = id(victim);
-    let sync = move |attacker: &mut Hostile<'_>| attacker.push_pull(&to);
-    let is_known = || victim.member(&invented).is_some();
+    let sync = move |attacker: &mut ByzantineNode<'_>| attacker.sync(&to);
+    let is_known = || victim.member(&sybil_id).is_some();
     attack.repeat(sync, is_known).await;
     let to = id(victim);
-    let secret = timeout(PATIENCE, receive_ping(&third_party, &to)).await;
+    let secret = timeout(TEST_TIMEOUT, receive_ping(&third_party, &to)).await;
     let secret = secret.expect("the victim pings a new member");
 
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -299,15 +307,15 @@ async fn guessed_acks_validate_no_address() {
             probe,
             generation: victim.local().record().generation,
             view: 0,
-            proof: None,
+            mac: None,
         };
-        let payload = attack.with_attacker(|it| it.speak_as(&mut invention, &to, &ack));
+        let payload = attack.with_attacker(|it| it.datagram_from(&mut sybil, &to, &ack));
         let before = acks();
-        let target = attack.cluster.behind(0);
+        let target = attack.cluster.node_addr(0);
         socket.send_to(&payload, target).await.unwrap();
-        until("the ack is counted", || acks() > before, String::new).await;
+        wait_until("the ack is counted", || acks() > before, String::new).await;
     };
-    let is_validated = || victim.member(&invented).unwrap().is_reached();
+    let is_validated = || victim.member(&sybil_id).unwrap().is_validated();
     for guess in 1..100 {
         send_ack(guess).await;
     }
@@ -315,21 +323,21 @@ async fn guessed_acks_validate_no_address() {
 
     // The right number works, so the guesses have failed only because of their numbers.
     send_ack(secret).await;
-    until("the address is validated", is_validated, String::new).await;
+    wait_until("the address is validated", is_validated, String::new).await;
     attack.assert_unharmed().await;
 }
 
 #[tokio::test]
-async fn junk_keys_block_no_rotation() {
+async fn junk_keys_do_not_block_key_rotation() {
     // A rotation waits for three sync intervals if a member lies about its keys.
-    let options = ClusterOptions {
+    let options = TappedClusterOptions {
         sync_interval: Duration::from_secs(1),
-        ..ClusterOptions::default()
+        ..TappedClusterOptions::default()
     };
-    let attack = Attack::start(options).await;
+    let attack = ByzantineCluster::start(options).await;
     let active = |node: &Node| node.shared.core().keys().active();
-    let operator = Operator::new(&attack.honest()[0]);
-    let epoch = operator.gossip_keys().unwrap().active_epoch;
+    let admin = AdminHandle::new(&attack.honest()[0]);
+    let epoch = admin.gossip_keys().unwrap().active_epoch;
     let mut compromised = vec![active(attack.attacker())];
     for (victim, byte) in attack.honest().iter().zip(1..) {
         let secret = [byte; 32];
@@ -337,20 +345,20 @@ async fn junk_keys_block_no_rotation() {
         let ids = junk.each_ref().map(|key| GossipKey::from(key).id());
         compromised.extend(ids);
         let to = id(victim);
-        let offer = move |attacker: &mut Hostile<'_>| {
-            if !attacker.show_keys(&to, junk.to_vec()) {
-                attacker.push_pull(&to);
+        let offer = move |attacker: &mut ByzantineNode<'_>| {
+            if !attacker.send_keys(&to, junk.to_vec()) {
+                attacker.sync(&to);
             }
         };
         let has_junk = || victim.shared.core().keys().ids().contains(&ids[0].0);
         attack.repeat(offer, has_junk).await;
     }
 
-    operator.rotate_keys().await.unwrap();
+    admin.rotate_keys().await.unwrap();
     let is_rotated = || {
         let key = active(&attack.honest()[0]);
         !compromised.contains(&key) && attack.honest().iter().all(|node| active(node) == key)
     };
-    until("all use a new key", is_rotated, || attack.describe()).await;
+    wait_until("all use a new key", is_rotated, || attack.describe()).await;
     attack.assert_unharmed().await;
 }

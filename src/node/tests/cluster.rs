@@ -1,4 +1,4 @@
-//! [`Cluster`]: three real nodes with TLS, each behind a [`Tap`].
+//! [`TappedCluster`]: three real nodes with TLS, each behind a [`CapturingProxy`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,22 +9,22 @@ use rcgen::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::tap::Tap;
+use super::tap::CapturingProxy;
 use crate::clock::wall_clock;
-use crate::{Node, Operator};
+use crate::{AdminHandle, Node};
 use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::Params;
-use phalanx_trust::{ClientAuth, Trust, TrustPem};
+use phalanx_protocol::membership::SwimConfig;
+use phalanx_trust::{ClientAuth, TlsContext, TlsPem};
 
 pub(super) const SIZE: usize = 3;
 /// This is for steps that take milliseconds on an idle machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The CA that signs the certificates.
-pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(super) struct ClusterCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl ClusterCa {
     pub(super) fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -39,63 +39,61 @@ impl Authority {
 
     /// Returns a certificate for `name`, and the trust of a node that asks dialers for
     /// certificates.
-    pub(super) fn trust(&self, name: &str) -> Trust {
+    pub(super) fn issue(&self, name: &str) -> TlsContext {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         let (chain, key) = (certificate.pem() + &self.0.pem(), key.serialize_pem());
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
             client_auth: ClientAuth::Optional,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        Trust::from_pem(&pem, wall_clock()).unwrap().0
+        TlsContext::from_pem(&pem, wall_clock()).unwrap().0
     }
 }
 
 /// Three members, and the taps before them.
-pub(super) struct Cluster {
-    pub(super) authority: Authority,
+pub(super) struct TappedCluster {
+    pub(super) ca: ClusterCa,
     pub(super) nodes: Vec<Node>,
-    pub(super) taps: Vec<Arc<Tap>>,
+    pub(super) taps: Vec<Arc<CapturingProxy>>,
     /// The certificates, by node. A restarted node keeps its certificate.
-    trusts: Vec<Trust>,
-    options: ClusterOptions,
+    tls_contexts: Vec<TlsContext>,
+    options: TappedClusterOptions,
 }
 
 /// The settings in which clusters differ.
-pub(super) struct ClusterOptions {
+pub(super) struct TappedClusterOptions {
     pub(super) sync_interval: Duration,
     pub(super) udp: bool,
 }
 
-impl Default for ClusterOptions {
+impl Default for TappedClusterOptions {
     fn default() -> Self {
         Self {
-            sync_interval: Params::lan().sync_interval,
+            sync_interval: SwimConfig::lan().sync_interval,
             udp: true,
         }
     }
 }
 
 /// The records that one node has of all members.
-pub(super) type View = Vec<(MemberRecord, MemberState)>;
+pub(super) type MemberRecords = Vec<(MemberRecord, MemberState)>;
 
-impl Cluster {
+impl TappedCluster {
     /// Starts three nodes that know each other. The last one was restarted once.
     pub(super) async fn form() -> Self {
-        Self::form_with(ClusterOptions::default()).await
+        Self::form_with(TappedClusterOptions::default()).await
     }
 
-    /// Like [`Cluster::form`], but with these settings.
-    pub(super) async fn form_with(options: ClusterOptions) -> Self {
-        let authority = Authority::new("cluster");
+    /// Like [`TappedCluster::form`], but with these settings.
+    pub(super) async fn form_with(options: TappedClusterOptions) -> Self {
+        let ca = ClusterCa::new("cluster");
         let mut cluster = Self {
-            trusts: (0..SIZE)
-                .map(|number| authority.trust(&name(number)))
-                .collect(),
-            authority,
+            tls_contexts: (0..SIZE).map(|index| ca.issue(&name(index))).collect(),
+            ca,
             nodes: Vec::new(),
             taps: Vec::new(),
             options,
@@ -103,62 +101,65 @@ impl Cluster {
         for host in 10..10 + SIZE {
             cluster
                 .taps
-                .push(Tap::open(u8::try_from(host).unwrap()).await);
+                .push(CapturingProxy::open(u8::try_from(host).unwrap()).await);
         }
-        for number in 0..SIZE {
-            let node = cluster.start(number).await;
+        for index in 0..SIZE {
+            let node = cluster.start(index).await;
             cluster.nodes.push(node);
         }
-        cluster.until_all_know(Generation::new(0)).await;
-        let former = cluster.nodes[SIZE - 1].local().record().generation;
+        cluster.wait_converged(Generation::new(0)).await;
+        let previous = cluster.nodes[SIZE - 1].local().record().generation;
         cluster.nodes[SIZE - 1].abort().await;
         cluster.nodes[SIZE - 1] = cluster.start(SIZE - 1).await;
-        cluster.until_all_know(former).await;
+        cluster.wait_converged(previous).await;
         cluster
     }
 
-    async fn start(&self, number: usize) -> Node {
-        let tap = &self.taps[number];
+    async fn start(&self, index: usize) -> Node {
+        let tap = &self.taps[index];
         // The limits are long, because these tests do not check failure detection on a busy
         // machine.
-        let params = Params {
+        let params = SwimConfig {
             probe_timeout: Duration::from_secs(2),
             failure_timeout: Duration::from_secs(60),
             suspicion_floor: Duration::from_secs(60),
             sync_interval: self.options.sync_interval,
-            ..Params::lan()
+            ..SwimConfig::lan()
         };
         let builder = Node::builder()
-            .member_id(number.to_string())
-            .bind(tap.behind.to_string())
+            .member_id(index.to_string())
+            .bind(tap.node_addr.to_string())
             .advertise(tap.addr.to_string())
             .contact_point(self.taps[0].addr)
-            .trust(self.trusts[number].clone())
+            .trust(self.tls_contexts[index].clone())
             .udp(self.options.udp)
             .membership(params);
         builder.start().await.unwrap()
     }
 
-    /// Waits until all nodes know each other, the last one in a later generation than `former`, and
+    /// Waits until all nodes know each other, the last one in a later generation than `previous`, and
     /// no updates are left.
-    async fn until_all_know(&self, former: Generation) {
+    async fn wait_converged(&self, previous: Generation) {
         let last = (SIZE - 1).to_string();
         let is_later = |(record, state): &(MemberRecord, MemberState)| {
             *state == MemberState::Alive
-                && (record.id.as_str() != last || record.generation > former)
+                && (record.id.as_str() != last || record.generation > previous)
         };
-        let know = || {
+        let is_converged = || {
             let views = self.views();
             views
                 .iter()
                 .all(|view| view.len() == SIZE && view.iter().all(is_later))
         };
-        until("all know all", know, || format!("{:#?}", self.sights())).await;
+        wait_until("all know all", is_converged, || {
+            format!("{:#?}", self.describe_nodes())
+        })
+        .await;
     }
 
     /// Returns the members and the refusals that each node sees.
-    fn sights(&self) -> Vec<String> {
-        let sight = |node: &Node| {
+    fn describe_nodes(&self) -> Vec<String> {
+        let describe = |node: &Node| {
             let members = node.members();
             let members = members.iter().map(|member| format!("{member:?}"));
             format!(
@@ -167,13 +168,13 @@ impl Cluster {
                 node.refusals()
             )
         };
-        self.nodes.iter().map(sight).collect()
+        self.nodes.iter().map(describe).collect()
     }
 
     /// Returns the view of each node.
-    pub(super) fn views(&self) -> Vec<View> {
+    pub(super) fn views(&self) -> Vec<MemberRecords> {
         let view = |node: &Node| {
-            let mut members: Vec<_> = node.members().iter().map(known).collect();
+            let mut members: Vec<_> = node.members().iter().map(record_and_state).collect();
             members.sort_by(|one, other| one.0.id.cmp(&other.0.id));
             members
         };
@@ -181,8 +182,8 @@ impl Cluster {
     }
 
     /// Returns how many datagrams this node has dropped, for any reason.
-    pub(super) fn dropped(&self, number: usize) -> u64 {
-        let stats = Operator::new(&self.nodes[number])
+    pub(super) fn dropped(&self, index: usize) -> u64 {
+        let stats = AdminHandle::new(&self.nodes[index])
             .stats()
             .membership
             .datagrams;
@@ -197,8 +198,8 @@ impl Cluster {
     }
 
     /// Returns the address at which this node listens, behind its tap.
-    pub(super) fn behind(&self, number: usize) -> SocketAddr {
-        self.taps[number].behind
+    pub(super) fn node_addr(&self, index: usize) -> SocketAddr {
+        self.taps[index].node_addr
     }
 
     pub(super) async fn stop(self) {
@@ -209,25 +210,29 @@ impl Cluster {
 }
 
 /// Returns the name in a node's certificate.
-pub(super) fn name(number: usize) -> String {
-    format!("node-{number}")
+pub(super) fn name(index: usize) -> String {
+    format!("node-{index}")
 }
 
-fn known(member: &Member) -> (MemberRecord, MemberState) {
+fn record_and_state(member: &Member) -> (MemberRecord, MemberState) {
     (member.record().clone(), member.state())
 }
 
-/// Waits until `holds` returns true. The error has the text of `seen`.
-pub(super) async fn until(what: &str, holds: impl Fn() -> bool, seen: impl Fn() -> String) {
+/// Waits until `condition` returns true. The error has the text of `describe`.
+pub(super) async fn wait_until(
+    what: &str,
+    condition: impl Fn() -> bool,
+    describe: impl Fn() -> String,
+) {
     let satisfied = async {
-        while !holds() {
+        while !condition() {
             sleep(Duration::from_micros(200)).await;
         }
     };
-    let waited = timeout(PATIENCE, satisfied).await;
+    let waited = timeout(TEST_TIMEOUT, satisfied).await;
     assert!(
         waited.is_ok(),
-        "waited {PATIENCE:?} until {what}; seen: {}",
-        seen()
+        "waited {TEST_TIMEOUT:?} until {what}; seen: {}",
+        describe()
     );
 }

@@ -13,32 +13,32 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::cluster::Authority;
-use super::datagrams::Forger;
+use super::cluster::ClusterCa;
+use super::datagrams::DatagramForger;
 use crate::DEFAULT_CLUSTER;
-use phalanx_gossip::member::{IntroductionTag, Lineage, ProtocolRange};
+use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::frame::{
-    DigestEntry, Frame, PageEntry, WireKey, WireKeyring, WireVerdict,
+    DigestEntry, Frame, PageEntry, WireAccusationKind, WireKey, WireKeyring,
 };
-use phalanx_gossip::wire::hello::{Hello, Introduction, IntroductionFields, JoinId, Purpose};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{encode_record, record_body};
-use phalanx_protocol::seal::{GossipKeyPair, Secrets, Seed};
-use phalanx_trust::{ALPN, Trust};
+use phalanx_protocol::seal::{GossipKeyPair, SecretGenerator, Seed};
+use phalanx_trust::{ALPN, TlsContext};
 
 /// The longest time that a node may take to close a connection with only false data.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The ways in which the injector connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dress {
+pub(super) enum DialMode {
     Raw,
     TlsWithoutCertificate,
     TlsWithOwnCertificate,
 }
 
-impl Dress {
+impl DialMode {
     pub(super) const ALL: [Self; 3] = [
         Self::Raw,
         Self::TlsWithoutCertificate,
@@ -47,8 +47,8 @@ impl Dress {
 }
 
 /// The injector's certificate, and its knowledge about the cluster.
-pub(super) struct Intruder {
-    own: Trust,
+pub(super) struct FrameForger {
+    own: TlsContext,
     certificate: CertificateDer<'static>,
     key: PrivatePkcs8KeyDer<'static>,
     /// The cluster's CA, which is not secret. Without it, the injector would not complete a TLS
@@ -56,15 +56,15 @@ pub(super) struct Intruder {
     roots: Arc<RootCertStore>,
 }
 
-impl Intruder {
-    pub(super) fn new(of_cluster: &Authority) -> Self {
+impl FrameForger {
+    pub(super) fn new(cluster_ca: &ClusterCa) -> Self {
         let mut roots = RootCertStore::empty();
         roots
-            .add(CertificateDer::from_slice(of_cluster.der()))
+            .add(CertificateDer::from_slice(cluster_ca.der()))
             .unwrap();
         let pair = rcgen::generate_simple_self_signed(["node-0".to_owned()]).unwrap();
         Self {
-            own: Authority::new("intruder").trust("node-0"),
+            own: ClusterCa::new("intruder").issue("node-0"),
             certificate: pair.cert.der().clone(),
             key: PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()),
             roots: Arc::new(roots),
@@ -73,12 +73,12 @@ impl Intruder {
 
     /// Sends bytes to a node whose certificate is for `name`, from any loopback address, and waits
     /// until the node has closed the connection.
-    pub(super) async fn say(
+    pub(super) async fn send(
         &self,
-        dress: Dress,
+        mode: DialMode,
         (name, to): (&str, SocketAddr),
         from: Ipv4Addr,
-        words: &[u8],
+        bytes: &[u8],
     ) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((from, 0).into()).unwrap();
@@ -86,24 +86,24 @@ impl Intruder {
         let Ok(stream) = socket.connect(to).await else {
             return;
         };
-        let said = async {
-            match dress {
-                Dress::Raw => until_hung_up(stream, words).await,
-                dress => {
-                    if let Some(stream) = self.secure(dress, name, stream).await {
-                        until_hung_up(stream, words).await;
+        let sent = async {
+            match mode {
+                DialMode::Raw => send_until_closed(stream, bytes).await,
+                mode => {
+                    if let Some(stream) = self.secure(mode, name, stream).await {
+                        send_until_closed(stream, bytes).await;
                     }
                 }
             }
         };
-        let hung_up = timeout(PATIENCE, said).await;
-        assert!(hung_up.is_ok(), "{dress:?}: the node has not hung up");
+        let closed = timeout(CLOSE_TIMEOUT, sent).await;
+        assert!(closed.is_ok(), "{mode:?}: the node has not hung up");
     }
 
     /// Makes a TLS handshake, as far as the node allows it.
     async fn secure(
         &self,
-        dress: Dress,
+        mode: DialMode,
         name: &str,
         stream: TcpStream,
     ) -> Option<tokio_rustls::client::TlsStream<TcpStream>> {
@@ -112,8 +112,8 @@ impl Intruder {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .with_root_certificates(Arc::clone(&self.roots));
-        let mut config = match dress {
-            Dress::TlsWithOwnCertificate => builder
+        let mut config = match mode {
+            DialMode::TlsWithOwnCertificate => builder
                 .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key().into())
                 .unwrap(),
             _ => builder.with_no_client_auth(),
@@ -125,9 +125,9 @@ impl Intruder {
     }
 
     /// Returns one frame of every kind in the name of a member, followed by all frames of a join.
-    pub(super) fn frames(&self, forger: &mut Forger) -> Vec<Vec<Frame>> {
+    pub(super) fn frames(&self, forger: &mut DatagramForger) -> Vec<Vec<Frame>> {
         let member = forger.pick();
-        let introduction = self.introduction(&member);
+        let identity = self.signed_identity(&member);
         let join = JoinId(forger.rng.random());
         let ring = || WireKeyring {
             keys: vec![WireKey {
@@ -138,10 +138,10 @@ impl Intruder {
         let entries = || {
             vec![PageEntry {
                 record: member.encoded().to_vec(),
-                verdict: Some(WireVerdict::Dead),
+                accusation: Some(WireAccusationKind::Dead),
             }]
         };
-        let record = self.record(&member, &introduction);
+        let record = self.record(&member, &identity);
         let request = Frame::JoinRequest {
             join,
             record,
@@ -152,7 +152,7 @@ impl Intruder {
             entries: entries(),
             last: true,
         };
-        let hello = |purpose| self.hello(&member, &introduction, purpose);
+        let hello = |purpose| self.hello(&member, &identity, purpose);
         let view = forger.rng.random();
         let mut each = vec![
             body.clone(),
@@ -165,25 +165,25 @@ impl Intruder {
                 }],
                 last: true,
             },
-            hello(Purpose::Join),
-            hello(Purpose::Member),
-            hello(Purpose::DialBack(join)),
-            hello(Purpose::Messages),
-            Frame::Introduction(introduction.clone()),
-            Frame::Introductions {
-                entries: vec![introduction.clone()],
+            hello(LinkPurpose::Join),
+            hello(LinkPurpose::Member),
+            hello(LinkPurpose::DialBack(join)),
+            hello(LinkPurpose::Messages),
+            Frame::Identity(identity.clone()),
+            Frame::Identities {
+                entries: vec![identity.clone()],
                 last: true,
             },
             Frame::JoinAccept {
                 join,
                 ring: ring(),
                 token: None,
-                lineage: Lineage([1; 16]),
+                origin: ClusterOrigin([1; 16]),
             },
             Frame::JoinDone { join, ring: ring() },
             Frame::JoinRefused {
                 join,
-                code: Code::MemberIdInUse,
+                code: RefusalCode::MemberIdInUse,
                 cause: None,
                 address: None,
             },
@@ -198,77 +198,81 @@ impl Intruder {
             Frame::ProbeAck { probe: 1, view },
             Frame::Ready,
             Frame::Refused {
-                code: Code::MemberIdInUse,
+                code: RefusalCode::MemberIdInUse,
                 after_ms: 0,
             },
             Frame::Same,
             Frame::Sync {
                 key_ids: vec![1],
                 view,
-                lineage: Lineage([1; 16]),
+                origin: ClusterOrigin([1; 16]),
             },
             Frame::Want(vec![view]),
-            Frame::WantIntroduction,
-            Frame::WantIntroductions(vec![IntroductionTag([1; 16])]),
+            Frame::WantIdentity,
+            Frame::WantIdentities(vec![IdentityDigest([1; 16])]),
         ];
-        let purposes = [Purpose::Join, Purpose::Member, Purpose::Messages];
-        let stories = purposes.map(|purpose| {
-            let introduction = Frame::Introduction(introduction.clone());
+        let purposes = [
+            LinkPurpose::Join,
+            LinkPurpose::Member,
+            LinkPurpose::Messages,
+        ];
+        let sequences = purposes.map(|purpose| {
+            let identity = Frame::Identity(identity.clone());
             let rest = [Frame::Ready, request.clone(), page.clone(), body.clone()];
-            [vec![hello(purpose), introduction], rest.to_vec()].concat()
+            [vec![hello(purpose), identity], rest.to_vec()].concat()
         });
         each.drain(..)
             .map(|frame| vec![frame])
-            .chain(stories)
+            .chain(sequences)
             .collect()
     }
 
     /// Returns the best introduction that the injector can make, with its own certificate and its
     /// own gossip key.
-    fn introduction(&self, of: &Member) -> Introduction {
-        let fields = IntroductionFields {
+    fn signed_identity(&self, member: &Member) -> SignedIdentity {
+        let claims = IdentityClaims {
             cluster: DEFAULT_CLUSTER.to_owned(),
             cluster_id: None,
-            id: of.id().clone(),
-            generation: of.record().generation.next(),
+            id: member.id().clone(),
+            generation: member.record().generation.next(),
             serial: 1,
             gossip_key: gossip().public(),
             agreement_key: gossip().agreement(),
-            advertised: of.record().addr.to_string(),
+            advertised: member.record().addr.to_string(),
             leaf: *self.own.leaf_sha256().as_bytes(),
             quic: None,
         };
-        let fields = fields.encode();
-        let signature = self.own.sign_introduction(&fields).unwrap();
-        Introduction {
-            fields,
+        let claims = claims.encode();
+        let signature = self.own.sign_identity(&claims).unwrap();
+        SignedIdentity {
+            claims,
             chain: self.own.chain().iter().map(|der| der.to_vec()).collect(),
             scheme: signature.scheme,
             signature: signature.bytes,
         }
     }
 
-    fn record(&self, of: &Member, introduction: &Introduction) -> Vec<u8> {
-        let mut record = of.record().clone();
+    fn record(&self, member: &Member, identity: &SignedIdentity) -> Vec<u8> {
+        let mut record = member.record().clone();
         record.generation = record.generation.next();
-        record.introduction = Some(introduction.hash().tag());
+        record.identity = Some(identity.hash().digest());
         encode_record(&record, &gossip().sign(&record_body(&record)))
     }
 
-    fn hello(&self, of: &Member, introduction: &Introduction, purpose: Purpose) -> Frame {
+    fn hello(&self, member: &Member, identity: &SignedIdentity, purpose: LinkPurpose) -> Frame {
         let hello = Hello {
             protocols: ProtocolRange { min: 1, max: 1 },
             cluster: DEFAULT_CLUSTER.to_owned(),
             cluster_id: None,
             tls: true,
-            id: of.id().clone(),
-            generation: of.record().generation.next(),
-            introduction: Some(introduction.hash()),
+            id: member.id().clone(),
+            generation: member.record().generation.next(),
+            identity: Some(identity.hash()),
             key_ids: Vec::new(),
             nonce: [7; 32],
             echo: None,
             purpose,
-            lineage: None,
+            origin: None,
         };
         let hello = hello.encode();
         let proof = gossip().sign(&hello).to_vec();
@@ -277,15 +281,15 @@ impl Intruder {
 }
 
 fn gossip() -> GossipKeyPair {
-    Secrets::new(Seed::new([9; 32])).gossip_key_pair()
+    SecretGenerator::new(Seed::new([9; 32])).gossip_key_pair()
 }
 
 /// Sends the bytes and waits for the end. Errors do not matter, because the node may close the
 /// connection at any time.
-async fn until_hung_up(mut stream: impl AsyncRead + AsyncWrite + Unpin, words: &[u8]) {
-    let _ = stream.write_all(words).await;
+async fn send_until_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]) {
+    let _ = stream.write_all(bytes).await;
     let _ = stream.flush().await;
     let _ = stream.shutdown().await;
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
 }

@@ -1,4 +1,4 @@
-//! [`Forger`]: makes the datagrams of an attacker who hears the whole cluster but has none of its
+//! [`DatagramForger`]: makes the datagrams of an attacker who hears the whole cluster but has none of its
 //! keys.
 
 use std::time::Duration;
@@ -7,20 +7,20 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use crate::DEFAULT_CLUSTER;
-use phalanx_gossip::member::{Incarnation, MemberId, MetadataStamp, MetadataTag, Participation};
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MetadataDigest, MetadataVersion};
 use phalanx_gossip::swim::Member;
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, KeyId, encode_header, parse};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header, parse};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, SIGNATURE_LEN, encode_accusation, encode_record,
 };
-use phalanx_protocol::seal::{GossipKeyPair, Keyring, Secrets, Seed};
+use phalanx_protocol::seal::{GossipKeyPair, Keyring, SecretGenerator, Seed};
 use phalanx_time::Timestamp;
 
 /// The kinds of forged datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Forgery {
+pub(super) enum DatagramForgery {
     /// Every kind of message, with the cluster's key id and a random tag.
     BadTag,
     /// A captured datagram with additional bytes at its end.
@@ -34,14 +34,14 @@ pub(super) enum Forgery {
     /// An unchanged captured datagram. Some are from former generations.
     Replayed,
     /// Every kind of message, with a correct tag of another cluster's key.
-    Stranger,
+    ForeignKey,
     /// The same, but with the id of this cluster's key.
-    StrangerInDisguise,
+    ForeignKeyWithOurId,
     /// A captured datagram without its last bytes.
     Truncated,
 }
 
-impl Forgery {
+impl DatagramForgery {
     pub(super) const ALL: [Self; 9] = [
         Self::BadTag,
         Self::Extended,
@@ -49,91 +49,92 @@ impl Forgery {
         Self::Plain,
         Self::Random,
         Self::Replayed,
-        Self::Stranger,
-        Self::StrangerInDisguise,
+        Self::ForeignKey,
+        Self::ForeignKeyWithOurId,
         Self::Truncated,
     ];
 }
 
 /// The captured data, and the data for forgeries.
-pub(super) struct Forger {
+pub(super) struct DatagramForger {
     pub(super) rng: Pcg64,
     /// The captured datagrams, unchanged.
-    heard: Vec<Vec<u8>>,
+    captured: Vec<Vec<u8>>,
     /// All members, as in gossip.
     members: Vec<Member>,
     /// The id of the key with which the cluster tags datagrams.
     key: KeyId,
     /// The key of another cluster.
-    stranger: Keyring,
+    foreign_keys: Keyring,
 }
 
-impl Forger {
-    pub(super) fn new(seed: u64, heard: Vec<Vec<u8>>, members: Vec<Member>) -> Self {
-        let last = parse(heard.last().expect("something was heard")).unwrap();
-        let DatagramGroup::Tagged { key, .. } = last.header.group else {
+impl DatagramForger {
+    pub(super) fn new(seed: u64, captured: Vec<Vec<u8>>, members: Vec<Member>) -> Self {
+        let last = parse(captured.last().expect("something was heard")).unwrap();
+        let DatagramScope::Tagged { key, .. } = last.header.scope else {
             panic!("the cluster runs TLS");
         };
-        let own = Secrets::new(Seed::new([0x5e; 32])).gossip_key();
+        let own = SecretGenerator::new(Seed::new([0x5e; 32])).gossip_key();
         Self {
             rng: Pcg64::seed_from_u64(seed),
-            heard,
+            captured,
             members,
             key,
-            stranger: Keyring::new(Timestamp::ZERO, own, Duration::from_secs(30)),
+            foreign_keys: Keyring::new(Timestamp::ZERO, own, Duration::from_secs(30)),
         }
     }
 
     /// Returns a forged datagram for this member.
-    pub(super) fn forge(&mut self, forgery: Forgery, to: &MemberId) -> Vec<u8> {
+    pub(super) fn forge(&mut self, forgery: DatagramForgery, to: &MemberId) -> Vec<u8> {
         match forgery {
-            Forgery::Plain => {
-                let cluster = DatagramGroup::Plain(cluster_hash(DEFAULT_CLUSTER));
-                self.speak(cluster, to)
+            DatagramForgery::Plain => {
+                let cluster = DatagramScope::Plain(cluster_hash(DEFAULT_CLUSTER));
+                self.encode(cluster, to)
             }
-            Forgery::BadTag => {
-                let mut datagram = self.speak(tagged(self.key), to);
+            DatagramForgery::BadTag => {
+                let mut datagram = self.encode(tagged(self.key), to);
                 datagram.extend(self.rng.random::<[u8; 16]>());
                 datagram
             }
-            Forgery::Stranger => self.speak_tagged(self.stranger.active(), to),
-            Forgery::StrangerInDisguise => self.speak_tagged(self.key, to),
-            Forgery::Random => {
+            DatagramForgery::ForeignKey => self.encode_tagged(self.foreign_keys.active(), to),
+            DatagramForgery::ForeignKeyWithOurId => self.encode_tagged(self.key, to),
+            DatagramForgery::Random => {
                 let len = self.rng.random_range(0..1_400);
                 (0..len).map(|_| self.rng.random()).collect()
             }
-            Forgery::Extended | Forgery::Flipped | Forgery::Replayed | Forgery::Truncated => {
-                self.spoil(forgery)
-            }
+            DatagramForgery::Extended
+            | DatagramForgery::Flipped
+            | DatagramForgery::Replayed
+            | DatagramForgery::Truncated => self.mutate(forgery),
         }
     }
 
     /// Returns a captured datagram with a change.
-    fn spoil(&mut self, forgery: Forgery) -> Vec<u8> {
-        let mut datagram = self.heard[self.rng.random_range(0..self.heard.len())].clone();
+    fn mutate(&mut self, forgery: DatagramForgery) -> Vec<u8> {
+        let mut datagram = self.captured[self.rng.random_range(0..self.captured.len())].clone();
         let at = self.rng.random_range(0..datagram.len());
         match forgery {
-            Forgery::Extended => datagram.extend_from_within(at..),
-            Forgery::Flipped => datagram[at] ^= 1 << self.rng.random_range(0..8),
-            Forgery::Truncated => datagram.truncate(at),
+            DatagramForgery::Extended => datagram.extend_from_within(at..),
+            DatagramForgery::Flipped => datagram[at] ^= 1 << self.rng.random_range(0..8),
+            DatagramForgery::Truncated => datagram.truncate(at),
             _ => {}
         }
         datagram
     }
 
-    fn speak_tagged(&mut self, key: KeyId, to: &MemberId) -> Vec<u8> {
-        let mut datagram = self.speak(tagged(key), to);
+    fn encode_tagged(&mut self, key: KeyId, to: &MemberId) -> Vec<u8> {
+        let mut datagram = self.encode(tagged(key), to);
         let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let pair = own.agree(&other.agreement()).expect("both are sound");
-        datagram.extend(self.stranger.tag(&pair, &datagram));
+        datagram.extend(self.foreign_keys.tag(&pair, &datagram));
         datagram
     }
 
     /// Returns a header in the name of some member, and a body.
-    fn speak(&mut self, group: DatagramGroup, to: &MemberId) -> Vec<u8> {
+    fn encode(&mut self, scope: DatagramScope, to: &MemberId) -> Vec<u8> {
         let sender = self.pick();
         let header = DatagramHeader {
-            group,
+            scope,
             sender: sender.id().as_str(),
             generation: sender.record().generation,
             recipient: to.as_str(),
@@ -155,14 +156,14 @@ impl Forger {
                 probe,
                 generation,
                 view,
-                proof: None,
+                mac: None,
             },
             GossipMessage::Gossip,
             GossipMessage::Nack { probe, generation },
             GossipMessage::Ping {
                 probe,
                 view,
-                asked: None,
+                origin: None,
             },
             GossipMessage::PingReq { probe, target },
         ];
@@ -172,28 +173,28 @@ impl Forger {
             &mut body,
         );
         for _ in 0..self.rng.random_range(1..4) {
-            body.extend(self.lie());
+            body.extend(self.false_update());
         }
         body
     }
 
     /// Returns a false update about a member.
-    fn lie(&mut self) -> Vec<u8> {
-        let of = self.pick();
-        let mut record = of.record().clone();
+    fn false_update(&mut self) -> Vec<u8> {
+        let member = self.pick();
+        let mut record = member.record().clone();
         record.incarnation = Incarnation::new(record.incarnation.get() + 1);
         match self.rng.random_range(0..8) {
-            0 => return accuse(&of, AccusationKind::Dead),
-            1 => return accuse(&of, AccusationKind::Suspect),
-            2 => return of.encoded().to_vec(),
-            3 => record.participation = Participation::Left,
+            0 => return accuse(&member, AccusationKind::Dead),
+            1 => return accuse(&member, AccusationKind::Suspect),
+            2 => return member.encoded().to_vec(),
+            3 => record.lifecycle = Lifecycle::Left,
             4 => record.addr.set_port(9),
             5 => record.generation = record.generation.next(),
             6 => record.id = MemberId::new("stranger").unwrap(),
             _ => {
-                record.metadata = MetadataStamp {
+                record.metadata = MetadataVersion {
                     version: 7,
-                    commitment: Some(MetadataTag([7; 16])),
+                    digest: Some(MetadataDigest([7; 16])),
                 }
             }
         }
@@ -206,16 +207,16 @@ impl Forger {
     }
 }
 
-const fn tagged(key: KeyId) -> DatagramGroup {
-    DatagramGroup::Tagged { key, newest: key }
+const fn tagged(key: KeyId) -> DatagramScope {
+    DatagramScope::Tagged { key, newest: key }
 }
 
-fn accuse(of: &Member, verdict: AccusationKind) -> Vec<u8> {
+fn accuse(member: &Member, kind: AccusationKind) -> Vec<u8> {
     encode_accusation(&AccusationRef {
-        id: of.id().as_str(),
-        generation: of.record().generation,
-        incarnation: of.record().incarnation,
-        verdict,
+        id: member.id().as_str(),
+        generation: member.record().generation,
+        incarnation: member.record().incarnation,
+        kind,
         accuser: "0",
     })
 }

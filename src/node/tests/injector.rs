@@ -13,12 +13,12 @@ use rand::RngExt;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::cluster::{Cluster, SIZE, View, name, until};
-use super::connections::{Dress, Intruder};
-use super::datagrams::{Forger, Forgery};
-use crate::{EventStream, Node, NodeEvent, Operator};
+use super::cluster::{MemberRecords, SIZE, TappedCluster, name, wait_until};
+use super::connections::{DialMode, FrameForger};
+use super::datagrams::{DatagramForger, DatagramForgery};
+use crate::{AdminHandle, EventStream, Node, StreamItem};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::sabotage::Sabotage;
+use phalanx_gossip::sabotage::FaultSwitch;
 use phalanx_protocol::membership::Event;
 use phalanx_protocol::seal::REPLAY_WINDOW_LEN;
 
@@ -37,46 +37,51 @@ const GROWTH_MAX_KIB: u64 = 1_024;
 /// The test runs in its own process, so that no other test affects the memory.
 #[ignore = "it takes a minute"]
 #[test]
-fn an_injector_without_credentials_changes_no_view_and_takes_no_memory() {
+fn injected_traffic_changes_neither_views_nor_memory() {
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "tests::injector::a_hundred_thousand_tries"])
+        .args([
+            "--exact",
+            "tests::injector::forged_traffic_flood_is_dropped",
+        ])
         .args(["--ignored", "--nocapture"])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    println!("{said}");
-    assert!(output.status.success(), "{said}{errors}");
-    assert!(said.contains("1 passed"), "{said}");
+    println!("{stdout}");
+    assert!(output.status.success(), "{stdout}{errors}");
+    assert!(stdout.contains("1 passed"), "{stdout}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the test above, in a process of its own"]
-async fn a_hundred_thousand_tries() {
+async fn forged_traffic_flood_is_dropped() {
     println!("seed {SEED}");
-    for over in ["UDP", "TCP"] {
-        let broken = Cluster::form().await;
+    for protocol in ["UDP", "TCP"] {
+        let broken = TappedCluster::form().await;
         for node in &broken.nodes {
-            node.shared.core().sabotage(Sabotage::GarbageBelieved);
+            node.shared
+                .core()
+                .inject_fault(FaultSwitch::RejectedUpdatesApplied);
         }
-        let mut watch = Watch::begin(&broken);
-        let mut injector = Injector::new(&broken).await;
-        match over {
+        let mut monitor = ViewMonitor::begin(&broken);
+        let mut injector = TrafficInjector::new(&broken).await;
+        match protocol {
             "UDP" => injector.send(2_000).await,
             _ => injector.connect().await,
         }
-        let changed = watch.changed(&broken).await;
+        let changed = monitor.changed(&broken).await;
         assert!(
             changed > 0,
-            "over {over} the injector can do nothing at all"
+            "over {protocol} the injector can do nothing at all"
         );
-        println!("checks off, over {over}: {changed} changes of views");
+        println!("checks off, over {protocol}: {changed} changes of views");
         broken.stop().await;
     }
 
-    let cluster = Cluster::form().await;
-    let mut watch = Watch::begin(&cluster);
-    let mut injector = Injector::new(&cluster).await;
+    let cluster = TappedCluster::form().await;
+    let mut monitor = ViewMonitor::begin(&cluster);
+    let mut injector = TrafficInjector::new(&cluster).await;
     injector.send(WARM_UP).await;
     injector.connect().await;
     let before = resident_kib();
@@ -87,8 +92,8 @@ async fn a_hundred_thousand_tries() {
         "tries by kind: {:?}; connections: {}; resident: {before} KiB before, {after} KiB after",
         injector.tries, injector.connections
     );
-    assert_eq!(watch.changed(&cluster).await, 0, "{:?}", watch.seen);
-    assert_eq!(injector.tries.len(), Forgery::ALL.len());
+    assert_eq!(monitor.changed(&cluster).await, 0, "{:?}", monitor.seen);
+    assert_eq!(injector.tries.len(), DatagramForgery::ALL.len());
     injector.assert_dropped();
     assert!(
         after.saturating_sub(before) <= GROWTH_MAX_KIB,
@@ -98,14 +103,14 @@ async fn a_hundred_thousand_tries() {
 }
 
 /// Finds changes in the views of nodes.
-struct Watch {
-    views: Vec<View>,
+struct ViewMonitor {
+    views: Vec<MemberRecords>,
     events: Vec<EventStream>,
-    seen: Vec<NodeEvent>,
+    seen: Vec<StreamItem>,
 }
 
-impl Watch {
-    fn begin(cluster: &Cluster) -> Self {
+impl ViewMonitor {
+    fn begin(cluster: &TappedCluster) -> Self {
         Self {
             views: cluster.views(),
             events: cluster.nodes.iter().map(Node::events).collect(),
@@ -114,7 +119,7 @@ impl Watch {
     }
 
     /// Returns the number of changes, which are events and differences between views.
-    async fn changed(&mut self, cluster: &Cluster) -> usize {
+    async fn changed(&mut self, cluster: &TappedCluster) -> usize {
         for stream in &mut self.events {
             while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
                 if is_change(&event) {
@@ -132,24 +137,24 @@ impl Watch {
 }
 
 /// Returns whether an event shows a change. Refusals do not, because the injector must cause them.
-fn is_change(event: &NodeEvent) -> bool {
+fn is_change(event: &StreamItem) -> bool {
     match event {
-        NodeEvent::Snapshot(_) | NodeEvent::Happened(Event::Refused { .. }) => false,
-        NodeEvent::Happened(_) | NodeEvent::Missed(_) => true,
+        StreamItem::Snapshot(_) | StreamItem::Event(Event::Refused { .. }) => false,
+        StreamItem::Event(_) | StreamItem::Lagged(_) => true,
     }
 }
 
 /// An attacker on the same host.
-struct Injector<'a> {
-    cluster: &'a Cluster,
-    forger: Forger,
-    intruder: Intruder,
+struct TrafficInjector<'a> {
+    cluster: &'a TappedCluster,
+    forger: DatagramForger,
+    frame_forger: FrameForger,
     /// Sockets with random loopback addresses. Some have the members' ports, and the others have
     /// random ports.
     sockets: Vec<UdpSocket>,
     /// The captured streams.
-    heard: Vec<Vec<u8>>,
-    tries: BTreeMap<Forgery, u64>,
+    captured: Vec<Vec<u8>>,
+    tries: BTreeMap<DatagramForgery, u64>,
     connections: usize,
     dropped: [u64; SIZE],
     sent: [u64; SIZE],
@@ -158,12 +163,12 @@ struct Injector<'a> {
     plain: [u64; SIZE],
 }
 
-impl<'a> Injector<'a> {
-    async fn new(cluster: &'a Cluster) -> Self {
+impl<'a> TrafficInjector<'a> {
+    async fn new(cluster: &'a TappedCluster) -> Self {
         let taps = &cluster.taps;
         let datagrams = taps.iter().flat_map(|tap| tap.datagrams()).collect();
         let members = cluster.nodes[0].members().to_vec();
-        let mut forger = Forger::new(SEED, datagrams, members);
+        let mut forger = DatagramForger::new(SEED, datagrams, members);
         let mut sockets = Vec::new();
         let ports = taps.iter().map(|tap| tap.addr.port());
         for port in ports.chain([0; 16]) {
@@ -172,15 +177,15 @@ impl<'a> Injector<'a> {
         }
         Self {
             cluster,
-            intruder: Intruder::new(&cluster.authority),
-            heard: taps.iter().flat_map(|tap| tap.streams()).collect(),
+            frame_forger: FrameForger::new(&cluster.ca),
+            captured: taps.iter().flat_map(|tap| tap.streams()).collect(),
             forger,
             sockets,
             tries: BTreeMap::new(),
             connections: 0,
-            dropped: std::array::from_fn(|number| cluster.dropped(number)),
+            dropped: std::array::from_fn(|index| cluster.dropped(index)),
             sent: [0; SIZE],
-            plain: std::array::from_fn(|number| other_mode(cluster, number)),
+            plain: std::array::from_fn(|index| other_mode(cluster, index)),
         }
     }
 
@@ -189,28 +194,28 @@ impl<'a> Injector<'a> {
         for burst in 0..tries / BURST {
             let victim = usize::try_from(burst).unwrap() % SIZE;
             for _ in 1..BURST {
-                let draw = self.forger.rng.random_range(0..Forgery::ALL.len());
-                self.send_one(victim, Forgery::ALL[draw]).await;
+                let draw = self.forger.rng.random_range(0..DatagramForgery::ALL.len());
+                self.send_one(victim, DatagramForgery::ALL[draw]).await;
             }
             // These datagrams have their own counter. When the last one is counted, all datagrams
             // before it were processed.
-            self.send_one(victim, Forgery::Plain).await;
+            self.send_one(victim, DatagramForgery::Plain).await;
             let plain = self.plain[victim];
-            let taken = || other_mode(self.cluster, victim) >= plain;
+            let is_processed = || other_mode(self.cluster, victim) >= plain;
             let node = &self.cluster.nodes[victim];
-            let seen = || format!("{:?}", Operator::new(node).stats().membership.datagrams);
+            let describe = || format!("{:?}", AdminHandle::new(node).stats().membership.datagrams);
             tokio::select! {
-                () = until("a burst is taken", taken, seen) => {}
+                () = wait_until("a burst is taken", is_processed, describe) => {}
                 // If checks are switched off, the injector may have stopped the node.
                 _ = node.stopped() => {}
             }
         }
     }
 
-    async fn send_one(&mut self, victim: usize, forgery: Forgery) {
+    async fn send_one(&mut self, victim: usize, forgery: DatagramForgery) {
         let id = MemberId::new(&victim.to_string()).unwrap();
         let payload = self.forger.forge(forgery, &id);
-        let to = self.cluster.behind(victim);
+        let to = self.cluster.node_addr(victim);
         let draw = self.forger.rng.random_range(0..self.sockets.len() + SIZE);
         match self.sockets.get(draw) {
             Some(socket) => drop(socket.send_to(&payload, to).await.unwrap()),
@@ -221,36 +226,36 @@ impl<'a> Injector<'a> {
         }
         *self.tries.entry(forgery).or_default() += 1;
         self.sent[victim] += 1;
-        self.plain[victim] += u64::from(forgery == Forgery::Plain);
+        self.plain[victim] += u64::from(forgery == DatagramForgery::Plain);
     }
 
     /// Sends everything that the injector can say to each node, in each way of connecting. Also
     /// repeats captured streams.
     async fn connect(&mut self) {
         for victim in 0..SIZE {
-            for dress in Dress::ALL {
-                for frames in self.intruder.frames(&mut self.forger) {
-                    let words: Vec<u8> = frames
+            for mode in DialMode::ALL {
+                for frames in self.frame_forger.frames(&mut self.forger) {
+                    let bytes: Vec<u8> = frames
                         .iter()
                         .flat_map(|frame| frame.encode().unwrap())
                         .collect();
-                    self.connect_one(victim, dress, &words).await;
+                    self.connect_one(victim, mode, &bytes).await;
                 }
             }
             for _ in 0..20 {
-                let draw = self.forger.rng.random_range(0..self.heard.len());
-                let words = self.heard[draw].clone();
-                self.connect_one(victim, Dress::Raw, &words).await;
+                let draw = self.forger.rng.random_range(0..self.captured.len());
+                let bytes = self.captured[draw].clone();
+                self.connect_one(victim, DialMode::Raw, &bytes).await;
                 let noise: [u8; 64] = self.forger.rng.random();
-                self.connect_one(victim, Dress::Raw, &noise).await;
+                self.connect_one(victim, DialMode::Raw, &noise).await;
             }
         }
     }
 
-    async fn connect_one(&mut self, victim: usize, dress: Dress, words: &[u8]) {
+    async fn connect_one(&mut self, victim: usize, mode: DialMode, bytes: &[u8]) {
         let from = loopback(&mut self.forger);
-        let (name, to) = (name(victim), self.cluster.behind(victim));
-        self.intruder.say(dress, (&name, to), from, words).await;
+        let (name, to) = (name(victim), self.cluster.node_addr(victim));
+        self.frame_forger.send(mode, (&name, to), from, bytes).await;
         self.connections += 1;
     }
 
@@ -259,24 +264,27 @@ impl<'a> Injector<'a> {
     /// their sender was known. They have no new updates. Their number per sender is at most the
     /// length of the replay window.
     fn assert_dropped(&self) {
-        let let_in_max = REPLAY_WINDOW_LEN * (SIZE as u64 - 1);
+        let accepted_max = REPLAY_WINDOW_LEN * (SIZE as u64 - 1);
         for victim in 0..SIZE {
             let dropped = self.cluster.dropped(victim) - self.dropped[victim];
-            let let_in = self.sent[victim].saturating_sub(dropped);
-            println!("node {victim}: {} sent, {let_in} let in", self.sent[victim]);
-            assert!(let_in <= let_in_max, "{let_in} of node {victim}");
+            let accepted = self.sent[victim].saturating_sub(dropped);
+            println!(
+                "node {victim}: {} sent, {accepted} let in",
+                self.sent[victim]
+            );
+            assert!(accepted <= accepted_max, "{accepted} of node {victim}");
         }
     }
 }
 
 /// Returns any address of this host that no member has.
-fn loopback(forger: &mut Forger) -> Ipv4Addr {
+fn loopback(forger: &mut DatagramForger) -> Ipv4Addr {
     let [_, one, two, three] = forger.rng.random::<[u8; 4]>();
     Ipv4Addr::new(127, one | 1, two, three.clamp(1, 254))
 }
 
-fn other_mode(cluster: &Cluster, number: usize) -> u64 {
-    let stats = Operator::new(&cluster.nodes[number]).stats().membership;
+fn other_mode(cluster: &TappedCluster, index: usize) -> u64 {
+    let stats = AdminHandle::new(&cluster.nodes[index]).stats().membership;
     stats.datagrams.other_mode
 }
 

@@ -1,4 +1,4 @@
-//! [`Tap`]: a proxy before a node, which forwards everything and keeps copies. It needs no
+//! [`CapturingProxy`]: a proxy before a node, which forwards everything and keeps copies. It needs no
 //! privileges, because the node advertises the tap's address.
 
 use std::io;
@@ -10,28 +10,28 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 /// The most datagrams, and the most streams, that a tap keeps. It keeps the first ones, so that
 /// those of former generations stay.
-const HEARD_MAX: usize = 2_048;
+const CAPTURED_MAX: usize = 2_048;
 /// The most bytes of a stream that a tap keeps.
 const STREAM_LEN_MAX: usize = 16 * 1024;
 
 /// The proxy before one node.
-pub(super) struct Tap {
+pub(super) struct CapturingProxy {
     /// The address at which others reach the node.
     pub(super) addr: SocketAddr,
     /// The address at which the node listens. It has the same port, but another loopback address.
-    pub(super) behind: SocketAddr,
+    pub(super) node_addr: SocketAddr,
     udp: UdpSocket,
-    heard: Mutex<Heard>,
+    captured: Mutex<CapturedTraffic>,
 }
 
 /// The data that went to the node.
 #[derive(Default)]
-struct Heard {
+struct CapturedTraffic {
     datagrams: Vec<Vec<u8>>,
     streams: Vec<Vec<u8>>,
 }
 
-impl Tap {
+impl CapturingProxy {
     /// Listens at 127.0.`host`.1 for a node at 127.0.`host`.2.
     pub(super) async fn open(host: u8) -> Arc<Self> {
         let ip = Ipv4Addr::new(127, 0, host, 1);
@@ -45,12 +45,12 @@ impl Tap {
         let addr = tcp.local_addr().unwrap();
         let tap = Arc::new(Self {
             addr,
-            behind: (Ipv4Addr::new(127, 0, host, 2), addr.port()).into(),
+            node_addr: (Ipv4Addr::new(127, 0, host, 2), addr.port()).into(),
             udp,
-            heard: Mutex::default(),
+            captured: Mutex::default(),
         });
-        tokio::spawn(Arc::clone(&tap).pass_datagrams());
-        tokio::spawn(Arc::clone(&tap).pass_streams(tcp));
+        tokio::spawn(Arc::clone(&tap).forward_datagrams());
+        tokio::spawn(Arc::clone(&tap).forward_streams(tcp));
         tap
     }
 
@@ -61,50 +61,50 @@ impl Tap {
 
     /// Returns the datagrams that were kept so far.
     pub(super) fn datagrams(&self) -> Vec<Vec<u8>> {
-        self.heard.lock().unwrap().datagrams.clone()
+        self.captured.lock().unwrap().datagrams.clone()
     }
 
     /// Returns the bytes that dialers have sent on the connections that were kept so far.
     pub(super) fn streams(&self) -> Vec<Vec<u8>> {
-        self.heard.lock().unwrap().streams.clone()
+        self.captured.lock().unwrap().streams.clone()
     }
 
-    async fn pass_datagrams(self: Arc<Self>) {
+    async fn forward_datagrams(self: Arc<Self>) {
         let mut buffer = [0; 2_048];
         loop {
             // An error concerns an earlier datagram, whose node was not running.
             let Ok((len, _)) = self.udp.recv_from(&mut buffer).await else {
                 continue;
             };
-            let _ = self.udp.send_to(&buffer[..len], self.behind).await;
-            let datagrams = &mut self.heard.lock().unwrap().datagrams;
-            if datagrams.len() < HEARD_MAX {
+            let _ = self.udp.send_to(&buffer[..len], self.node_addr).await;
+            let datagrams = &mut self.captured.lock().unwrap().datagrams;
+            if datagrams.len() < CAPTURED_MAX {
                 datagrams.push(buffer[..len].to_vec());
             }
         }
     }
 
-    async fn pass_streams(self: Arc<Self>, listener: TcpListener) {
+    async fn forward_streams(self: Arc<Self>, listener: TcpListener) {
         loop {
             let (dialer, _) = listener.accept().await.unwrap();
-            tokio::spawn(Arc::clone(&self).pass_stream(dialer));
+            tokio::spawn(Arc::clone(&self).forward_stream(dialer));
         }
     }
 
-    async fn pass_stream(self: Arc<Self>, dialer: TcpStream) -> io::Result<()> {
-        let node = TcpStream::connect(self.behind).await?;
+    async fn forward_stream(self: Arc<Self>, dialer: TcpStream) -> io::Result<()> {
+        let node = TcpStream::connect(self.node_addr).await?;
         let (mut from_dialer, mut to_dialer) = dialer.into_split();
         let (mut from_node, mut to_node) = node.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_node, &mut to_dialer).await });
-        let (mut said, mut buffer) = (Vec::new(), [0; 4_096]);
+        let (mut sent, mut buffer) = (Vec::new(), [0; 4_096]);
         while let Ok(len @ 1..) = from_dialer.read(&mut buffer).await {
             to_node.write_all(&buffer[..len]).await?;
-            let room = STREAM_LEN_MAX - said.len();
-            said.extend_from_slice(&buffer[..len.min(room)]);
+            let capacity = STREAM_LEN_MAX - sent.len();
+            sent.extend_from_slice(&buffer[..len.min(capacity)]);
         }
-        let streams = &mut self.heard.lock().unwrap().streams;
-        if streams.len() < HEARD_MAX {
-            streams.push(said);
+        let streams = &mut self.captured.lock().unwrap().streams;
+        if streams.len() < CAPTURED_MAX {
+            streams.push(sent);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! [`Beginning`]: a stream that reads the connection's id from the first bytes that it sends.
+//! [`HelloTap`]: a stream that reads the connection's id from the first bytes that it sends.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,13 +10,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use phalanx_gossip::wire::correlation::CorrelationId;
 
 /// The number of first bytes that may be the beginning of a ClientHello.
-const LOOKED_AT: usize = 64;
+const HELLO_PREFIX_LEN: usize = 64;
 
 /// The id of a connection, as soon as it is known. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Name(Arc<OnceLock<CorrelationId>>);
+pub(super) struct CorrelationSlot(Arc<OnceLock<CorrelationId>>);
 
-impl Name {
+impl CorrelationSlot {
     pub(super) fn get(&self) -> Option<CorrelationId> {
         self.0.get().copied()
     }
@@ -28,36 +28,36 @@ impl Name {
 }
 
 /// A dialled stream. If the first bytes that are written are a ClientHello, they give the stream
-/// its [`Name`].
+/// its [`CorrelationSlot`].
 #[derive(Debug)]
-pub(super) struct Beginning<S> {
+pub(super) struct HelloTap<S> {
     stream: S,
-    name: Name,
+    slot: CorrelationSlot,
     written: Vec<u8>,
 }
 
-impl<S> Beginning<S> {
-    pub(super) const fn new(stream: S, name: Name) -> Self {
+impl<S> HelloTap<S> {
+    pub(super) const fn new(stream: S, slot: CorrelationSlot) -> Self {
         Self {
             stream,
-            name,
+            slot,
             written: Vec::new(),
         }
     }
 
-    fn note(&mut self, bytes: &[u8]) {
-        let room = LOOKED_AT - self.written.len();
-        if room == 0 {
+    fn record(&mut self, bytes: &[u8]) {
+        let capacity = HELLO_PREFIX_LEN - self.written.len();
+        if capacity == 0 {
             return;
         }
-        self.written.extend(&bytes[..bytes.len().min(room)]);
-        if let Some(correlation) = CorrelationId::of_client_hello(&self.written) {
-            self.name.set(correlation);
+        self.written.extend(&bytes[..bytes.len().min(capacity)]);
+        if let Some(correlation) = CorrelationId::from_client_hello(&self.written) {
+            self.slot.set(correlation);
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Beginning<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HelloTap<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -67,14 +67,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Beginning<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Beginning<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for HelloTap<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = ready!(Pin::new(&mut self.stream).poll_write(context, bytes))?;
-        self.note(&bytes[..written]);
+        self.record(&bytes[..written]);
         Poll::Ready(Ok(written))
     }
 
@@ -87,7 +87,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Beginning<S> {
         let mut left = written;
         for slice in slices {
             let part = left.min(slice.len());
-            self.note(&slice[..part]);
+            self.record(&slice[..part]);
             left -= part;
         }
         Poll::Ready(Ok(written))

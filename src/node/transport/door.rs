@@ -1,4 +1,4 @@
-//! Secures new connections. A raw connection becomes a [`Secured`] one within a time limit, or is
+//! Secures new connections. A raw connection becomes a [`SecuredStream`] one within a time limit, or is
 //! refused.
 //!
 //! At the time limit, the connection is closed, whatever the other end does. Therefore it cannot
@@ -10,99 +10,101 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::beginning::{Beginning, Name};
+use super::beginning::{CorrelationSlot, HelloTap};
 use super::session::TlsSession;
-use super::sniff::{self, Spoken};
-use super::{LinkError, Security, quic, tls};
-use crate::surroundings::{Duplex, Socket, Surroundings};
+use super::sniff::{self, SniffedProtocol};
+use super::{LinkError, TransportSecurity, quic, tls};
+use crate::surroundings::{AsyncStream, BoxedTcpStream, NodeRuntime};
 use phalanx_gossip::wire::correlation::CorrelationId;
 use phalanx_gossip::wire::hello::LinkSecurity;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::VerifiedPeer;
 
 /// A connection that may carry frames.
-pub struct Secured {
+pub struct SecuredStream {
     /// Its bytes.
-    pub stream: Stream,
+    pub stream: BoxedStream,
     /// Its properties.
-    pub channel: LinkSecurity,
+    pub security: LinkSecurity,
     /// The verified certificate from the TLS handshake. Servers always send one. Clients send one
     /// only if they are asked and have it.
     pub peer: Option<VerifiedPeer>,
     /// The encryption, or `None` without TLS.
     pub session: Option<TlsSession>,
     /// The QUIC connection whose first stream this is, or `None` over TCP.
-    pub quic: Option<quic::Connection>,
+    pub quic: Option<quic::QuicConnection>,
     /// The id of the connection in the logs of both nodes, if its first bytes have it. Otherwise,
     /// it comes from the nonce in the client's hello.
     pub correlation: Option<CorrelationId>,
 }
 
-/// The bytes of a secured connection. They come from a [`Socket`], from TLS over a socket, or from
+/// The bytes of a secured connection. They come from a [`BoxedTcpStream`], from TLS over a socket, or from
 /// a stream of QUIC.
-pub type Stream = Box<dyn Duplex>;
+pub type BoxedStream = Box<dyn AsyncStream>;
 
 /// Accepts or refuses a new connection. It reads the first byte and, with TLS, does the handshake.
-/// This ends at `deadline` at the latest, except for the last bytes of a refusal.
+/// This ends at `handshake_timeout` at the latest, except for the last bytes of a refusal.
 ///
 /// # Errors
 ///
 /// [`LinkError`], or `None` if the other end has closed the connection without sending anything,
 /// like port checks.
-pub async fn answer(
-    stream: Socket,
-    security: &Security,
-    deadline: Duration,
-) -> Result<Secured, Option<LinkError>> {
-    let spoken = timeout(deadline, sniff::first_byte(&*stream))
+pub async fn accept(
+    stream: BoxedTcpStream,
+    security: &TransportSecurity,
+    handshake_timeout: Duration,
+) -> Result<SecuredStream, Option<LinkError>> {
+    let sniffed = timeout(handshake_timeout, sniff::first_byte(&*stream))
         .await
-        .map_err(|_| Some(Code::HandshakeTimeout.into()))?;
-    let (spoken, correlation) = spoken.map_err(|error| Some(unreachable(error)))?;
-    let secured = answer_to(spoken, stream, security, deadline).await;
+        .map_err(|_| Some(RefusalCode::HandshakeTimeout.into()))?;
+    let (sniffed, correlation) = sniffed.map_err(|error| Some(unreachable(error)))?;
+    let secured = accept_protocol(sniffed, stream, security, handshake_timeout).await;
     secured
-        .map(|secured| secured.named(correlation))
-        .map_err(|error| Some(error?.of(correlation)))
+        .map(|secured| secured.with_correlation(correlation))
+        .map_err(|error| Some(error?.with_correlation(correlation)))
 }
 
-async fn answer_to(
-    spoken: Spoken,
-    stream: Socket,
-    security: &Security,
-    deadline: Duration,
-) -> Result<Secured, Option<LinkError>> {
-    match (spoken, security) {
-        (Spoken::Tls, Security::Tls(trust)) => within(deadline, tls::accept(stream, trust))
-            .await
-            .map_err(Some),
-        (Spoken::Frames, Security::Plain) => Ok(Secured::plain(stream)),
-        (Spoken::Frames, Security::Tls(_)) => {
-            let refused = timeout(deadline, sniff::refuse_plaintext(stream)).await;
+async fn accept_protocol(
+    sniffed: SniffedProtocol,
+    stream: BoxedTcpStream,
+    security: &TransportSecurity,
+    handshake_timeout: Duration,
+) -> Result<SecuredStream, Option<LinkError>> {
+    match (sniffed, security) {
+        (SniffedProtocol::Tls, TransportSecurity::Tls(context)) => {
+            with_handshake_timeout(handshake_timeout, tls::accept(stream, context))
+                .await
+                .map_err(Some)
+        }
+        (SniffedProtocol::Frames, TransportSecurity::Plain) => Ok(SecuredStream::plain(stream)),
+        (SniffedProtocol::Frames, TransportSecurity::Tls(_)) => {
+            let refused = timeout(handshake_timeout, sniff::refuse_plaintext(stream)).await;
             let code = refused
-                .map_err(|_| Some(Code::HandshakeTimeout.into()))?
+                .map_err(|_| Some(RefusalCode::HandshakeTimeout.into()))?
                 .map_err(|error| Some(unreachable(error)))?;
             Err(Some(code.into()))
         }
-        (Spoken::Tls, Security::Plain) => {
+        (SniffedProtocol::Tls, TransportSecurity::Plain) => {
             sniff::refuse_tls(stream).await;
-            Err(Some(Code::SecurityMismatch.into()))
+            Err(Some(RefusalCode::SecurityMismatch.into()))
         }
-        (Spoken::Nothing, _) => Err(None),
-        (Spoken::Other, _) => Err(Some(Code::ProtocolViolation.into())),
+        (SniffedProtocol::Nothing, _) => Err(None),
+        (SniffedProtocol::Other, _) => Err(Some(RefusalCode::ProtocolViolation.into())),
     }
 }
 
 /// The address and the settings of a new connection.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct DialTarget {
     /// The address.
     pub addr: SocketAddr,
-    /// The host names that resolve to it. See [`Trust::dialling`](phalanx_trust::Trust::dialling).
+    /// The host names that resolve to it. See [`Trust::client_config`](phalanx_trust::Trust::client_config).
     pub hosts: Vec<String>,
     /// The address to dial from, or a wildcard.
     pub source: IpAddr,
 }
 
-impl From<SocketAddr> for Target {
+impl From<SocketAddr> for DialTarget {
     /// Creates a target that has only an address, and is dialled from any local address.
     fn from(addr: SocketAddr) -> Self {
         Self {
@@ -114,42 +116,46 @@ impl From<SocketAddr> for Target {
 }
 
 /// Dials a target and secures the connection. The connection and the handshake each have the time
-/// limit `deadline`.
+/// limit `handshake_timeout`.
 ///
 /// # Errors
 ///
-/// [`LinkError`] with [`Code::Unreachable`] if nothing answers, or with the error of the handshake.
+/// [`LinkError`] with [`RefusalCode::Unreachable`] if nothing answers, or with the error of the handshake.
 pub async fn dial(
-    target: Target,
-    surroundings: &dyn Surroundings,
-    security: &Security,
-    deadline: Duration,
-) -> Result<Secured, LinkError> {
-    let Target {
+    target: DialTarget,
+    runtime: &dyn NodeRuntime,
+    security: &TransportSecurity,
+    handshake_timeout: Duration,
+) -> Result<SecuredStream, LinkError> {
+    let DialTarget {
         addr,
         hosts,
         source,
     } = target;
-    let stream = timeout(deadline, surroundings.connect(addr, source))
+    let stream = timeout(handshake_timeout, runtime.connect(addr, source))
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         .map_err(unreachable)?;
     match security {
-        Security::Plain => Ok(Secured::plain(stream)),
-        Security::Tls(trust) => {
-            let name = Name::default();
-            let stream = Beginning::new(stream, name.clone());
-            let secured = within(deadline, tls::connect(stream, addr.ip(), &hosts, trust)).await;
-            named(secured, name.get())
+        TransportSecurity::Plain => Ok(SecuredStream::plain(stream)),
+        TransportSecurity::Tls(context) => {
+            let slot = CorrelationSlot::default();
+            let stream = HelloTap::new(stream, slot.clone());
+            let secured = with_handshake_timeout(
+                handshake_timeout,
+                tls::connect(stream, addr.ip(), &hosts, context),
+            )
+            .await;
+            attach_correlation(secured, slot.get())
         }
     }
 }
 
-impl Secured {
-    fn plain(stream: Socket) -> Self {
+impl SecuredStream {
+    fn plain(stream: BoxedTcpStream) -> Self {
         Self {
             stream,
-            channel: LinkSecurity::Plain,
+            security: LinkSecurity::Plain,
             peer: None,
             session: None,
             quic: None,
@@ -157,7 +163,7 @@ impl Secured {
         }
     }
 
-    fn named(self, correlation: Option<CorrelationId>) -> Self {
+    fn with_correlation(self, correlation: Option<CorrelationId>) -> Self {
         Self {
             correlation,
             ..self
@@ -166,24 +172,24 @@ impl Secured {
 }
 
 /// Adds the connection's id, which is the same at both ends, to the result of a handshake.
-pub(super) fn named(
-    secured: Result<Secured, LinkError>,
+pub(super) fn attach_correlation(
+    secured: Result<SecuredStream, LinkError>,
     correlation: Option<CorrelationId>,
-) -> Result<Secured, LinkError> {
+) -> Result<SecuredStream, LinkError> {
     secured
-        .map(|secured| secured.named(correlation))
-        .map_err(|error| error.of(correlation))
+        .map(|secured| secured.with_correlation(correlation))
+        .map_err(|error| error.with_correlation(correlation))
 }
 
-/// Ends a handshake after `deadline`.
-pub(super) async fn within(
-    deadline: Duration,
-    handshake: impl Future<Output = Result<Secured, LinkError>>,
-) -> Result<Secured, LinkError> {
-    let secured = timeout(deadline, handshake).await;
-    secured.unwrap_or_else(|_| Err(Code::HandshakeTimeout.into()))
+/// Ends a handshake after `handshake_timeout`.
+pub(super) async fn with_handshake_timeout(
+    handshake_timeout: Duration,
+    handshake: impl Future<Output = Result<SecuredStream, LinkError>>,
+) -> Result<SecuredStream, LinkError> {
+    let secured = timeout(handshake_timeout, handshake).await;
+    secured.unwrap_or_else(|_| Err(RefusalCode::HandshakeTimeout.into()))
 }
 
 fn unreachable(error: io::Error) -> LinkError {
-    LinkError::new(Code::Unreachable, error)
+    LinkError::new(RefusalCode::Unreachable, error)
 }

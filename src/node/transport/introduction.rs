@@ -4,21 +4,22 @@ use rustls::pki_types::CertificateDer;
 
 use super::tls::certificate_code;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::Fault;
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::PeerCheckFailure;
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::{
-    Candidate, Claim, ClientAuth, PeerRole, Signature, Trust, VerifiedIntroduction, VerifyError,
+    CandidateChain, ClientAuth, IdentitySignature, PeerClaims, PeerRole, TlsContext,
+    VerifiedIdentitySignature, VerifyError,
 };
 
 /// The reason why an introduction is refused. Its owner learns only the code. The cause is only for
 /// the log of this node.
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
-pub struct Rejected {
+pub struct IdentityVerifyError {
     /// The code.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The error of `trust`, if the certificates were checked.
     pub source: Option<VerifyError>,
 }
@@ -28,24 +29,24 @@ pub struct Rejected {
 ///
 /// # Errors
 ///
-/// [`Rejected`]. The sender must be refused.
+/// [`IdentityVerifyError`]. The sender must be refused.
 pub fn verify(
-    trust: &Trust,
-    introduction: &Introduction,
+    tls: &TlsContext,
+    identity: &SignedIdentity,
     now: Timestamp,
-) -> Result<VerifiedIntroduction, Rejected> {
-    let fields = IntroductionFields::decode(&introduction.fields).map_err(|_| Rejected {
-        code: Code::ProtocolViolation,
+) -> Result<VerifiedIdentitySignature, IdentityVerifyError> {
+    let claims = IdentityClaims::decode(&identity.claims).map_err(|_| IdentityVerifyError {
+        code: RefusalCode::ProtocolViolation,
         source: None,
     })?;
-    let hosts = [host(&fields.advertised).to_owned()];
-    let (claim, chain) = (claim(&fields.id, &hosts), ders(&introduction.chain));
-    let signature = Signature {
-        scheme: introduction.scheme,
-        bytes: introduction.signature.clone(),
+    let hosts = [host(&claims.advertised).to_owned()];
+    let (claim, chain) = (claim(&claims.id, &hosts), to_der_chain(&identity.chain));
+    let signature = IdentitySignature {
+        scheme: identity.scheme,
+        bytes: identity.signature.clone(),
     };
-    let verified = trust.verify_introduction(&introduction.fields, &chain, &signature, &claim, now);
-    verified.map_err(|error| Rejected {
+    let verified = tls.verify_identity(&identity.claims, &chain, &signature, &claim, now);
+    verified.map_err(|error| IdentityVerifyError {
         code: certificate_code(&error),
         source: Some(error),
     })
@@ -54,49 +55,49 @@ pub fn verify(
 /// Returns the error in the certificates that a member would use, as a server or as a client, with
 /// its member id and host.
 #[must_use]
-pub fn judge(
-    trust: &Trust,
+pub fn check_chain(
+    tls: &TlsContext,
     (id, advertised): (&MemberId, &str),
     chain: &[Vec<u8>],
     now: Timestamp,
-) -> Option<Fault> {
+) -> Option<PeerCheckFailure> {
     let hosts = [host(advertised).to_owned()];
-    let (claim, chain) = (claim(id, &hosts), ders(chain));
-    let client = (trust.client_auth() != ClientAuth::None).then_some(PeerRole::Client);
+    let (claim, chain) = (claim(id, &hosts), to_der_chain(chain));
+    let client = (tls.client_auth() != ClientAuth::None).then_some(PeerRole::Client);
     let roles = std::iter::once(PeerRole::Server).chain(client);
-    let mut errors = roles.filter_map(|role| trust.verify_claim(&chain, role, &claim, now).err());
-    errors.next().map(|error| fault(&error))
+    let mut errors = roles.filter_map(|role| tls.verify_claims(&chain, role, &claim, now).err());
+    errors.next().map(|error| to_failure(&error))
 }
 
-/// Like [`judge`], but the member is unchanged, and this node would use the candidate file.
+/// Like [`check_chain`], but the member is unchanged, and this node would use the candidate file.
 #[must_use]
-pub fn judge_by(
-    candidate: &Candidate,
+pub fn check_chain_with_candidate(
+    candidate: &CandidateChain,
     (id, advertised): (&MemberId, &str),
     chain: &[Vec<u8>],
     now: Timestamp,
-) -> Option<Fault> {
+) -> Option<PeerCheckFailure> {
     let hosts = [host(advertised).to_owned()];
-    let error = candidate.verify(&ders(chain), &claim(id, &hosts), now);
-    Some(fault(&error.err()?))
+    let error = candidate.verify(&to_der_chain(chain), &claim(id, &hosts), now);
+    Some(to_failure(&error.err()?))
 }
 
-fn claim<'a>(id: &'a MemberId, hosts: &'a [String]) -> Claim<'a> {
-    Claim {
+fn claim<'a>(id: &'a MemberId, hosts: &'a [String]) -> PeerClaims<'a> {
+    PeerClaims {
         member_id: Some(id.as_str()),
         hosts,
     }
 }
 
-fn ders(chain: &[Vec<u8>]) -> Vec<CertificateDer<'_>> {
+fn to_der_chain(chain: &[Vec<u8>]) -> Vec<CertificateDer<'_>> {
     chain
         .iter()
         .map(|one| CertificateDer::from(one.as_slice()))
         .collect()
 }
 
-fn fault(error: &VerifyError) -> Fault {
-    Fault::new(certificate_code(error), error.to_string())
+fn to_failure(error: &VerifyError) -> PeerCheckFailure {
+    PeerCheckFailure::new(certificate_code(error), error.to_string())
 }
 
 /// Returns the host of `host:port`, without the brackets of an IPv6 address.

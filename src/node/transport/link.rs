@@ -7,13 +7,13 @@
 //!
 //! * The length of a frame is checked before memory is allocated for it. The buffer grows with the
 //!   bytes that have arrived.
-//! * Until the first frame after the handshake, at most [`RAW_LEN_MAX`] bytes are read.
+//! * Until the first frame after the handshake, at most [`HANDSHAKE_LEN_MAX`] bytes are read.
 //! * **Every burst of writes ends with a flush.** `poll_write` of tokio-rustls may leave encrypted
 //!   bytes in its own buffer, and only a flush sends them for certain. Without it, one link in tens
 //!   of thousands would stall.
 //! * `Ready` is the last frame of a handshake. After it, nothing is read until the driver has
 //!   decided how the stream is used. The stream may go on with frames. The driver may also take it
-//!   back with all bytes that were read after them ([`LinkHandle::give_up`]).
+//!   back with all bytes that were read after them ([`LinkHandle::detach`]).
 //! * If a handle is dropped, its link closes. First, the queued frames are sent, the sending half
 //!   is shut, and the peer's last bytes are read and dropped. This takes at most [`LINGER`], and
 //!   lets the peer read a refusal.
@@ -28,17 +28,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::door::Stream;
+use super::door::BoxedStream;
 use super::{LINGER, LinkError, drain, tls};
 use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::frame::{EncodeError, FRAME_HEADER_LEN, Frame, FrameHeader};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The most bytes that may wait to be sent on one link.
 pub const QUEUE_LEN_MAX: usize = 8 * 1024 * 1024;
 /// The most bytes that are read from a peer before the end of the handshake. `admission` already
 /// limits them to 32 KiB, so this is a second limit.
-pub const RAW_LEN_MAX: usize = 64 * 1024;
+pub const HANDSHAKE_LEN_MAX: usize = 64 * 1024;
 
 /// Frames waiting to be sent are written together up to this many bytes.
 const BURST_LEN: usize = 64 * 1024;
@@ -55,7 +55,7 @@ pub enum LinkEvent {
 
 /// The reason why a frame was not queued. Close the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
+pub enum LinkSendError {
     /// The frame is too long.
     #[error(transparent)]
     Encode(#[from] EncodeError),
@@ -68,30 +68,30 @@ pub enum SendError {
 #[derive(Debug)]
 pub struct LinkHandle {
     queue: mpsc::UnboundedSender<Vec<u8>>,
-    shared: Arc<Shared>,
-    release: oneshot::Sender<oneshot::Sender<GivenUp>>,
+    shared: Arc<LinkShared>,
+    detach: oneshot::Sender<oneshot::Sender<DetachedStream>>,
 }
 
 /// The stream of a link that no longer carries frames.
-pub struct GivenUp {
+pub struct DetachedStream {
     /// Its bytes.
-    pub stream: Stream,
+    pub stream: BoxedStream,
     /// Bytes that were read after the last frame.
-    pub early: Vec<u8>,
+    pub buffered: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct LinkShared {
     queued: AtomicUsize,
-    unlimited: AtomicBool,
-    going_on: Notify,
+    is_authenticated: AtomicBool,
+    resume: Notify,
 }
 
-impl fmt::Debug for GivenUp {
+impl fmt::Debug for DetachedStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let early = &self.early.len();
+        let buffered = &self.buffered.len();
         f.debug_struct("GivenUp")
-            .field("early", early)
+            .field("early", buffered)
             .finish_non_exhaustive()
     }
 }
@@ -102,35 +102,35 @@ impl LinkHandle {
     ///
     /// # Errors
     ///
-    /// [`SendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would wait.
-    pub fn send(&self, frame: &Frame) -> Result<(), SendError> {
+    /// [`LinkSendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would wait.
+    pub fn send(&self, frame: &Frame) -> Result<(), LinkSendError> {
         if !frame.is_handshake() {
             self.lift_limit();
         }
         let bytes = frame.encode()?;
         let queued = self.shared.queued.fetch_add(bytes.len(), Ordering::Relaxed);
         if queued + bytes.len() > QUEUE_LEN_MAX {
-            return Err(SendError::Overflow);
+            return Err(LinkSendError::Overflow);
         }
         let _ = self.queue.send(bytes);
         Ok(())
     }
 
-    /// Removes the limit of [`RAW_LEN_MAX`] bytes, because the peer is proven. Frames after its
+    /// Removes the limit of [`HANDSHAKE_LEN_MAX`] bytes, because the peer is proven. Frames after its
     /// `Ready` are now read. Sending the peer any frame that does not belong to the handshake has
     /// the same effect.
     pub fn lift_limit(&self) {
-        self.shared.unlimited.store(true, Ordering::Relaxed);
-        self.shared.going_on.notify_one();
+        self.shared.is_authenticated.store(true, Ordering::Relaxed);
+        self.shared.resume.notify_one();
     }
 
     /// Returns the stream for other data than frames, as soon as everything was sent. If the link
     /// has ended, there is no result. An incomplete frame would be lost, but there is none after
     /// `Ready`.
-    pub fn give_up(self) -> oneshot::Receiver<GivenUp> {
-        let (heir, given_up) = oneshot::channel();
-        let _ = self.release.send(heir);
-        given_up
+    pub fn detach(self) -> oneshot::Receiver<DetachedStream> {
+        let (stream_sender, detached) = oneshot::channel();
+        let _ = self.detach.send(stream_sender);
+        detached
     }
 }
 
@@ -138,15 +138,15 @@ impl LinkHandle {
 /// frames and ends with the link. Its events go to `events` with its `id`. While this queue is
 /// full, the link does not read.
 pub fn open<Id: Copy>(
-    stream: Stream,
+    stream: BoxedStream,
     id: Id,
     events: mpsc::Sender<(Id, LinkEvent)>,
 ) -> (LinkHandle, impl Future<Output = ()>) {
     let (queue, frames) = mpsc::unbounded_channel();
-    let (release, released) = oneshot::channel();
-    let shared = Arc::<Shared>::default();
+    let (detach, detach_requested) = oneshot::channel();
+    let shared = Arc::<LinkShared>::default();
     let (reader, writer) = tokio::io::split(stream);
-    let writer = Writer {
+    let writer = FrameWriter {
         stream: writer,
         frames,
         burst: Vec::new(),
@@ -156,24 +156,27 @@ pub fn open<Id: Copy>(
     let handle = LinkHandle {
         queue,
         shared: Arc::clone(&shared),
-        release,
+        detach,
     };
-    (handle, run(reader, writer, shared, released, (id, events)))
+    (
+        handle,
+        run(reader, writer, shared, detach_requested, (id, events)),
+    )
 }
 
 /// The end of a link.
-enum End {
+enum LinkExit {
     Broken(LinkError),
     /// The handle was dropped.
     Closed,
-    GivenUp(oneshot::Sender<GivenUp>),
+    Detached(oneshot::Sender<DetachedStream>),
 }
 
 async fn run<Id: Copy>(
-    reader: ReadHalf<Stream>,
-    mut writer: Writer,
-    shared: Arc<Shared>,
-    released: oneshot::Receiver<oneshot::Sender<GivenUp>>,
+    reader: ReadHalf<BoxedStream>,
+    mut writer: FrameWriter,
+    shared: Arc<LinkShared>,
+    detach_requested: oneshot::Receiver<oneshot::Sender<DetachedStream>>,
     (id, events): (Id, mpsc::Sender<(Id, LinkEvent)>),
 ) {
     let mut reader = BufReader::new(reader);
@@ -183,34 +186,34 @@ async fn run<Id: Copy>(
         // Writing comes first, because it ends. A peer may send for ever.
         tokio::select! {
             biased;
-            heir = released => heir.map_or(End::Closed, End::GivenUp),
-            Err(error) = writing => End::Broken(cut(error)),
-            error = reading => End::Broken(error),
+            stream_sender = detach_requested => stream_sender.map_or(LinkExit::Closed, LinkExit::Detached),
+            Err(error) = writing => LinkExit::Broken(io_failure(error)),
+            error = reading => LinkExit::Broken(error),
         }
     };
-    if let End::GivenUp(heir) = ended {
+    if let LinkExit::Detached(stream_sender) = ended {
         if let Ok(Ok(())) = timeout(LINGER, writer.run()).await {
-            let early = reader.buffer().to_vec();
+            let buffered = reader.buffer().to_vec();
             let stream = reader.into_inner().unsplit(writer.stream);
-            let _ = heir.send(GivenUp { stream, early });
+            let _ = stream_sender.send(DetachedStream { stream, buffered });
         }
         return;
     }
-    if let End::Broken(error) = ended {
-        let is_violation = error.code == Code::ProtocolViolation;
+    if let LinkExit::Broken(error) = ended {
+        let is_violation = error.code == RefusalCode::ProtocolViolation;
         let _ = events.send((id, LinkEvent::Closed(error))).await;
         if !is_violation {
             return;
         }
-        writer.refuse(Code::ProtocolViolation);
+        writer.refuse(RefusalCode::ProtocolViolation);
     }
     let _ = tokio::join!(timeout(LINGER, writer.finish()), drain(reader));
 }
 
 /// Reads frames until there are no more, and returns the reason.
 async fn read_frames<Id: Copy>(
-    reader: &mut BufReader<ReadHalf<Stream>>,
-    shared: &Shared,
+    reader: &mut BufReader<ReadHalf<BoxedStream>>,
+    shared: &LinkShared,
     id: Id,
     events: &mpsc::Sender<(Id, LinkEvent)>,
 ) -> LinkError {
@@ -222,48 +225,48 @@ async fn read_frames<Id: Copy>(
         };
         let is_last_of_handshake = frame == Frame::Ready;
         if events.send((id, LinkEvent::Frame(frame))).await.is_err() {
-            return Code::Leaving.into();
+            return RefusalCode::Leaving.into();
         }
         if is_last_of_handshake {
-            while !shared.unlimited.load(Ordering::Relaxed) {
-                shared.going_on.notified().await;
+            while !shared.is_authenticated.load(Ordering::Relaxed) {
+                shared.resume.notified().await;
             }
         }
     }
 }
 
 async fn read_frame(
-    reader: &mut BufReader<ReadHalf<Stream>>,
-    shared: &Shared,
+    reader: &mut BufReader<ReadHalf<BoxedStream>>,
+    shared: &LinkShared,
     read: &mut usize,
 ) -> Result<Frame, LinkError> {
     let mut header = [0; FRAME_HEADER_LEN];
-    reader.read_exact(&mut header).await.map_err(cut)?;
+    reader.read_exact(&mut header).await.map_err(io_failure)?;
     let header = FrameHeader::decode(&header).map_err(violation)?;
     *read = read.saturating_add(FRAME_HEADER_LEN + header.len);
-    if *read > RAW_LEN_MAX && !shared.unlimited.load(Ordering::Relaxed) {
-        return Err(Code::ProtocolViolation.into());
+    if *read > HANDSHAKE_LEN_MAX && !shared.is_authenticated.load(Ordering::Relaxed) {
+        return Err(RefusalCode::ProtocolViolation.into());
     }
     let mut payload = Vec::new();
     let mut rest = reader.take(header.len as u64);
-    rest.read_to_end(&mut payload).await.map_err(cut)?;
+    rest.read_to_end(&mut payload).await.map_err(io_failure)?;
     if payload.len() < header.len {
-        return Err(cut(io::ErrorKind::UnexpectedEof.into()));
+        return Err(io_failure(io::ErrorKind::UnexpectedEof.into()));
     }
     Frame::decode(header, &payload).map_err(violation)
 }
 
 /// The sending half. Its progress is stored here and not in a future. Therefore a write can be
 /// cancelled within a frame, and can go on later.
-struct Writer {
-    stream: WriteHalf<Stream>,
+struct FrameWriter {
+    stream: WriteHalf<BoxedStream>,
     frames: mpsc::UnboundedReceiver<Vec<u8>>,
     burst: Vec<u8>,
     written: usize,
-    shared: Arc<Shared>,
+    shared: Arc<LinkShared>,
 }
 
-impl Writer {
+impl FrameWriter {
     /// Writes the queued frames in bursts, until the handle is gone and the queue is empty.
     async fn run(&mut self) -> io::Result<()> {
         loop {
@@ -299,7 +302,7 @@ impl Writer {
     }
 
     /// Drops the queued frames, and adds a refusal after the frame that is being sent.
-    fn refuse(&mut self, code: Code) {
+    fn refuse(&mut self, code: RefusalCode) {
         self.frames.close();
         while self.frames.try_recv().is_ok() {}
         self.burst.extend(Frame::encode_refusal(code));
@@ -312,16 +315,16 @@ impl Writer {
     }
 }
 
-fn cut(error: io::Error) -> LinkError {
+fn io_failure(error: io::Error) -> LinkError {
     LinkError::new(
-        tls::established_code(&error).unwrap_or(Code::Unreachable),
+        tls::established_code(&error).unwrap_or(RefusalCode::Unreachable),
         error,
     )
 }
 
 fn violation(error: DecodeError) -> LinkError {
     LinkError::new(
-        Code::ProtocolViolation,
+        RefusalCode::ProtocolViolation,
         io::Error::new(io::ErrorKind::InvalidData, error),
     )
 }

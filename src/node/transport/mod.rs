@@ -8,7 +8,7 @@
 //! | `beginning` | the first bytes of a dialled connection, which give it its id in the logs |
 //! | [`sniff`] | the first byte of an accepted connection, and the two fixed refusals |
 //! | [`quic`] | the alternative transport for messages, over UDP |
-//! | [`tls`] | the two TLS handshakes, and the [`Code`] for each of their errors |
+//! | [`tls`] | the two TLS handshakes, and the [`RefusalCode`] for each of their errors |
 //! | [`introduction`] | the verification of introductions, with a code as its result |
 //! | [`session`] | the encryption of a TLS connection |
 //! | [`room`] | places for connections of strangers |
@@ -51,8 +51,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_trust::{Trust, VerifyError};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_trust::{TlsContext, VerifyError};
 
 /// The longest wait for the last bytes of a refused peer. If a socket closes with unread bytes, the
 /// connection is reset, and the peer does not get the refusal.
@@ -62,11 +62,11 @@ pub const DRAIN_LEN_MAX: u64 = 64 * 1024;
 
 /// The security of connections. All have TLS, or none has.
 #[derive(Clone, Debug)]
-pub enum Security {
+pub enum TransportSecurity {
     /// Plaintext.
     Plain,
     /// TLS 1.3, with these certificates.
-    Tls(Trust),
+    Tls(TlsContext),
 }
 
 /// The transport of a connection.
@@ -103,15 +103,15 @@ impl fmt::Display for Transport {
 #[error("{code}")]
 pub struct LinkError {
     /// The code.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The error of the socket or of TLS.
     pub source: Option<io::Error>,
     /// The id of the connection in the logs of both nodes, if it is already known.
     pub correlation: Option<CorrelationId>,
 }
 
-impl From<Code> for LinkError {
-    fn from(code: Code) -> Self {
+impl From<RefusalCode> for LinkError {
+    fn from(code: RefusalCode) -> Self {
         Self {
             code,
             source: None,
@@ -122,7 +122,7 @@ impl From<Code> for LinkError {
 
 impl LinkError {
     /// Returns the same error with the id of its connection.
-    pub(crate) fn of(self, correlation: Option<CorrelationId>) -> Self {
+    pub(crate) fn with_correlation(self, correlation: Option<CorrelationId>) -> Self {
         Self {
             correlation,
             ..self
@@ -130,7 +130,7 @@ impl LinkError {
     }
 
     /// Creates an error with its source, for a connection without an id.
-    pub(crate) fn new(code: Code, source: io::Error) -> Self {
+    pub(crate) fn new(code: RefusalCode, source: io::Error) -> Self {
         Self {
             code,
             source: Some(source),
@@ -141,8 +141,8 @@ impl LinkError {
     /// Returns whether the peer refused this node by a TLS alert. Otherwise, this node or the
     /// network is the cause.
     #[must_use]
-    pub fn is_peers_word(&self) -> bool {
-        let is_mismatch = self.code == Code::SecurityMismatch;
+    pub fn is_peer_alert(&self) -> bool {
+        let is_mismatch = self.code == RefusalCode::SecurityMismatch;
         is_mismatch || self.source.as_ref().is_some_and(tls::is_alert)
     }
 

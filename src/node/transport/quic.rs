@@ -6,9 +6,9 @@
 //!
 //! * The endpoint stores state for a source only after the source has proven that it receives
 //!   packets at its address (RFC 9000 §8.1.2). The connection also needs a place in the
-//!   [`room`](super::room) of the endpoint. No answer to a stranger is longer than the stranger's
+//!   [`room`](super::pending) of the endpoint. No answer to a stranger is longer than the stranger's
 //!   packet.
-//! * The same verifier as over TCP decides about certificates ([`Trust::accepting_quic`]). There
+//! * The same verifier as over TCP decides about certificates ([`TlsContext::quic_server_config`]). There
 //!   are no tickets, no resumption, no early data, no address tokens for later connections, and no
 //!   migration. A connection always uses the addresses with which it was made.
 //! * The dialer opens the first bidirectional stream. It carries the same data as a TCP connection,
@@ -38,23 +38,23 @@ use rustls::{AlertDescription, Tls13CipherSuite};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::timeout;
 
-use super::door::{Secured, named, within};
-use super::room::{Place, Room};
+use super::door::{SecuredStream, attach_correlation, with_handshake_timeout};
+use super::room::{HandshakePermit, PendingHandshakes};
 use super::session::TlsSession;
-use super::tcp::{self, BindError, RAW_MAX, SocketOptions};
+use super::tcp::{self, BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LinkError, canonical};
 use phalanx_gossip::wire::correlation::CorrelationId;
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_trust::{ALPN_QUIC, PeerVerdict, Trust, VerifiedPeer, VerifyError, fill_random};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError, fill_random};
 
 /// The supported version of QUIC (RFC 9000).
 const VERSION: u32 = 1;
 /// The most bytes that an unproven peer may send, apart from the TLS handshake. QUIC itself limits
 /// that.
-const RAW_WINDOW: u32 = super::link::RAW_LEN_MAX as u32;
+const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
 /// The most bytes on the way from a proven peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
 /// Replaces [`WINDOW`] if many connections share a foreign key.
@@ -65,7 +65,7 @@ const STREAM_WINDOW: u32 = 768 << 10;
 const INCOMING_MAX: usize = 1_024;
 const INCOMING_LEN_MAX: u64 = 16 << 10;
 /// The pause between two tests whether the port is free.
-const FREE_PAUSE: Duration = Duration::from_millis(1);
+const PORT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The length of the connection id that a dialer chooses for the listener. It is the greatest
 /// possible length, and the one that quinn uses.
 const FIRST_ID_LEN: usize = 20;
@@ -76,17 +76,17 @@ const CONNECTION_REFUSED: u64 = 0x2;
 
 /// The UDP socket that dials and accepts QUIC connections. Clones have the same socket.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub struct QuicEndpoint {
     inner: quinn::Endpoint,
     port: u16,
     server: ServerConfig,
     transport: Arc<TransportConfig>,
-    room: Room,
+    pending: PendingHandshakes,
 }
 
 /// A dialer that has proven that it receives packets at its address.
 #[derive(Debug)]
-pub struct Knock {
+pub struct IncomingQuic {
     /// The address of the client.
     pub peer: SocketAddr,
     incoming: Incoming,
@@ -95,14 +95,14 @@ pub struct Knock {
 
 /// A secured QUIC connection, without its first stream.
 #[derive(Clone, Debug)]
-pub struct Connection(quinn::Connection);
+pub struct QuicConnection(quinn::Connection);
 
 /// A certificate of this node, or an address, that QUIC cannot use.
 #[derive(Debug, thiserror::Error)]
 #[error("QUIC cannot be set up")]
-struct Unusable;
+struct QuicSetupError;
 
-impl Endpoint {
+impl QuicEndpoint {
     /// Binds the UDP address `addr`. Port 0 stands for any free port. Call this within a tokio
     /// runtime.
     ///
@@ -112,15 +112,15 @@ impl Endpoint {
     pub fn bind(
         addr: SocketAddr,
         options: &SocketOptions,
-        trust: &Trust,
+        trust: &TlsContext,
     ) -> Result<Self, BindError> {
         let failed = |source| BindError {
             protocol: "UDP (QUIC)",
             addr,
             source,
         };
-        let transport = Arc::new(transport());
-        let (crypto, _) = crypto_of_listener(trust).map_err(failed)?;
+        let transport = Arc::new(transport_config());
+        let (crypto, _) = server_crypto(trust).map_err(failed)?;
         let mut server = ServerConfig::with_crypto(crypto);
         server
             .transport_config(Arc::clone(&transport))
@@ -140,7 +140,7 @@ impl Endpoint {
             inner,
             server,
             transport,
-            room: Room::new(RAW_MAX),
+            pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
         })
     }
 
@@ -152,7 +152,7 @@ impl Endpoint {
 
     /// Waits for the next dialer, and gives it a place among the unproven connections. Returns
     /// `None` after the endpoint is closed.
-    pub async fn accept(&self) -> Option<(Knock, Place)> {
+    pub async fn accept(&self) -> Option<(IncomingQuic, HandshakePermit)> {
         loop {
             let incoming = self.inner.accept().await?;
             if !incoming.remote_address_validated() {
@@ -162,36 +162,39 @@ impl Endpoint {
                 continue;
             }
             let peer = canonical(incoming.remote_address());
-            let knock = Knock {
+            let dialer = IncomingQuic {
                 peer,
                 incoming,
                 server: self.server.clone(),
             };
-            return Some((knock, self.room.enter(peer.ip())));
+            return Some((dialer, self.pending.acquire(peer.ip())));
         }
     }
 
     /// Dials an address, and opens the first stream. `hosts` are the names that resolve to the
-    /// address. All of this takes at most `deadline`.
+    /// address. All of this takes at most `handshake_timeout`.
     ///
     /// # Errors
     ///
-    /// [`LinkError`] with [`Code::HandshakeTimeout`] if nothing answers, for example because UDP is
+    /// [`LinkError`] with [`RefusalCode::HandshakeTimeout`] if nothing answers, for example because UDP is
     /// blocked.
     pub async fn dial(
         &self,
         addr: SocketAddr,
         hosts: &[String],
-        trust: &Trust,
-        deadline: Duration,
-    ) -> Result<Secured, LinkError> {
-        let (tls, verdict) = trust.dialling_quic(hosts);
-        let crypto =
-            QuicClientConfig::with_initial(tls, initial_suite()).map_err(|_| unusable(Unusable))?;
+        trust: &TlsContext,
+        handshake_timeout: Duration,
+    ) -> Result<SecuredStream, LinkError> {
+        let (tls, verdict) = trust.quic_client_config(hosts);
+        let crypto = QuicClientConfig::with_initial(tls, initial_suite())
+            .map_err(|_| setup_error(QuicSetupError))?;
         let mut config = ClientConfig::new(Arc::new(crypto));
         let mut first_id = [0; FIRST_ID_LEN];
-        fill_random(&mut first_id).map_err(unusable)?;
-        let (first_id, correlation) = (ConnectionId::new(&first_id), CorrelationId::of(&first_id));
+        fill_random(&mut first_id).map_err(setup_error)?;
+        let (first_id, correlation) = (
+            ConnectionId::new(&first_id),
+            CorrelationId::from_random(&first_id),
+        );
         config
             .transport_config(Arc::clone(&self.transport))
             .initial_dst_cid_provider(Arc::new(move || first_id))
@@ -199,16 +202,19 @@ impl Endpoint {
         // The name is neither sent nor checked.
         let name = addr.ip().to_string();
         let connecting = self.inner.connect_with(config, addr, &name);
-        let connecting = connecting.map_err(unusable)?;
-        let secured = within(deadline, secure(connecting, Side::Dialer, trust, &verdict));
-        named(secured.await, Some(correlation))
+        let connecting = connecting.map_err(setup_error)?;
+        let secured = with_handshake_timeout(
+            handshake_timeout,
+            secure(connecting, Side::Dialer, trust, &verdict),
+        );
+        attach_correlation(secured.await, Some(correlation))
     }
 
     /// Closes all connections, and waits until their other ends know that. If this is the last
-    /// clone, also waits until the port is free. Each of these takes at most `patience`.
-    pub async fn close(self, patience: Duration) {
+    /// clone, also waits until the port is free. Each of these takes at most `close_timeout`.
+    pub async fn close(self, close_timeout: Duration) {
         self.inner.close(VarInt::from_u32(0), &[]);
-        let _ = timeout(patience, self.inner.wait_idle()).await;
+        let _ = timeout(close_timeout, self.inner.wait_idle()).await;
         let Ok(addr) = self.inner.local_addr() else {
             return;
         };
@@ -217,36 +223,40 @@ impl Endpoint {
         let is_free = || bind(addr, &SocketOptions::default()).is_ok();
         let free = async {
             while !is_free() {
-                tokio::time::sleep(FREE_PAUSE).await;
+                tokio::time::sleep(PORT_POLL_INTERVAL).await;
             }
         };
-        let _ = timeout(patience, free).await;
+        let _ = timeout(close_timeout, free).await;
     }
 }
 
-impl Knock {
+impl IncomingQuic {
     /// Accepts or refuses the dialer, and waits for its first stream. All of this takes at most
-    /// `deadline`.
+    /// `handshake_timeout`.
     ///
     /// # Errors
     ///
     /// [`LinkError`].
-    pub async fn answer(self, trust: &Trust, deadline: Duration) -> Result<Secured, LinkError> {
-        let (crypto, verdict) = crypto_of_listener(trust).map_err(unusable)?;
-        let correlation = Some(CorrelationId::of(&self.incoming.orig_dst_cid()));
+    pub async fn accept(
+        self,
+        trust: &TlsContext,
+        handshake_timeout: Duration,
+    ) -> Result<SecuredStream, LinkError> {
+        let (crypto, verdict) = server_crypto(trust).map_err(setup_error)?;
+        let correlation = Some(CorrelationId::from_random(&self.incoming.orig_dst_cid()));
         let mut server = self.server;
         server.crypto = crypto;
         let connecting = self.incoming.accept_with(Arc::new(server));
-        let connecting = connecting.map_err(refused)?;
-        let secured = within(
-            deadline,
+        let connecting = connecting.map_err(handshake_error)?;
+        let secured = with_handshake_timeout(
+            handshake_timeout,
             secure(connecting, Side::Listener, trust, &verdict),
         );
-        named(secured.await, correlation)
+        attach_correlation(secured.await, correlation)
     }
 }
 
-impl Connection {
+impl QuicConnection {
     /// Raises the peer's limit to that of a member, because the peer is proven.
     pub fn lift_limit(&self) {
         self.0.set_receive_window(VarInt::from_u32(WINDOW));
@@ -260,7 +270,7 @@ impl Connection {
     }
 
     /// Closes the connection now. The peer receives the code.
-    pub fn close(&self, code: Code) {
+    pub fn close(&self, code: RefusalCode) {
         self.0.close(code.number().into(), &[]);
     }
 }
@@ -269,33 +279,33 @@ impl Connection {
 async fn secure(
     connecting: Connecting,
     side: Side,
-    trust: &Trust,
+    trust: &TlsContext,
     verdict: &PeerVerdict,
-) -> Result<Secured, LinkError> {
-    let connection = connecting.await.map_err(refused)?;
-    let (channel, peer) = judge(&connection, side, trust, verdict)?;
+) -> Result<SecuredStream, LinkError> {
+    let connection = connecting.await.map_err(handshake_error)?;
+    let (security, peer) = verify_peer(&connection, side, trust, verdict)?;
     let stream = match side {
         Side::Dialer => connection.open_bi().await,
         Side::Listener => connection.accept_bi().await,
     };
-    let (send, recv) = stream.map_err(refused)?;
+    let (send, recv) = stream.map_err(handshake_error)?;
     // Messages go before the bytes of byte streams, which have the priority 0.
     let _ = send.set_priority(1);
-    Ok(Secured {
+    Ok(SecuredStream {
         stream: Box::new(tokio::io::join(recv, send)),
-        channel,
+        security,
         peer,
         session: Some(TlsSession::quic()),
-        quic: Some(Connection(connection)),
+        quic: Some(QuicConnection(connection)),
         correlation: None,
     })
 }
 
 /// Verifies the peer after the handshake. If this fails, nothing is read or written.
-fn judge(
+fn verify_peer(
     connection: &quinn::Connection,
     side: Side,
-    trust: &Trust,
+    trust: &TlsContext,
     verdict: &PeerVerdict,
 ) -> Result<(LinkSecurity, Option<VerifiedPeer>), LinkError> {
     let peer = match (verdict.get(), side) {
@@ -304,24 +314,24 @@ fn judge(
         (Some(Err(error)), _) => return Err(refuse(connection, error)),
         (None, Side::Dialer) => return Err(refuse(connection, VerifyError::NoCertificate)),
     };
-    let agreed: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
-    let protocol = agreed.and_then(|agreed| agreed.protocol);
+    let negotiated: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
+    let protocol = negotiated.and_then(|negotiated| negotiated.protocol);
     if protocol.as_deref() != Some(ALPN_QUIC) {
-        Connection(connection.clone()).close(Code::ProtocolMismatch);
-        return Err(Code::ProtocolMismatch.into());
+        QuicConnection(connection.clone()).close(RefusalCode::ProtocolMismatch);
+        return Err(RefusalCode::ProtocolMismatch.into());
     }
     let mut exporter = [0; 32];
     connection
         .export_keying_material(&mut exporter, EXPORTER_LABEL, &[])
-        .map_err(|_| LinkError::from(Code::HandshakeFailed))?;
+        .map_err(|_| LinkError::from(RefusalCode::HandshakeFailed))?;
     let chain: Option<Box<Vec<CertificateDer<'static>>>> = downcast(connection.peer_identity());
     let leaf = chain.as_ref().and_then(|chain| chain.first());
-    let channel = LinkSecurity::Tls {
+    let security = LinkSecurity::Tls {
         exporter,
         peer_leaf: leaf.map(|leaf| sha256(leaf)),
         our_leaf: Some(*trust.leaf_sha256().as_bytes()),
     };
-    Ok((channel, peer))
+    Ok((security, peer))
 }
 
 fn downcast<T: 'static>(value: Option<Box<dyn Any>>) -> Option<Box<T>> {
@@ -331,12 +341,12 @@ fn downcast<T: 'static>(value: Option<Box<dyn Any>>) -> Option<Box<T>> {
 /// Refuses the peer with the code, and sends nothing else.
 fn refuse(connection: &quinn::Connection, error: VerifyError) -> LinkError {
     let code = certificate_code(&error);
-    Connection(connection.clone()).close(code);
+    QuicConnection(connection.clone()).close(code);
     LinkError::new(code, io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-fn crypto_of_listener(trust: &Trust) -> io::Result<(Arc<QuicServerConfig>, PeerVerdict)> {
-    let (tls, verdict) = trust.accepting_quic();
+fn server_crypto(trust: &TlsContext) -> io::Result<(Arc<QuicServerConfig>, PeerVerdict)> {
+    let (tls, verdict) = trust.quic_server_config();
     let crypto = QuicServerConfig::with_initial(tls, initial_suite()).map_err(io::Error::other)?;
     Ok((Arc::new(crypto), verdict))
 }
@@ -351,13 +361,13 @@ fn initial_suite() -> Suite {
 
 /// Returns the settings of a connection. It has no time limit for silence, because the session has
 /// heartbeats, and the handshake has its own limit.
-fn transport() -> TransportConfig {
+fn transport_config() -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(1))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
-        .receive_window(VarInt::from_u32(RAW_WINDOW))
+        .receive_window(VarInt::from_u32(HANDSHAKE_WINDOW))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .send_window(WINDOW.into())
         .max_idle_timeout(None);
@@ -383,45 +393,45 @@ pub fn address(addr: SocketAddr, port: u16, source: IpAddr) -> SocketAddr {
     SocketAddr::new(ip, port)
 }
 
-fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> LinkError {
-    LinkError::new(Code::Unreachable, io::Error::other(error))
+fn setup_error(error: impl std::error::Error + Send + Sync + 'static) -> LinkError {
+    LinkError::new(RefusalCode::Unreachable, io::Error::other(error))
 }
 
-fn refused(error: ConnectionError) -> LinkError {
+fn handshake_error(error: ConnectionError) -> LinkError {
     LinkError::new(code(&error), io::Error::other(error))
 }
 
 /// Returns the code for a connection that ended before it was secured.
-fn code(error: &ConnectionError) -> Code {
+fn code(error: &ConnectionError) -> RefusalCode {
     match error {
         ConnectionError::ApplicationClosed(close) => application_code(close.error_code),
         ConnectionError::ConnectionClosed(close) => transport_code(close.error_code.into()),
         ConnectionError::TransportError(error) => transport_code(error.code.into()),
-        ConnectionError::TimedOut => Code::HandshakeTimeout,
-        ConnectionError::VersionMismatch => Code::ProtocolMismatch,
+        ConnectionError::TimedOut => RefusalCode::HandshakeTimeout,
+        ConnectionError::VersionMismatch => RefusalCode::ProtocolMismatch,
         ConnectionError::CidsExhausted
         | ConnectionError::LocallyClosed
-        | ConnectionError::Reset => Code::Unreachable,
+        | ConnectionError::Reset => RefusalCode::Unreachable,
     }
 }
 
-fn application_code(number: VarInt) -> Code {
-    u16::try_from(number.into_inner()).map_or(Code::Unspecified, Code::from_number)
+fn application_code(number: VarInt) -> RefusalCode {
+    u16::try_from(number.into_inner()).map_or(RefusalCode::Unspecified, RefusalCode::from_number)
 }
 
-fn transport_code(number: u64) -> Code {
+fn transport_code(number: u64) -> RefusalCode {
     match number {
-        CONNECTION_REFUSED => Code::Busy,
+        CONNECTION_REFUSED => RefusalCode::Busy,
         number if CRYPTO_ERRORS.contains(&number) => {
             let alert = u8::try_from(number - CRYPTO_ERRORS.start).expect("the range has 256");
             alert_code(AlertDescription::from(alert))
         }
-        _ => Code::HandshakeFailed,
+        _ => RefusalCode::HandshakeFailed,
     }
 }
 
 /// Returns the reason for which the peer closed an established connection, if it sent one.
-pub(super) fn closed_code(error: &io::Error) -> Option<Code> {
+pub(super) fn closed_code(error: &io::Error) -> Option<RefusalCode> {
     let cause = error.get_ref()?;
     let read = cause.downcast_ref().and_then(|error| match error {
         ReadError::ConnectionLost(lost) => Some(lost),

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use phalanx_gossip::wire::hello::Side;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::Trust;
 
 use super::LinkError;
@@ -18,11 +18,11 @@ use super::tcp::{BindError, SocketOptions};
 
 /// No endpoint.
 #[derive(Clone, Debug)]
-pub struct Endpoint(Infallible);
+pub struct QuicEndpoint(Infallible);
 
 /// No dialer.
 #[derive(Debug)]
-pub struct Knock {
+pub struct IncomingQuic {
     /// The address of the client.
     pub peer: SocketAddr,
     never: Endpoint,
@@ -30,7 +30,7 @@ pub struct Knock {
 
 /// No connection.
 #[derive(Clone, Debug)]
-pub struct Connection(Infallible);
+pub struct QuicConnection(Infallible);
 
 impl Endpoint {
     /// Fails, because this program was built without the feature `quic`.
@@ -89,7 +89,7 @@ impl Knock {
     ///
     /// None.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn answer(self, _: &Trust, _: Duration) -> Result<Secured, LinkError> {
+    pub async fn accept(self, _: &Trust, _: Duration) -> Result<Secured, LinkError> {
         match self.never.0 {}
     }
 }
@@ -112,7 +112,7 @@ impl Connection {
     }
 
     /// There is no connection.
-    pub const fn close(&self, _: Code) {
+    pub const fn close(&self, _: RefusalCode) {
         match self.0 {}
     }
 }
@@ -124,6 +124,6 @@ pub const fn address(addr: SocketAddr, port: u16, _: IpAddr) -> SocketAddr {
 }
 
 /// No error comes from a QUIC connection.
-pub(super) const fn closed_code(_: &io::Error) -> Option<Code> {
+pub(super) const fn closed_code(_: &io::Error) -> Option<RefusalCode> {
     None
 }

@@ -1,4 +1,4 @@
-//! [`Room`]: places for connections whose other ends are strangers.
+//! [`PendingHandshakes`]: places for connections whose other ends are strangers.
 //!
 //! No connection is refused. If all places are taken, a new connection gets the place of another
 //! one. The choice is such that attackers lose their places first:
@@ -25,171 +25,171 @@ use tokio::io::ReadBuf;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::surroundings::Connection;
-use phalanx_gossip::wire::refusal::Code;
+use crate::surroundings::AsyncTcpStream;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The time that a dialer has for its first byte. It is enough for two lost packets.
-pub const SILENCE_MAX: Duration = Duration::from_secs(5);
+pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time that a silent connection stays open after it has lost its place.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Places for connections whose other ends are strangers. Clones have the same places.
 #[derive(Clone, Debug)]
-pub struct Room {
-    places_max: usize,
-    taken: Arc<Mutex<Taken>>,
+pub struct PendingHandshakes {
+    capacity: usize,
+    table: Arc<Mutex<PermitTable>>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct PermitTable {
     /// The holders, by the numbers of their places. Numbers rise, so the oldest is the first.
-    places: BTreeMap<u64, Holder>,
-    next: u64,
+    holders: BTreeMap<u64, PermitHolder>,
+    next_id: u64,
     /// The number of connections that stay open without a place.
     lingering: usize,
 }
 
 #[derive(Debug)]
-struct Holder {
+struct PermitHolder {
     source: IpAddr,
-    has_spoken: bool,
-    lost: Arc<Notify>,
+    has_sent_data: bool,
+    evicted: Arc<Notify>,
 }
 
 /// The place of one connection. It is free again after it is given back or dropped.
 #[derive(Debug)]
-pub struct Place {
-    taken: Arc<Mutex<Taken>>,
-    places_max: usize,
-    number: u64,
-    lost: Arc<Notify>,
+pub struct HandshakePermit {
+    table: Arc<Mutex<PermitTable>>,
+    capacity: usize,
+    id: u64,
+    evicted: Arc<Notify>,
 }
 
-impl Room {
+impl PendingHandshakes {
     /// Creates a room with this number of places.
     #[must_use]
-    pub fn new(places_max: usize) -> Self {
+    pub fn new(capacity: usize) -> Self {
         Self {
-            places_max,
-            taken: Arc::default(),
+            capacity,
+            table: Arc::default(),
         }
     }
 
     /// Gives a place to a new connection from this address. If no place is free, another connection
     /// loses its own.
     #[must_use]
-    pub fn enter(&self, from: IpAddr) -> Place {
-        let mut taken = lock(&self.taken);
-        if taken.places.len() >= self.places_max
-            && let Some(number) = taken.cheapest()
-            && let Some(holder) = taken.places.remove(&number)
+    pub fn acquire(&self, from: IpAddr) -> HandshakePermit {
+        let mut table = lock(&self.table);
+        if table.holders.len() >= self.capacity
+            && let Some(id) = table.next_to_evict()
+            && let Some(holder) = table.holders.remove(&id)
         {
-            holder.lost.notify_one();
+            holder.evicted.notify_one();
         }
-        let number = taken.next;
-        taken.next += 1;
-        let lost = Arc::new(Notify::new());
-        let holder = Holder {
+        let id = table.next_id;
+        table.next_id += 1;
+        let evicted = Arc::new(Notify::new());
+        let holder = PermitHolder {
             source: source(from),
-            has_spoken: false,
-            lost: Arc::clone(&lost),
+            has_sent_data: false,
+            evicted: Arc::clone(&evicted),
         };
-        taken.places.insert(number, holder);
-        Place {
-            taken: Arc::clone(&self.taken),
-            places_max: self.places_max,
-            number,
-            lost,
+        table.holders.insert(id, holder);
+        HandshakePermit {
+            table: Arc::clone(&self.table),
+            capacity: self.capacity,
+            id,
+            evicted,
         }
     }
 }
 
-impl Taken {
+impl PermitTable {
     /// Returns the connection that loses its place next. See the [module documentation](self).
-    fn cheapest(&self) -> Option<u64> {
+    fn next_to_evict(&self) -> Option<u64> {
         let mut counts = BTreeMap::new();
-        for holder in self.places.values() {
+        for holder in self.holders.values() {
             *counts.entry(holder.source).or_insert(0_usize) += 1;
         }
-        let places = self.places.iter();
+        let holders = self.holders.iter();
         // If several are equal, the first is the oldest.
-        let least = places.max_by_key(|(number, holder)| {
+        let victim = holders.max_by_key(|(id, holder)| {
             (
                 counts[&holder.source],
-                !holder.has_spoken,
-                u64::MAX - **number,
+                !holder.has_sent_data,
+                u64::MAX - **id,
             )
         });
-        least.map(|(number, _)| *number)
+        victim.map(|(id, _)| *id)
     }
 }
 
-impl Place {
-    /// Waits for the first byte of an accepted connection, for at most `silence_max`. Then does
+impl HandshakePermit {
+    /// Waits for the first byte of an accepted connection, for at most `first_byte_timeout`. Then does
     /// `work` with it.
     ///
     /// # Errors
     ///
-    /// [`Code::HandshakeTimeout`] if nothing came in time, or [`Code::Busy`] if another connection
+    /// [`RefusalCode::HandshakeTimeout`] if nothing came in time, or [`RefusalCode::Busy`] if another connection
     /// has got the place. The connection is then closed.
-    pub async fn answer<Stream: Connection, Work: Future>(
+    pub async fn run_handshake<Stream: AsyncTcpStream, Work: Future>(
         &self,
         stream: Stream,
-        silence_max: Duration,
+        first_byte_timeout: Duration,
         work: impl FnOnce(Stream) -> Work,
-    ) -> Result<Work::Output, Code> {
+    ) -> Result<Work::Output, RefusalCode> {
         let mut first = [0];
-        let spoken = poll_fn(|context| stream.poll_peek(context, &mut ReadBuf::new(&mut first)));
-        match self.hold(timeout(silence_max, spoken)).await {
+        let peeked = poll_fn(|context| stream.poll_peek(context, &mut ReadBuf::new(&mut first)));
+        match self.run(timeout(first_byte_timeout, peeked)).await {
             None => {
                 self.linger().await;
-                return Err(Code::Busy);
+                return Err(RefusalCode::Busy);
             }
-            Some(Err(_)) => return Err(Code::HandshakeTimeout),
-            Some(Ok(_)) => self.note_word(),
+            Some(Err(_)) => return Err(RefusalCode::HandshakeTimeout),
+            Some(Ok(_)) => self.record_data(),
         }
-        self.hold(work(stream)).await.ok_or(Code::Busy)
+        self.run(work(stream)).await.ok_or(RefusalCode::Busy)
     }
 
     /// Waits before the connection is closed, unless too many connections are waiting already.
     async fn linger(&self) {
         let count = |change: fn(usize) -> usize| {
-            let mut taken = lock(&self.taken);
-            taken.lingering = change(taken.lingering);
-            taken.lingering
+            let mut table = lock(&self.table);
+            table.lingering = change(table.lingering);
+            table.lingering
         };
-        if count(|lingering| lingering + 1) <= self.places_max {
+        if count(|lingering| lingering + 1) <= self.capacity {
             sleep(LINGER).await;
         }
         count(|lingering| lingering - 1);
     }
 
-    fn note_word(&self) {
-        if let Some(holder) = lock(&self.taken).places.get_mut(&self.number) {
-            holder.has_spoken = true;
+    fn record_data(&self) {
+        if let Some(holder) = lock(&self.table).holders.get_mut(&self.id) {
+            holder.has_sent_data = true;
         }
     }
 
     /// Gives the place back, because the other end is no longer a stranger.
-    pub fn give_back(&self) {
-        lock(&self.taken).places.remove(&self.number);
+    pub fn release(&self) {
+        lock(&self.table).holders.remove(&self.id);
     }
 
     /// Does the work of the connection. Returns `None` if another connection has got the place. In
     /// that case, the work and the connection were dropped.
-    pub async fn hold<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             done = work => Some(done),
-            () = self.lost.notified() => None,
+            () = self.evicted.notified() => None,
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.give_back();
+        self.release();
     }
 }
 
@@ -202,8 +202,8 @@ fn source(from: IpAddr) -> IpAddr {
     }
 }
 
-fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
-    taken.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(table: &Mutex<PermitTable>) -> MutexGuard<'_, PermitTable> {
+    table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -212,36 +212,39 @@ mod tests {
 
     use super::*;
 
-    fn v4(number: u8) -> IpAddr {
-        [10, 0, 0, number].into()
+    fn v4(host: u8) -> IpAddr {
+        [10, 0, 0, host].into()
     }
 
     /// Takes a place for each of these addresses. Some of the connections send a byte.
-    fn enter(room: &Room, from: &[(IpAddr, bool)]) -> Vec<Place> {
-        let places = from.iter().map(|(from, speaks)| {
-            let place = room.enter(*from);
-            if *speaks {
-                place.note_word();
+    fn acquire_all(
+        handshakes: &PendingHandshakes,
+        from: &[(IpAddr, bool)],
+    ) -> Vec<HandshakePermit> {
+        let permits = from.iter().map(|(from, sends_data)| {
+            let permit = handshakes.acquire(*from);
+            if *sends_data {
+                permit.record_data();
             }
-            place
+            permit
         });
-        places.collect()
+        permits.collect()
     }
 
-    async fn lost(places: &[Place]) -> Vec<usize> {
-        let mut lost = Vec::new();
-        for (index, place) in places.iter().enumerate() {
-            let has_place = lock(&place.taken).places.contains_key(&place.number);
-            if !has_place {
-                assert_eq!(place.hold(pending::<()>()).await, None);
-                lost.push(index);
+    async fn evicted_indices(permits: &[HandshakePermit]) -> Vec<usize> {
+        let mut evicted = Vec::new();
+        for (index, permit) in permits.iter().enumerate() {
+            let has_permit = lock(&permit.table).holders.contains_key(&permit.id);
+            if !has_permit {
+                assert_eq!(permit.run(pending::<()>()).await, None);
+                evicted.push(index);
             }
         }
-        lost
+        evicted
     }
 
     #[tokio::test]
-    async fn whoever_has_most_loses_the_oldest_silent_connection_to_a_newcomer() {
+    async fn busiest_source_loses_oldest_idle_connection() {
         let (one, two, three) = (v4(1), v4(2), v4(3));
         let [near, far] = ["fd77::1:1", "fd77::2:2"].map(|ip| ip.parse().unwrap());
         let rows = [
@@ -268,23 +271,23 @@ mod tests {
             ),
         ];
         for (what, holders, expected) in rows {
-            let room = Room::new(4);
-            let places = enter(&room, &holders);
-            assert!(lost(&places).await.is_empty());
-            let newcomer = room.enter(v4(9));
-            assert_eq!(lost(&places).await, [expected], "{what}");
-            assert_eq!(newcomer.hold(ready(7)).await, Some(7));
+            let handshakes = PendingHandshakes::new(4);
+            let permits = acquire_all(&handshakes, &holders);
+            assert!(evicted_indices(&permits).await.is_empty());
+            let newest = handshakes.acquire(v4(9));
+            assert_eq!(evicted_indices(&permits).await, [expected], "{what}");
+            assert_eq!(newest.run(ready(7)).await, Some(7));
         }
     }
 
     #[tokio::test]
-    async fn a_place_given_back_is_free_and_cannot_be_lost() {
-        let room = Room::new(1);
-        let first = room.enter(v4(1));
-        first.give_back();
-        let second = room.enter(v4(1));
-        assert_eq!(first.hold(ready(())).await, Some(()));
+    async fn released_permit_frees_capacity() {
+        let handshakes = PendingHandshakes::new(1);
+        let first = handshakes.acquire(v4(1));
+        first.release();
+        let second = handshakes.acquire(v4(1));
+        assert_eq!(first.run(ready(())).await, Some(()));
         drop(second);
-        assert!(lock(&room.taken).places.is_empty());
+        assert!(lock(&handshakes.table).holders.is_empty());
     }
 }

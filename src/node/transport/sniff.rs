@@ -17,10 +17,10 @@ use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::drain;
-use crate::surroundings::{Connection, Socket};
-use phalanx_gossip::wire::correlation::{BEGINNING_LEN, CorrelationId};
+use crate::surroundings::{AsyncTcpStream, BoxedTcpStream};
+use phalanx_gossip::wire::correlation::{CONNECTION_PREFIX_LEN, CorrelationId};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The content type of a TLS handshake record, the first byte of every TLS connection (RFC 8446 §5.1).
 pub const TLS_HANDSHAKE: u8 = 0x16;
@@ -29,7 +29,7 @@ pub const UNEXPECTED_MESSAGE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x0
 
 /// The protocol of a client, according to its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spoken {
+pub enum SniffedProtocol {
     /// The first byte of [`FRAME_MAGIC`]. The client probably sends frames.
     Frames,
     /// The client has closed the connection without sending anything.
@@ -46,16 +46,18 @@ pub enum Spoken {
 /// # Errors
 ///
 /// The error of the socket.
-pub async fn first_byte(stream: &dyn Connection) -> io::Result<(Spoken, Option<CorrelationId>)> {
-    let mut beginning = [0; BEGINNING_LEN];
-    let len = stream.peek(&mut beginning).await?;
-    let spoken = match (len, beginning[0]) {
-        (0, _) => Spoken::Nothing,
-        (_, TLS_HANDSHAKE) => Spoken::Tls,
-        (_, first) if first == FRAME_MAGIC[0] => Spoken::Frames,
-        (_, _) => Spoken::Other,
+pub async fn first_byte(
+    stream: &dyn AsyncTcpStream,
+) -> io::Result<(SniffedProtocol, Option<CorrelationId>)> {
+    let mut prefix = [0; CONNECTION_PREFIX_LEN];
+    let len = stream.peek(&mut prefix).await?;
+    let protocol = match (len, prefix[0]) {
+        (0, _) => SniffedProtocol::Nothing,
+        (_, TLS_HANDSHAKE) => SniffedProtocol::Tls,
+        (_, first) if first == FRAME_MAGIC[0] => SniffedProtocol::Frames,
+        (_, _) => SniffedProtocol::Other,
     };
-    Ok((spoken, CorrelationId::of_beginning(&beginning[..len])))
+    Ok((protocol, CorrelationId::from_prefix(&prefix[..len])))
 }
 
 /// Answers a dialer whose first byte belongs to [`FRAME_MAGIC`], for a node with TLS. If the second
@@ -64,26 +66,26 @@ pub async fn first_byte(stream: &dyn Connection) -> io::Result<(Spoken, Option<C
 /// # Errors
 ///
 /// The error of the socket, if the connection ends before the second byte.
-pub async fn refuse_plaintext(mut stream: Socket) -> io::Result<Code> {
+pub async fn refuse_plaintext(mut stream: BoxedTcpStream) -> io::Result<RefusalCode> {
     let mut magic = [0; FRAME_MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     if magic != FRAME_MAGIC {
-        return Ok(Code::ProtocolViolation);
+        return Ok(RefusalCode::ProtocolViolation);
     }
-    let refused = Frame::encode_refusal(Code::SecurityMismatch);
-    say_and_close(stream, &refused).await;
-    Ok(Code::SecurityMismatch)
+    let refused = Frame::encode_refusal(RefusalCode::SecurityMismatch);
+    send_and_close(stream, &refused).await;
+    Ok(RefusalCode::SecurityMismatch)
 }
 
 /// Answers a ClientHello, for a plaintext node.
-pub async fn refuse_tls(stream: Socket) {
-    say_and_close(stream, &UNEXPECTED_MESSAGE).await;
+pub async fn refuse_tls(stream: BoxedTcpStream) {
+    send_and_close(stream, &UNEXPECTED_MESSAGE).await;
 }
 
 /// Sends the last bytes and closes the connection. If writing fails, the peer is gone, so nothing
 /// more is done.
-async fn say_and_close(mut stream: Socket, last_words: &[u8]) {
-    if stream.write_all(last_words).await.is_ok() && stream.shutdown().await.is_ok() {
+async fn send_and_close(mut stream: BoxedTcpStream, bytes: &[u8]) {
+    if stream.write_all(bytes).await.is_ok() && stream.shutdown().await.is_ok() {
         drain(stream).await;
     }
 }

@@ -10,13 +10,13 @@ use std::net::{IpAddr, SocketAddr};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use super::room::{Place, Room};
-use super::udp::Udp;
-use crate::surroundings::{Listening, Socket as Stream, Surroundings};
+use super::room::{HandshakePermit, PendingHandshakes};
+use super::udp::GossipSocket;
+use crate::surroundings::{AsyncTcpListener, BoxedTcpStream as Stream, NodeRuntime};
 
 /// The most accepted connections that may be open before their other ends are proven. A further one
 /// takes the place of another.
-pub const RAW_MAX: usize = 256;
+pub const PENDING_HANDSHAKES_MAX: usize = 256;
 
 /// The most connections that wait to be accepted.
 const BACKLOG: i32 = 1_024;
@@ -81,23 +81,23 @@ phalanx_time::debug_as_text! { BindError; }
 pub fn bind(
     addr: SocketAddr,
     with_udp: bool,
-    surroundings: &dyn Surroundings,
-) -> Result<(Listener, Option<Udp>), BindError> {
+    runtime: &dyn NodeRuntime,
+) -> Result<(ClusterListener, Option<GossipSocket>), BindError> {
     let mut tries = 0;
     loop {
-        let listener = Listener::bind(addr, surroundings).map_err(failed("TCP", addr))?;
+        let listener = ClusterListener::bind(addr, runtime).map_err(failed("TCP", addr))?;
         if !with_udp {
             return Ok((listener, None));
         }
-        let twin = listener.local_addr().map_err(failed("TCP", addr))?;
+        let udp_addr = listener.local_addr().map_err(failed("TCP", addr))?;
         tries += 1;
-        match Udp::bind(twin, surroundings) {
+        match GossipSocket::bind(udp_addr, runtime) {
             Ok(udp) => return Ok((listener, Some(udp))),
             Err(source)
                 if addr.port() == 0
                     && source.kind() == io::ErrorKind::AddrInUse
                     && tries < PORT_TRIES_MAX => {}
-            Err(source) => return Err(failed("UDP", twin)(source)),
+            Err(source) => return Err(failed("UDP", udp_addr)(source)),
         }
     }
 }
@@ -112,27 +112,27 @@ fn failed(protocol: &'static str, addr: SocketAddr) -> impl FnOnce(io::Error) ->
 
 /// The listening socket, and the room for connections whose other ends are not proven yet.
 #[derive(Debug)]
-pub struct Listener {
-    socket: Box<dyn Listening>,
-    room: Room,
+pub struct ClusterListener {
+    socket: Box<dyn AsyncTcpListener>,
+    pending: PendingHandshakes,
 }
 
 /// One accepted connection.
 #[derive(Debug)]
-pub struct Accepted {
+pub struct AcceptedTcp {
     /// The connection.
     pub stream: Stream,
     /// The address of the client.
     pub peer: SocketAddr,
     /// Its place among the unproven connections.
-    pub place: Place,
+    pub permit: HandshakePermit,
 }
 
-impl Listener {
-    fn bind(addr: SocketAddr, surroundings: &dyn Surroundings) -> io::Result<Self> {
+impl ClusterListener {
+    fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> io::Result<Self> {
         Ok(Self {
-            socket: surroundings.listen(addr)?,
-            room: Room::new(RAW_MAX),
+            socket: runtime.listen(addr)?,
+            pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
         })
     }
 
@@ -142,18 +142,18 @@ impl Listener {
     ///
     /// The error of the system if it accepts no connection at all. In most cases, there is no free
     /// file descriptor. Errors of a single connection are skipped.
-    pub async fn accept(&self) -> io::Result<Accepted> {
+    pub async fn accept(&self) -> io::Result<AcceptedTcp> {
         loop {
             match poll_fn(|context| self.socket.poll_accept(context)).await {
                 Ok((stream, peer)) => {
-                    let place = self.room.enter(peer.ip());
-                    return Ok(Accepted {
+                    let permit = self.pending.acquire(peer.ip());
+                    return Ok(AcceptedTcp {
                         stream,
                         peer,
-                        place,
+                        permit,
                     });
                 }
-                Err(error) if concerns_one_connection(&error) => {}
+                Err(error) if is_connection_error(&error) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -252,7 +252,7 @@ pub(super) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()
 }
 
 /// Returns how an operator can fix a shortage in the system, if `error` reports one.
-pub fn remedy_of_shortage(error: &io::Error) -> Option<&'static str> {
+pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
     // `EMFILE` and `ENFILE` have these numbers on all Unix systems, and Rust has no error kind for
     // them.
     match error.raw_os_error() {
@@ -268,7 +268,7 @@ pub fn remedy_of_shortage(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-fn concerns_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
     matches!(
         error.kind(),
@@ -282,7 +282,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn segments_to_other_machines_are_short() {
+    fn tcp_mss_is_limited_except_on_loopback() {
         for (addr, is_short) in [("10.0.0.1:1", true), ("127.0.0.1:1", false)] {
             let socket = TcpSocket::new_v4().unwrap();
             let before = SockRef::from(&socket).tcp_mss().unwrap();
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_bound_only_where_it_reaches_the_target() {
+    fn source_address_is_bound_only_if_routable() {
         for (source, target, expected) in [
             ("0.0.0.0", "10.0.0.1", false),
             ("::", "::1", false),

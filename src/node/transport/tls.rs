@@ -1,4 +1,4 @@
-//! The two TLS handshakes, and the [`Code`] for each of their errors.
+//! The two TLS handshakes, and the [`RefusalCode`] for each of their errors.
 //!
 //! `trust` has the rules for certificates. A handshake returns a [`LinkSecurity`] with the exporter
 //! value, to which proofs are bound, and the certificate of the peer.
@@ -24,16 +24,16 @@ use rustls::{AlertDescription, CertificateError, CommonState, ConnectionCommon};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::door::Secured;
+use super::door::SecuredStream;
 use super::session::TlsSession;
 use super::{LinkError, drain, quic};
-use crate::surroundings::{Duplex, Socket};
+use crate::surroundings::{AsyncStream, BoxedTcpStream};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hash::sha256;
 pub use phalanx_gossip::wire::hello::LinkSecurity;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
-use phalanx_trust::{ALPN, PeerRole, PeerVerdict, Trust, VerifyError};
+use phalanx_trust::{ALPN, PeerRole, PeerVerdict, TlsContext, VerifyError};
 
 /// The label with which both ends derive the value that proofs are bound to (RFC 8446 §7.5). There
 /// is no context.
@@ -45,12 +45,15 @@ pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-phalanx-hello-v1";
 /// # Errors
 ///
 /// [`LinkError`], after the peer has had time to read the reason.
-pub async fn accept(stream: Socket, trust: &Trust) -> Result<Secured, LinkError> {
-    let (config, verdict) = trust.accepting();
+pub async fn accept(
+    stream: BoxedTcpStream,
+    trust: &TlsContext,
+) -> Result<SecuredStream, LinkError> {
+    let (config, verdict) = trust.server_config();
     let accepted = TlsAcceptor::from(config).accept(stream).into_fallible();
     match accepted.await {
         Ok(stream) => finish(stream.into(), trust, &verdict).await,
-        Err((error, stream)) => Err(give_up(stream, listener_code(&error), error).await),
+        Err((error, stream)) => Err(close_with_error(stream, listener_code(&error), error).await),
     }
 }
 
@@ -61,55 +64,61 @@ pub async fn accept(stream: Socket, trust: &Trust) -> Result<Secured, LinkError>
 /// # Errors
 ///
 /// [`LinkError`], after the peer has had time to read the reason.
-pub async fn connect<S: Duplex + 'static>(
+pub async fn connect<S: AsyncStream + 'static>(
     stream: S,
     peer: IpAddr,
     hosts: &[String],
-    trust: &Trust,
-) -> Result<Secured, LinkError> {
-    let (config, verdict) = trust.dialling(hosts);
+    trust: &TlsContext,
+) -> Result<SecuredStream, LinkError> {
+    let (config, verdict) = trust.client_config(hosts);
     let name = ServerName::IpAddress(peer.into());
     let connected = TlsConnector::from(config)
         .connect(name, stream)
         .into_fallible();
     match connected.await {
         Ok(stream) => finish(stream.into(), trust, &verdict).await,
-        Err((error, stream)) => Err(give_up(stream, dialer_code(&error), error).await),
+        Err((error, stream)) => Err(close_with_error(stream, dialer_code(&error), error).await),
     }
 }
 
 /// Returns the code with which a certificate is refused. If a reason has no code of its own, the
-/// code is [`Code::CertificateRejected`].
+/// code is [`RefusalCode::CertificateRejected`].
 #[must_use]
-pub const fn certificate_code(error: &VerifyError) -> Code {
+pub const fn certificate_code(error: &VerifyError) -> RefusalCode {
     match error {
-        VerifyError::BadCertificate { .. } => Code::BadCertificate,
-        VerifyError::BadSignature { .. } | VerifyError::BadStatement { .. } => Code::BadSignature,
-        VerifyError::Expired { .. } => Code::CertificateExpired,
-        VerifyError::NameConstraint { .. } => Code::NameConstraint,
-        VerifyError::HostMismatch { .. } | VerifyError::NameMismatch { .. } => Code::NameMismatch,
-        VerifyError::IdentityMismatch { .. } => Code::IdentityMismatch,
-        VerifyError::NoCertificate => Code::CertificateRequired,
-        VerifyError::NotACa { .. } => Code::NotACa,
-        VerifyError::NotForHandshake { .. } | VerifyError::WrongUsage { .. } => Code::WrongUsage,
-        VerifyError::NotYetValid { .. } => Code::CertificateNotYetValid,
-        VerifyError::PathLength { .. } => Code::PathTooLong,
-        VerifyError::Revoked { .. } => Code::CertificateRevoked,
-        VerifyError::TooComplex { .. } | VerifyError::TooManyCertificates { .. } => {
-            Code::ChainTooComplex
+        VerifyError::BadCertificate { .. } => RefusalCode::BadCertificate,
+        VerifyError::BadSignature { .. } | VerifyError::BadIdentitySignature { .. } => {
+            RefusalCode::BadSignature
         }
-        VerifyError::UnknownCriticalExtension { .. } => Code::UnknownExtension,
-        VerifyError::UnknownIssuer { .. } => Code::UnknownIssuer,
-        VerifyError::WeakKey { .. } => Code::WeakKey,
-        VerifyError::WeakSignature { .. } => Code::WeakSignature,
-        _ => Code::CertificateRejected,
+        VerifyError::Expired { .. } => RefusalCode::CertificateExpired,
+        VerifyError::NameConstraint { .. } => RefusalCode::NameConstraint,
+        VerifyError::HostMismatch { .. } | VerifyError::NameMismatch { .. } => {
+            RefusalCode::NameMismatch
+        }
+        VerifyError::IdentityMismatch { .. } => RefusalCode::IdentityMismatch,
+        VerifyError::NoCertificate => RefusalCode::CertificateRequired,
+        VerifyError::NotCa { .. } => RefusalCode::NotACa,
+        VerifyError::NotForHandshake { .. } | VerifyError::WrongUsage { .. } => {
+            RefusalCode::WrongUsage
+        }
+        VerifyError::NotYetValid { .. } => RefusalCode::CertificateNotYetValid,
+        VerifyError::PathLength { .. } => RefusalCode::PathTooLong,
+        VerifyError::Revoked { .. } => RefusalCode::CertificateRevoked,
+        VerifyError::TooComplex { .. } | VerifyError::TooManyCertificates { .. } => {
+            RefusalCode::ChainTooComplex
+        }
+        VerifyError::UnknownCriticalExtension { .. } => RefusalCode::UnknownExtension,
+        VerifyError::UnknownIssuer { .. } => RefusalCode::UnknownIssuer,
+        VerifyError::WeakKey { .. } => RefusalCode::WeakKey,
+        VerifyError::WeakSignature { .. } => RefusalCode::WeakSignature,
+        _ => RefusalCode::CertificateRejected,
     }
 }
 
 /// Returns the code for an error on an established connection. If a server requires client
 /// certificates, its decision arrives only at that time.
 #[must_use]
-pub fn established_code(error: &io::Error) -> Option<Code> {
+pub fn established_code(error: &io::Error) -> Option<RefusalCode> {
     let alert = tls_error(error).map(|_| listener_code(error));
     alert.or_else(|| quic::closed_code(error))
 }
@@ -118,13 +127,13 @@ pub fn established_code(error: &io::Error) -> Option<Code> {
 /// certificate is trusted here, the code tells the dialer to try again.
 #[must_use]
 pub fn refusal_code(
-    trust: &Trust,
-    (error, shown): (&VerifyError, &[CertificateDer<'_>]),
+    trust: &TlsContext,
+    (error, presented): (&VerifyError, &[CertificateDer<'_>]),
     role: PeerRole,
     now: Timestamp,
-) -> Code {
-    match trust.would_trust_next(shown, role, now) {
-        true => Code::CertificateOutdated,
+) -> RefusalCode {
+    match trust.would_trust_next(presented, role, now) {
+        true => RefusalCode::CertificateOutdated,
         false => certificate_code(error),
     }
 }
@@ -133,32 +142,32 @@ pub fn refusal_code(
 /// trust the new one.
 #[derive(Debug, thiserror::Error)]
 #[error("the peer still uses its old certificate, which is not trusted, but its next one will be")]
-struct Outdated(#[source] VerifyError);
+struct OutdatedCertError(#[source] VerifyError);
 
 /// The key exchange is not safe against quantum computers, but the settings require that.
 #[derive(Debug, thiserror::Error)]
 #[error("security.requirePostQuantum is true, but the key exchange {0} is not post-quantum")]
-struct NotPostQuantum(&'static str);
+struct NotPostQuantumError(&'static str);
 
-/// Verifies the peer after the handshake. Without a valid certificate, there is no [`Secured`].
-async fn finish<S: Duplex + 'static>(
+/// Verifies the peer after the handshake. Without a valid certificate, there is no [`SecuredStream`].
+async fn finish<S: AsyncStream + 'static>(
     stream: TlsStream<S>,
-    trust: &Trust,
+    trust: &TlsContext,
     verdict: &PeerVerdict,
-) -> Result<Secured, LinkError> {
-    let (channel, session) = match &stream {
-        TlsStream::Client(stream) => agreed(stream.get_ref().1, trust),
-        TlsStream::Server(stream) => agreed(stream.get_ref().1, trust),
+) -> Result<SecuredStream, LinkError> {
+    let (security, session) = match &stream {
+        TlsStream::Client(stream) => negotiated(stream.get_ref().1, trust),
+        TlsStream::Server(stream) => negotiated(stream.get_ref().1, trust),
     }?;
     if trust.requires_post_quantum() && !session.is_post_quantum() {
-        let error = NotPostQuantum(session.key_exchange());
-        return Err(refuse(stream, Code::PostQuantumRequired, error).await);
+        let error = NotPostQuantumError(session.key_exchange());
+        return Err(refuse(stream, RefusalCode::PostQuantumRequired, error).await);
     }
     let peer = match (verdict.get(), &stream) {
         (Some(Ok(peer)), _) => Some(peer),
         (None, TlsStream::Server(_)) => None,
         (Some(Err(error)), _) => {
-            let (shown, role) = match &stream {
+            let (presented, role) = match &stream {
                 TlsStream::Client(stream) => {
                     (stream.get_ref().1.peer_certificates(), PeerRole::Server)
                 }
@@ -168,12 +177,14 @@ async fn finish<S: Duplex + 'static>(
             };
             let code = refusal_code(
                 trust,
-                (&error, shown.unwrap_or_default()),
+                (&error, presented.unwrap_or_default()),
                 role,
                 trust.now(),
             );
             return Err(match code {
-                Code::CertificateOutdated => refuse(stream, code, Outdated(error)).await,
+                RefusalCode::CertificateOutdated => {
+                    refuse(stream, code, OutdatedCertError(error)).await
+                }
                 code => refuse(stream, code, error).await,
             });
         }
@@ -182,9 +193,9 @@ async fn finish<S: Duplex + 'static>(
             return Err(refuse(stream, certificate_code(&error), error).await);
         }
     };
-    Ok(Secured {
+    Ok(SecuredStream {
         stream: Box::new(stream),
-        channel,
+        security,
         peer,
         session: Some(session),
         quic: None,
@@ -194,8 +205,8 @@ async fn finish<S: Duplex + 'static>(
 
 /// Refuses the peer with the code, and sends nothing else.
 async fn refuse(
-    mut stream: TlsStream<impl Duplex>,
-    code: Code,
+    mut stream: TlsStream<impl AsyncStream>,
+    code: RefusalCode,
     error: impl Error + Send + Sync + 'static,
 ) -> LinkError {
     let refused = Frame::encode_refusal(code);
@@ -203,28 +214,28 @@ async fn refuse(
     if let Err(lost) = stream.write_all(&refused).await {
         tracing::debug!(%code, error = %lost, "the peer was gone before it got the refusal");
     }
-    give_up(stream, code, error).await
+    close_with_error(stream, code, error).await
 }
 
 /// Returns the properties of a connection. rustls accepts a peer that offers no application
 /// protocol, but this function refuses it.
-fn agreed<Data>(
+fn negotiated<Data>(
     connection: &ConnectionCommon<Data>,
-    trust: &Trust,
+    trust: &TlsContext,
 ) -> Result<(LinkSecurity, TlsSession), LinkError> {
     if connection.alpn_protocol() != Some(ALPN) {
-        return Err(Code::ProtocolMismatch.into());
+        return Err(RefusalCode::ProtocolMismatch.into());
     }
     let exporter = connection
         .export_keying_material([0; 32], EXPORTER_LABEL, None)
-        .map_err(|error| LinkError::new(Code::HandshakeFailed, io::Error::other(error)))?;
-    let session = TlsSession::of(connection).ok_or(Code::HandshakeFailed)?;
-    let channel = LinkSecurity::Tls {
+        .map_err(|error| LinkError::new(RefusalCode::HandshakeFailed, io::Error::other(error)))?;
+    let session = TlsSession::of(connection).ok_or(RefusalCode::HandshakeFailed)?;
+    let security = LinkSecurity::Tls {
         exporter,
         peer_leaf: leaf_hash(connection),
         our_leaf: Some(*trust.leaf_sha256().as_bytes()),
     };
-    Ok((channel, session))
+    Ok((security, session))
 }
 
 fn leaf_hash(state: &CommonState) -> Option<[u8; 32]> {
@@ -234,9 +245,9 @@ fn leaf_hash(state: &CommonState) -> Option<[u8; 32]> {
 
 /// Waits until the peer has had time to read the last data, which is a TLS alert or a refusal. The
 /// shutdown flushes them.
-async fn give_up(
+async fn close_with_error(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    code: Code,
+    code: RefusalCode,
     error: io::Error,
 ) -> LinkError {
     if stream.shutdown().await.is_ok() {
@@ -247,49 +258,49 @@ async fn give_up(
 
 /// Returns the code for an error of the dialer's handshake. If the peer has answered the
 /// ClientHello in plaintext, or with an alert for an unexpected message, it does not use TLS.
-fn dialer_code(error: &io::Error) -> Code {
+fn dialer_code(error: &io::Error) -> RefusalCode {
     match tls_error(error) {
         Some(
             rustls::Error::InvalidMessage(_)
             | rustls::Error::AlertReceived(AlertDescription::UnexpectedMessage),
-        ) => Code::SecurityMismatch,
+        ) => RefusalCode::SecurityMismatch,
         _ => listener_code(error),
     }
 }
 
-fn listener_code(error: &io::Error) -> Code {
+fn listener_code(error: &io::Error) -> RefusalCode {
     match tls_error(error) {
         Some(rustls::Error::AlertReceived(alert)) => alert_code(*alert),
         Some(rustls::Error::InvalidCertificate(CertificateError::BadEncoding)) => {
-            Code::BadCertificate
+            RefusalCode::BadCertificate
         }
         Some(rustls::Error::InvalidCertificate(CertificateError::BadSignature)) => {
-            Code::BadSignature
+            RefusalCode::BadSignature
         }
-        Some(rustls::Error::InvalidCertificate(_)) => Code::CertificateRejected,
-        Some(rustls::Error::NoCertificatesPresented) => Code::CertificateRequired,
-        Some(rustls::Error::NoApplicationProtocol) => Code::ProtocolMismatch,
-        Some(_) => Code::HandshakeFailed,
+        Some(rustls::Error::InvalidCertificate(_)) => RefusalCode::CertificateRejected,
+        Some(rustls::Error::NoCertificatesPresented) => RefusalCode::CertificateRequired,
+        Some(rustls::Error::NoApplicationProtocol) => RefusalCode::ProtocolMismatch,
+        Some(_) => RefusalCode::HandshakeFailed,
         // The connection was lost before the end of the handshake.
-        None => Code::Unreachable,
+        None => RefusalCode::Unreachable,
     }
 }
 
 /// Returns the code for an alert of the peer. Nodes send only those in the table of this module.
-pub(super) fn alert_code(alert: AlertDescription) -> Code {
+pub(super) fn alert_code(alert: AlertDescription) -> RefusalCode {
     match alert {
-        AlertDescription::BadCertificate => Code::BadCertificate,
-        AlertDescription::CertificateExpired => Code::CertificateExpired,
-        AlertDescription::DecryptError => Code::BadSignature,
-        AlertDescription::NoApplicationProtocol => Code::ProtocolMismatch,
-        AlertDescription::UnknownCA => Code::UnknownIssuer,
-        AlertDescription::UnsupportedCertificate => Code::WrongUsage,
-        AlertDescription::CertificateRequired => Code::CertificateRequired,
-        AlertDescription::CertificateRevoked => Code::CertificateRevoked,
+        AlertDescription::BadCertificate => RefusalCode::BadCertificate,
+        AlertDescription::CertificateExpired => RefusalCode::CertificateExpired,
+        AlertDescription::DecryptError => RefusalCode::BadSignature,
+        AlertDescription::NoApplicationProtocol => RefusalCode::ProtocolMismatch,
+        AlertDescription::UnknownCA => RefusalCode::UnknownIssuer,
+        AlertDescription::UnsupportedCertificate => RefusalCode::WrongUsage,
+        AlertDescription::CertificateRequired => RefusalCode::CertificateRequired,
+        AlertDescription::CertificateRevoked => RefusalCode::CertificateRevoked,
         AlertDescription::AccessDenied | AlertDescription::CertificateUnknown => {
-            Code::CertificateRejected
+            RefusalCode::CertificateRejected
         }
-        _ => Code::HandshakeFailed,
+        _ => RefusalCode::HandshakeFailed,
     }
 }
 
@@ -313,61 +324,61 @@ mod tests {
     #[test]
     fn tls_errors_map_to_codes() {
         use rustls::Error::AlertReceived;
-        let rows: [(rustls::Error, Code, Code); 11] = [
+        let rows: [(rustls::Error, RefusalCode, RefusalCode); 11] = [
             (
                 AlertReceived(AlertDescription::UnexpectedMessage),
-                Code::SecurityMismatch,
-                Code::HandshakeFailed,
+                RefusalCode::SecurityMismatch,
+                RefusalCode::HandshakeFailed,
             ),
             (
                 InvalidMessage::InvalidContentType.into(),
-                Code::SecurityMismatch,
-                Code::HandshakeFailed,
+                RefusalCode::SecurityMismatch,
+                RefusalCode::HandshakeFailed,
             ),
             (
                 AlertReceived(AlertDescription::UnknownCA),
-                Code::UnknownIssuer,
-                Code::UnknownIssuer,
+                RefusalCode::UnknownIssuer,
+                RefusalCode::UnknownIssuer,
             ),
             (
                 AlertReceived(AlertDescription::CertificateExpired),
-                Code::CertificateExpired,
-                Code::CertificateExpired,
+                RefusalCode::CertificateExpired,
+                RefusalCode::CertificateExpired,
             ),
             (
                 rustls::Error::NoCertificatesPresented,
-                Code::CertificateRequired,
-                Code::CertificateRequired,
+                RefusalCode::CertificateRequired,
+                RefusalCode::CertificateRequired,
             ),
             (
                 AlertReceived(AlertDescription::CertificateRequired),
-                Code::CertificateRequired,
-                Code::CertificateRequired,
+                RefusalCode::CertificateRequired,
+                RefusalCode::CertificateRequired,
             ),
             (
                 CertificateError::BadSignature.into(),
-                Code::BadSignature,
-                Code::BadSignature,
+                RefusalCode::BadSignature,
+                RefusalCode::BadSignature,
             ),
             (
                 AlertReceived(AlertDescription::DecryptError),
-                Code::BadSignature,
-                Code::BadSignature,
+                RefusalCode::BadSignature,
+                RefusalCode::BadSignature,
             ),
             (
                 AlertReceived(AlertDescription::BadCertificate),
-                Code::BadCertificate,
-                Code::BadCertificate,
+                RefusalCode::BadCertificate,
+                RefusalCode::BadCertificate,
             ),
             (
                 AlertReceived(AlertDescription::NoApplicationProtocol),
-                Code::ProtocolMismatch,
-                Code::ProtocolMismatch,
+                RefusalCode::ProtocolMismatch,
+                RefusalCode::ProtocolMismatch,
             ),
             (
                 rustls::Error::DecryptError,
-                Code::HandshakeFailed,
-                Code::HandshakeFailed,
+                RefusalCode::HandshakeFailed,
+                RefusalCode::HandshakeFailed,
             ),
         ];
         for (error, dialer, listener) in rows {

@@ -1,4 +1,4 @@
-//! [`Udp`]: the datagram socket. Its errors never stop the node.
+//! [`GossipSocket`]: the datagram socket. Its errors never stop the node.
 //!
 //! `sendto` fails with `EPERM` because of a firewall rule, with `ENOBUFS` if a queue is full, and
 //! with `EHOSTUNREACH` if a route is missing. After an ICMP message, the next call fails with
@@ -19,31 +19,31 @@ use tokio::net::UdpSocket;
 
 use super::canonical;
 use super::tcp::{SocketOptions, set_dual_stack};
-use crate::surroundings::{Datagrams, Surroundings};
+use crate::surroundings::{AsyncUdpSocket, NodeRuntime};
 
 /// The longest payload of UDP over IPv4. A buffer for received datagrams has this length.
 pub const DATAGRAM_LEN_MAX: usize = 65_507;
 
 /// The pause after a failed receive. Without it, a lasting error would keep the processor busy.
-const RECEIVE_PAUSE: Duration = Duration::from_millis(5);
+const RECEIVE_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// A datagram socket.
 #[derive(Debug)]
-pub struct Udp {
-    socket: Box<dyn Datagrams>,
+pub struct GossipSocket {
+    socket: Box<dyn AsyncUdpSocket>,
     errors: Arc<AtomicU64>,
 }
 
-impl Udp {
+impl GossipSocket {
     /// Binds to `addr`. `SO_REUSEADDR` is not set, because it would let two UDP sockets share a
     /// port.
     ///
     /// # Errors
     ///
     /// The error of the system. Most often, the port is taken.
-    pub fn bind(addr: SocketAddr, surroundings: &dyn Surroundings) -> io::Result<Self> {
+    pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> io::Result<Self> {
         Ok(Self {
-            socket: surroundings.bind(addr)?,
+            socket: runtime.bind(addr)?,
             errors: Arc::default(),
         })
     }
@@ -56,7 +56,7 @@ impl Udp {
                 Ok((len, from)) => return (from, len),
                 Err(error) => {
                     self.count(&error);
-                    tokio::time::sleep(RECEIVE_PAUSE).await;
+                    tokio::time::sleep(RECEIVE_RETRY_DELAY).await;
                 }
             }
         }
@@ -104,14 +104,14 @@ impl Udp {
 
 /// A datagram socket of the system.
 #[derive(Debug)]
-pub(crate) struct SystemSocket {
+pub(crate) struct SystemUdpSocket {
     socket: UdpSocket,
     /// The same socket. It does not use tokio's state, which may be older than the last datagram.
     direct: std::net::UdpSocket,
     dual_stack: bool,
 }
 
-impl SystemSocket {
+impl SystemUdpSocket {
     pub(crate) fn bind(addr: SocketAddr, options: &SocketOptions) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
         set_dual_stack(&socket, addr)?;
@@ -136,7 +136,7 @@ impl SystemSocket {
     }
 }
 
-impl Datagrams for SystemSocket {
+impl AsyncUdpSocket for SystemUdpSocket {
     fn poll_receive(
         &self,
         context: &mut Context<'_>,

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::introductions::VerificationId;
-use super::link::{LinkId, ProvenLink};
-use phalanx_gossip::member::{Generation, IntroductionTag, Lineage, MemberId, MemberRecord};
+use super::link::{AuthenticatedLink, LinkId};
+use phalanx_gossip::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, MemberRecord};
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::frame::{Fault, Frame, WireKeyring};
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure, WireKeyring};
 use phalanx_gossip::wire::hello::{
-    Introduction, IntroductionFields, IntroductionHash, JoinId, Purpose, Side,
+    IdentityClaims, IdentityHash, JoinId, LinkPurpose, Side, SignedIdentity,
 };
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// An action or a report for the parent.
@@ -24,7 +24,7 @@ pub enum AdmissionAction {
         /// The id of the join.
         join: JoinId,
         /// The joining node.
-        peer: Peer,
+        peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
     },
@@ -36,28 +36,28 @@ pub enum AdmissionAction {
         /// The number of the check.
         check: u64,
         /// The reason why the two ends could not prove who they are, or `None` on success.
-        fault: Option<Fault>,
+        fault: Option<PeerCheckFailure>,
     },
     /// The driver must send the queued frames of this connection and close it, or stop dialling it.
     /// It does not report the end.
     Close(LinkId),
     /// A joining node has merged this node's view, so it is a member now.
-    /// [`AdmissionAction::Proven`] has reported its connection just before, and its pages follow as
+    /// [`AdmissionAction::Authenticated`] has reported its connection just before, and its pages follow as
     /// frames.
     Committed {
         /// The id of the join.
         join: JoinId,
         /// The connection that carries its pages.
-        link: ProvenLink,
+        link: AuthenticatedLink,
         /// The new member.
-        peer: Peer,
+        peer: PeerInfo,
         /// Its record, in the received bytes.
         record: Vec<u8>,
         /// Its gossip keys. There are none if it was alone.
         ring: WireKeyring,
     },
     /// A dial by [`super::Admission::dial_member`] or [`super::Admission::dial_for_messages`] has
-    /// failed. After [`Code::JoinFirst`], the parent should join at that address.
+    /// failed. After [`RefusalCode::JoinFirst`], the parent should join at that address.
     DialFailed {
         /// The connection.
         link: LinkId,
@@ -66,22 +66,22 @@ pub enum AdmissionAction {
         /// Its address.
         addr: SocketAddr,
         /// The reason.
-        code: Code,
+        code: RefusalCode,
     },
     /// Both ends of a connection for messages are proven. Admission neither sends nor takes frames
     /// on it any more, and only follows its end.
     HandOver {
         /// The connection.
-        link: ProvenLink,
+        link: AuthenticatedLink,
         /// The other end.
-        peer: Peer,
+        peer: PeerInfo,
         /// The side of this node.
         side: Side,
         /// The frame that the dialer must send first. The listener sends nothing before it has
         /// received this frame.
         first: Option<Frame>,
     },
-    /// An attempt by [`super::Admission::join`] or [`super::Admission::rehearse`] has ended.
+    /// An attempt by [`super::Admission::join`] or [`super::Admission::dry_run`] has ended.
     JoinEnded {
         /// The dialled address.
         addr: SocketAddr,
@@ -91,46 +91,46 @@ pub enum AdmissionAction {
         correlation: Option<CorrelationId>,
     },
     /// The result of [`super::Admission::verify_fetched`]. If the introduction is trusted,
-    /// [`super::Admission::introduced`] returns it.
-    Judged {
+    /// [`super::Admission::verified_identity`] returns it.
+    IdentityVerified {
         /// The tag by which records name the introduction.
-        tag: IntroductionTag,
+        digest: IdentityDigest,
         /// Success, or the reason why this node does not trust it.
-        outcome: Result<(), Code>,
+        outcome: Result<(), RefusalCode>,
         /// Its fields, if they can be read.
-        fields: Option<Box<IntroductionFields>>,
+        fields: Option<Box<IdentityClaims>>,
     },
     /// Asks the parent whether the id of a joining node is free. The parent answers with
-    /// [`super::Admission::answer_join`].
-    JudgeJoin {
+    /// [`super::Admission::handle_join_verdict`].
+    AuthorizeJoin {
         /// The id of the join.
         join: JoinId,
         /// The joining node.
-        peer: Peer,
+        peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
     },
     /// Asks the parent whether to accept a peer that this node has dialled. The id of the peer must
     /// be allowed, and the peer must fit the purpose. This node has sent no secret yet. The parent
-    /// answers with [`super::Admission::answer_listener`].
-    JudgeListener {
+    /// answers with [`super::Admission::handle_listener_verdict`].
+    AuthorizeListener {
         /// The connection.
         link: LinkId,
         /// The peer.
-        peer: Peer,
-        /// The purpose, which is [`Purpose::Join`], [`Purpose::Member`] or [`Purpose::Messages`].
-        purpose: Purpose,
+        peer: PeerInfo,
+        /// The purpose, which is [`LinkPurpose::Join`], [`LinkPurpose::Member`] or [`LinkPurpose::Messages`].
+        purpose: LinkPurpose,
     },
     /// Asks the parent whether to accept a peer that says it is a member. The view must have the
     /// peer in this generation, and not as left. The peer must also fit the purpose. The parent
-    /// answers with [`super::Admission::answer_member`].
-    JudgeMember {
+    /// answers with [`super::Admission::handle_member_verdict`].
+    AuthorizeMember {
         /// The connection.
         link: LinkId,
         /// The peer.
-        peer: Peer,
-        /// The purpose, which is [`Purpose::Member`] or [`Purpose::Messages`].
-        purpose: Purpose,
+        peer: PeerInfo,
+        /// The purpose, which is [`LinkPurpose::Member`] or [`LinkPurpose::Messages`].
+        purpose: LinkPurpose,
     },
     /// The driver must dial a peer. It reports the result as a [`super::LinkChange`].
     Open {
@@ -139,19 +139,19 @@ pub enum AdmissionAction {
         /// The address to dial.
         addr: SocketAddr,
         /// The purpose of the connection.
-        purpose: Purpose,
+        purpose: LinkPurpose,
     },
     /// Both ends are proven. Only from now on may both send all other kinds of frames. If the key
     /// ids of the two ends differ, the parent sends `Keys` first.
-    Proven {
+    Authenticated {
         /// The connection.
-        link: ProvenLink,
+        link: AuthenticatedLink,
         /// The other end.
-        peer: Peer,
+        peer: PeerInfo,
         /// The side of this node.
         side: Side,
-        /// The purpose, which is [`Purpose::Member`], or [`Purpose::Join`] after the join.
-        purpose: Purpose,
+        /// The purpose, which is [`LinkPurpose::Member`], or [`LinkPurpose::Join`] after the join.
+        purpose: LinkPurpose,
     },
     /// This node has refused a peer, or a peer has refused this node. Admission closes the
     /// connection itself, so this is only for the log and the metrics.
@@ -164,7 +164,7 @@ pub enum AdmissionAction {
         /// The id of the verification.
         id: VerificationId,
         /// The introduction.
-        introduction: Introduction,
+        signed_identity: SignedIdentity,
     },
 }
 
@@ -174,20 +174,20 @@ pub struct AcceptedJoin {
     /// The id of the join.
     pub join: JoinId,
     /// The connection that carries the pages.
-    pub link: ProvenLink,
+    pub link: AuthenticatedLink,
     /// The contact point.
-    pub peer: Peer,
+    pub peer: PeerInfo,
     /// The gossip keys of the cluster. There are none without TLS.
     pub ring: WireKeyring,
     /// The cluster of the contact point.
-    pub lineage: Lineage,
+    pub origin: ClusterOrigin,
     /// The cluster that this node's hello has named.
-    pub named: Option<Lineage>,
+    pub hello_origin: Option<ClusterOrigin>,
 }
 
 /// The other end of a connection. With TLS it is proven in every action except [`LinkRefusal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
+pub struct PeerInfo {
     /// The address of the other end. If this node accepted the connection, the port is a temporary
     /// one.
     pub addr: SocketAddr,
@@ -196,13 +196,13 @@ pub struct Peer {
     /// Its generation.
     pub generation: Generation,
     /// The hash of its introduction, or `None` without TLS.
-    pub introduction: Option<IntroductionHash>,
+    pub identity: Option<IdentityHash>,
     /// SHA-256 of its own certificate, or `None` without TLS.
     pub leaf: Option<[u8; 32]>,
     /// The ids of the gossip keys in its hello. The active one is first, the newest one last.
     pub key_ids: Vec<u64>,
     /// The cluster in its hello, or `None` if it has never met another member.
-    pub lineage: Option<Lineage>,
+    pub origin: Option<ClusterOrigin>,
 }
 
 /// The result of an attempt to join.
@@ -210,33 +210,33 @@ pub struct Peer {
 pub enum JoinOutcome {
     /// The contact point has no room now, or the id is not free yet.
     Busy {
-        /// The reason, which is [`Code::Busy`] or [`Code::IdNotFreeYet`].
-        code: Code,
+        /// The reason, which is [`RefusalCode::Busy`] or [`RefusalCode::IdNotFreeYet`].
+        code: RefusalCode,
         /// The pause before another attempt.
         after: Duration,
     },
-    /// This node is a member. [`AdmissionAction::Proven`] has reported the connection just before.
+    /// This node is a member. [`AdmissionAction::Authenticated`] has reported the connection just before.
     Joined,
     /// The address is this node's own. This is not a failure.
     OwnAddress,
     /// The contact point refuses this node.
     Refused {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The reason why the contact point could not connect back.
-        cause: Option<Code>,
+        cause: Option<RefusalCode>,
         /// The address to which the contact point tried to connect back.
         dialed_back: Option<SocketAddr>,
         /// True if another attempt is useless without a change of the configuration.
         is_permanent: bool,
     },
-    /// The result that a join would have, after [`super::Admission::rehearse`].
-    Rehearsed {
+    /// The result that a join would have, after [`super::Admission::dry_run`].
+    DryRun {
         /// The clock of the contact point.
         clock: Timestamp,
         /// The reason why the join would fail, with the cause if the contact point could not
         /// connect back. `None` if the join would succeed.
-        refused: Option<(Code, Option<Code>)>,
+        refused: Option<(RefusalCode, Option<RefusalCode>)>,
         /// The address to which the contact point could not connect back.
         dialed_back: Option<SocketAddr>,
     },
@@ -249,7 +249,7 @@ pub enum JoinOutcome {
     /// No node answers at the address, or it stopped answering.
     Unreachable {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
     },
 }
 
@@ -258,28 +258,28 @@ pub enum JoinOutcome {
 pub enum JoinVerdict {
     /// Another generation of this id may be alive at another address. Admission connects to that
     /// address first. If another generation answers and proves itself, the joining node is refused
-    /// with [`Code::MemberIdInUse`].
-    AskOldAddress(OldAddress),
+    /// with [`RefusalCode::MemberIdInUse`].
+    CheckOldAddress(OldAddressCheck),
     /// The joining node is refused for now. It may try again after this time.
-    Postpone(Code, Duration),
+    Postpone(RefusalCode, Duration),
     /// The id is free, or belongs to the joining node.
-    GoOn,
+    Proceed,
     /// The joining node is refused.
-    Refuse(Code),
+    Refuse(RefusalCode),
     /// The joining node must try again with at least this generation.
     Retry(Generation),
 }
 
 /// An address at which another generation of the joining node's id may be alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OldAddress {
+pub struct OldAddressCheck {
     /// The address.
     pub addr: SocketAddr,
     /// The time to wait for an answer.
-    pub within: Duration,
+    pub timeout: Duration,
     /// The time after which the joining node may try again if no node answers. `None` if it may
     /// join at once in that case.
-    pub pause: Option<Duration>,
+    pub retry_delay: Option<Duration>,
 }
 
 /// A refusal, for the log and the metrics.
@@ -292,11 +292,11 @@ pub struct LinkRefusal {
     /// The member id in the peer's hello, if it has sent one. It is not proven.
     pub id: Option<MemberId>,
     /// The purpose of the connection, if it is known.
-    pub purpose: Option<Purpose>,
+    pub purpose: Option<LinkPurpose>,
     /// The reason.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The reason why the contact point could not connect back.
-    pub cause: Option<Code>,
+    pub cause: Option<RefusalCode>,
     /// True if this node refused the peer, false if the peer refused this node.
     pub by_us: bool,
     /// The id of the connection in the logs of both ends, if it is known.

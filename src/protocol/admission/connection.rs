@@ -1,4 +1,4 @@
-//! [`Connection`] is the handshake of one connection, which proves both ends.
+//! [`LinkHandshake`] is the handshake of one connection, which proves both ends.
 //!
 //! ```text
 //! dialer                                   listener
@@ -25,46 +25,46 @@
 
 use std::collections::BTreeSet;
 
-use super::action::Peer;
-use super::introductions::KnownIntroductions;
-use super::link::{LinkId, OpenedLink, ProvenLink};
+use super::action::PeerInfo;
+use super::introductions::IdentityCache;
+use super::link::{AuthenticatedLink, LinkId, OpenedLink};
 use super::local::LocalIdentity;
 use crate::seal;
 use phalanx_gossip::wire::correlation::CorrelationId;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{
-    Hello, Introduction, IntroductionFields, IntroductionHash, LinkSecurity, Purpose, Side,
+    Hello, IdentityClaims, IdentityHash, LinkPurpose, LinkSecurity, Side, SignedIdentity,
     proof_statement, token_statement,
 };
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The most bytes that a peer may send before it is proven, including frame headers.
-pub const UNPROVEN_LEN_MAX: usize = 32 * 1024;
+pub const UNAUTHENTICATED_LEN_MAX: usize = 32 * 1024;
 
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct LinkHandshake {
     link: LinkId,
     opened: OpenedLink,
-    stage: Stage,
+    stage: HandshakeStage,
     received_len: usize,
-    is_introduced: bool,
+    has_sent_identity: bool,
     ours: Option<Hello>,
     theirs: Option<PeerHello>,
 }
 
 /// The next frame that the peer must send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum HandshakeStage {
     Hello,
-    Introduction,
+    SignedIdentity,
     /// None, because its introduction is being verified.
-    Verdict,
+    Verifying,
     /// None, because this node decides whether to accept it.
-    Judgement,
+    Authorizing,
     Ready,
     /// Any frame, because both ends are proven.
-    Proven,
+    Authenticated,
 }
 
 #[derive(Debug)]
@@ -77,26 +77,26 @@ struct PeerHello {
 
 /// The result of a frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum HandshakeStep {
     /// Send this frame, and wait for the peer's next one.
-    Answer(Frame),
-    /// The peer is proven. Continue with [`Connection::create_hello`] as the listener or
-    /// [`Connection::create_ready`] as the dialer, or refuse the peer.
-    Identified,
+    Reply(Frame),
+    /// The peer is proven. Continue with [`LinkHandshake::create_hello`] as the listener or
+    /// [`LinkHandshake::create_ready`] as the dialer, or refuse the peer.
+    PeerAuthenticated,
     /// Both ends are proven.
-    Up,
-    /// Verify this introduction, and then call [`Connection::handle_verified`].
-    Verify(Introduction),
+    Complete,
+    /// Verify this introduction, and then call [`LinkHandshake::handle_verified`].
+    Verify(SignedIdentity),
 }
 
-impl Connection {
+impl LinkHandshake {
     pub(super) const fn new(link: LinkId, opened: OpenedLink) -> Self {
         Self {
             link,
             opened,
-            stage: Stage::Hello,
+            stage: HandshakeStage::Hello,
             received_len: 0,
-            is_introduced: false,
+            has_sent_identity: false,
             ours: None,
             theirs: None,
         }
@@ -106,11 +106,11 @@ impl Connection {
     /// proven.
     pub(super) fn create_hello(&mut self, local: &LocalIdentity, hello: Hello) -> Frame {
         let encoded = hello.encode();
-        let proof = local.prove(self.opened.side, &self.opened.channel, &encoded);
+        let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
         self.ours = Some(hello);
         if self.opened.side == Side::Listener {
-            debug_assert_eq!(self.stage, Stage::Judgement);
-            self.stage = Stage::Ready;
+            debug_assert_eq!(self.stage, HandshakeStage::Authorizing);
+            self.stage = HandshakeStage::Ready;
         }
         Frame::Hello {
             hello: encoded,
@@ -120,8 +120,8 @@ impl Connection {
 
     /// Creates the frame that tells the listener that the dialer has verified it.
     pub(super) fn create_ready(&mut self) -> Frame {
-        debug_assert_eq!(self.stage, Stage::Judgement);
-        self.stage = Stage::Proven;
+        debug_assert_eq!(self.stage, HandshakeStage::Authorizing);
+        self.stage = HandshakeStage::Authenticated;
         Frame::Ready
     }
 
@@ -131,45 +131,47 @@ impl Connection {
         &mut self,
         now: Timestamp,
         local: &LocalIdentity,
-        known: &KnownIntroductions,
+        cache: &IdentityCache,
         own_nonces: &BTreeSet<[u8; 32]>,
         frame: Frame,
-    ) -> Result<Progress, Code> {
+    ) -> Result<HandshakeStep, RefusalCode> {
         self.received_len += frame.encoded_len();
-        if self.received_len > UNPROVEN_LEN_MAX {
-            return Err(Code::ProtocolViolation);
+        if self.received_len > UNAUTHENTICATED_LEN_MAX {
+            return Err(RefusalCode::ProtocolViolation);
         }
         match (self.stage, frame) {
-            (Stage::Hello, Frame::Hello { hello, proof }) => {
+            (HandshakeStage::Hello, Frame::Hello { hello, proof }) => {
                 self.handle_hello(local, own_nonces, hello, proof)?;
-                self.identify(now, known)
+                self.authenticate_peer(now, cache)
             }
-            (Stage::Hello | Stage::Ready, Frame::WantIntroduction) => self.send_introduction(local),
-            (Stage::Introduction, Frame::Introduction(introduction)) => {
-                if Some(introduction.hash()) != self.introduction() {
-                    return Err(Code::ProtocolViolation);
+            (HandshakeStage::Hello | HandshakeStage::Ready, Frame::WantIdentity) => {
+                self.send_identity(local)
+            }
+            (HandshakeStage::SignedIdentity, Frame::Identity(signed_identity)) => {
+                if Some(signed_identity.hash()) != self.peer_identity_hash() {
+                    return Err(RefusalCode::ProtocolViolation);
                 }
-                self.stage = Stage::Verdict;
-                Ok(Progress::Verify(introduction))
+                self.stage = HandshakeStage::Verifying;
+                Ok(HandshakeStep::Verify(signed_identity))
             }
-            (Stage::Ready, Frame::Ready) => {
-                self.stage = Stage::Proven;
-                Ok(Progress::Up)
+            (HandshakeStage::Ready, Frame::Ready) => {
+                self.stage = HandshakeStage::Authenticated;
+                Ok(HandshakeStep::Complete)
             }
-            _ => Err(Code::ProtocolViolation),
+            _ => Err(RefusalCode::ProtocolViolation),
         }
     }
 
-    /// Continues after the verification of the peer's introduction, which is in `known` now.
+    /// Continues after the verification of the peer's introduction, which is in `cache` now.
     pub(super) fn handle_verified(
         &mut self,
         now: Timestamp,
-        known: &KnownIntroductions,
-    ) -> Result<Progress, Code> {
-        match self.identify(now, known)? {
+        cache: &IdentityCache,
+    ) -> Result<HandshakeStep, RefusalCode> {
+        match self.authenticate_peer(now, cache)? {
             // The certificate has expired since the verification.
-            Progress::Answer(_) => Err(Code::CertificateExpired),
-            progress => Ok(progress),
+            HandshakeStep::Reply(_) => Err(RefusalCode::CertificateExpired),
+            step => Ok(step),
         }
     }
 
@@ -179,11 +181,11 @@ impl Connection {
         own_nonces: &BTreeSet<[u8; 32]>,
         encoded: Vec<u8>,
         proof: Vec<u8>,
-    ) -> Result<(), Code> {
-        let hello = Hello::decode(&encoded).map_err(|_| Code::ProtocolViolation)?;
+    ) -> Result<(), RefusalCode> {
+        let hello = Hello::decode(&encoded).map_err(|_| RefusalCode::ProtocolViolation)?;
         let is_own = own_nonces.contains(&hello.nonce);
-        let verdict = local.check(&self.opened.channel, &hello, &proof, is_own);
-        let repeats = self
+        let verdict = local.check_hello(&self.opened.channel, &hello, &proof, is_own);
+        let is_same_purpose = self
             .ours
             .as_ref()
             .is_none_or(|ours| ours.purpose == hello.purpose);
@@ -195,54 +197,60 @@ impl Connection {
             leaf: None,
         });
         verdict?;
-        if repeats {
+        if is_same_purpose {
             Ok(())
         } else {
-            Err(Code::ProtocolViolation)
+            Err(RefusalCode::ProtocolViolation)
         }
     }
 
-    fn send_introduction(&mut self, local: &LocalIdentity) -> Result<Progress, Code> {
+    fn send_identity(&mut self, local: &LocalIdentity) -> Result<HandshakeStep, RefusalCode> {
         // A listener sends its introduction only to a proven dialer. A dialer sends it only after
         // its hello.
-        let may = self.ours.is_some() && !self.is_introduced;
-        let introduction = local.introduction(&self.opened.channel);
-        let introduction = introduction.filter(|_| may);
-        self.is_introduced = true;
-        let introduction = introduction.ok_or(Code::ProtocolViolation)?;
-        Ok(Progress::Answer(Frame::Introduction(introduction.clone())))
+        let is_allowed = self.ours.is_some() && !self.has_sent_identity;
+        let signed_identity = local.signed_identity(&self.opened.channel);
+        let signed_identity = signed_identity.filter(|_| is_allowed);
+        self.has_sent_identity = true;
+        let signed_identity = signed_identity.ok_or(RefusalCode::ProtocolViolation)?;
+        Ok(HandshakeStep::Reply(Frame::Identity(
+            signed_identity.clone(),
+        )))
     }
 
     /// Proves the peer if its introduction is known. Otherwise, asks for the introduction.
-    fn identify(&mut self, now: Timestamp, known: &KnownIntroductions) -> Result<Progress, Code> {
+    fn authenticate_peer(
+        &mut self,
+        now: Timestamp,
+        cache: &IdentityCache,
+    ) -> Result<HandshakeStep, RefusalCode> {
         let theirs = self.theirs.as_mut().expect("identified by its hello");
-        if let Some(hash) = theirs.hello.introduction {
-            let Some(introduced) = known.get(now, &hash) else {
-                self.stage = Stage::Introduction;
-                return Ok(Progress::Answer(Frame::WantIntroduction));
+        if let Some(hash) = theirs.hello.identity {
+            let Some(verified) = cache.get(now, &hash) else {
+                self.stage = HandshakeStage::SignedIdentity;
+                return Ok(HandshakeStep::Reply(Frame::WantIdentity));
             };
-            theirs.prove(&self.opened, introduced.fields())?;
+            theirs.verify(&self.opened, verified.claims())?;
         }
-        self.stage = Stage::Judgement;
-        Ok(Progress::Identified)
+        self.stage = HandshakeStage::Authorizing;
+        Ok(HandshakeStep::PeerAuthenticated)
     }
 }
 
 // Views.
-impl Connection {
-    /// Returns the connection as a [`ProvenLink`] if both ends are proven.
-    pub(super) fn proven(&self) -> Option<ProvenLink> {
-        (self.stage == Stage::Proven).then(|| ProvenLink::new(self.link))
+impl LinkHandshake {
+    /// Returns the connection as a [`AuthenticatedLink`] if both ends are proven.
+    pub(super) fn authenticated(&self) -> Option<AuthenticatedLink> {
+        (self.stage == HandshakeStage::Authenticated).then(|| AuthenticatedLink::new(self.link))
     }
 
     /// Returns whether the peer is proven and waits for this node's decision.
-    pub(super) fn awaits_judgement(&self) -> bool {
-        self.stage == Stage::Judgement
+    pub(super) fn awaits_authorization(&self) -> bool {
+        self.stage == HandshakeStage::Authorizing
     }
 
     /// Returns whether the peer's introduction is being verified.
     pub(super) fn awaits_verification(&self) -> bool {
-        self.stage == Stage::Verdict
+        self.stage == HandshakeStage::Verifying
     }
 
     pub(super) const fn channel(&self) -> &LinkSecurity {
@@ -274,23 +282,23 @@ impl Connection {
     }
 
     /// Returns the purpose of the connection, or `None` before the dialer has sent its hello.
-    pub(super) fn purpose(&self) -> Option<Purpose> {
+    pub(super) fn purpose(&self) -> Option<LinkPurpose> {
         self.ours()
             .or_else(|| self.theirs())
             .map(|hello| hello.purpose)
     }
 
     /// Returns the other end, or `None` before it has sent its hello.
-    pub(super) fn peer(&self) -> Option<Peer> {
+    pub(super) fn peer(&self) -> Option<PeerInfo> {
         let PeerHello { hello, leaf, .. } = self.theirs.as_ref()?;
-        Some(Peer {
+        Some(PeerInfo {
             addr: self.opened.peer,
             id: hello.id.clone(),
             generation: hello.generation,
-            introduction: hello.introduction,
+            identity: hello.identity,
             leaf: *leaf,
             key_ids: hello.key_ids.clone(),
-            lineage: hello.lineage,
+            origin: hello.origin,
         })
     }
 
@@ -310,29 +318,29 @@ impl Connection {
         ))
     }
 
-    fn introduction(&self) -> Option<IntroductionHash> {
-        self.theirs.as_ref()?.hello.introduction
+    fn peer_identity_hash(&self) -> Option<IdentityHash> {
+        self.theirs.as_ref()?.hello.identity
     }
 }
 
 impl PeerHello {
     /// Checks that a verified introduction agrees with the hello, the TLS connection and the proof.
-    fn prove(&mut self, opened: &OpenedLink, fields: &IntroductionFields) -> Result<(), Code> {
+    fn verify(&mut self, opened: &OpenedLink, fields: &IdentityClaims) -> Result<(), RefusalCode> {
         let LinkSecurity::Tls {
             exporter,
             peer_leaf,
             ..
         } = opened.channel
         else {
-            return Err(Code::ProtocolViolation);
+            return Err(RefusalCode::ProtocolViolation);
         };
-        let said = (
+        let claimed = (
             &self.hello.id,
             self.hello.generation,
             &self.hello.cluster,
             &self.hello.cluster_id,
         );
-        if said
+        if claimed
             != (
                 &fields.id,
                 fields.generation,
@@ -340,13 +348,13 @@ impl PeerHello {
                 &fields.cluster_id,
             )
         {
-            return Err(Code::ProtocolViolation);
+            return Err(RefusalCode::ProtocolViolation);
         }
         let statement = proof_statement(opened.side.other(), &exporter, &self.encoded);
         let is_bound = peer_leaf.is_none_or(|leaf| leaf == fields.leaf)
             && seal::verify(&fields.gossip_key, &statement, &self.proof);
         if !is_bound {
-            return Err(Code::ConnectionNotBound);
+            return Err(RefusalCode::ConnectionNotBound);
         }
         self.leaf = Some(fields.leaf);
         Ok(())

@@ -1,36 +1,36 @@
-//! [`Context`] is the state that the parts of admission borrow for the length of a call.
+//! [`AdmissionContext`] is the state that the parts of admission borrow for the length of a call.
 
 use std::collections::VecDeque;
 
 use super::action::AdmissionAction;
-use super::link::{LinkId, ProvenLink};
+use super::link::{AuthenticatedLink, LinkId};
 use super::local::LocalIdentity;
-use crate::seal::Secrets;
+use crate::seal::SecretGenerator;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_time::Timestamp;
 
 /// The shared state of all parts. It has the identity of this node, its secrets, and the queue of
 /// actions for the parent.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct AdmissionState {
     pub(super) local: LocalIdentity,
-    pub(super) secrets: Secrets,
+    pub(super) secrets: SecretGenerator,
     pub(super) actions: VecDeque<AdmissionAction>,
 }
 
-/// [`Shared`] during one call. The parts can queue actions, but only admission itself changes the
+/// [`AdmissionState`] during one call. The parts can queue actions, but only admission itself changes the
 /// identity of this node.
 #[derive(Debug)]
-pub(super) struct Context<'a> {
+pub(super) struct AdmissionContext<'a> {
     pub(super) now: Timestamp,
     pub(super) local: &'a LocalIdentity,
-    pub(super) secrets: &'a mut Secrets,
+    pub(super) secrets: &'a mut SecretGenerator,
     pub(super) actions: &'a mut VecDeque<AdmissionAction>,
 }
 
-impl Shared {
-    pub(super) const fn at(&mut self, now: Timestamp) -> Context<'_> {
-        Context {
+impl AdmissionState {
+    pub(super) const fn context(&mut self, now: Timestamp) -> AdmissionContext<'_> {
+        AdmissionContext {
             now,
             local: &self.local,
             secrets: &mut self.secrets,
@@ -39,7 +39,7 @@ impl Shared {
     }
 }
 
-impl Context<'_> {
+impl AdmissionContext<'_> {
     /// Sends a frame without secrets, which is a part of the handshake or a refusal.
     pub(super) fn send(&mut self, link: LinkId, frame: Frame) {
         let is_handshake = frame.is_handshake();
@@ -48,7 +48,7 @@ impl Context<'_> {
     }
 
     /// Sends a frame that may contain keys or a part of the view.
-    pub(super) fn send_secret(&mut self, link: ProvenLink, frame: Frame) {
+    pub(super) fn send_secret(&mut self, link: AuthenticatedLink, frame: Frame) {
         self.actions
             .push_back(AdmissionAction::Send(link.id(), frame));
     }

@@ -1,4 +1,4 @@
-//! [`Deadlines`] has at most one deadline for each connection, or for each join.
+//! [`DeadlineQueue`] has at most one deadline for each connection, or for each join.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +8,15 @@ use phalanx_time::Timestamp;
 /// input does so. To change a deadline takes longer, but there are few, because only handshakes and
 /// joins have one.
 #[derive(Debug)]
-pub(super) struct Deadlines<K>(BTreeSet<(Timestamp, K)>);
+pub(super) struct DeadlineQueue<K>(BTreeSet<(Timestamp, K)>);
 
-impl<K> Default for Deadlines<K> {
+impl<K> Default for DeadlineQueue<K> {
     fn default() -> Self {
         Self(BTreeSet::new())
     }
 }
 
-impl<K: Copy + Ord> Deadlines<K> {
+impl<K: Copy + Ord> DeadlineQueue<K> {
     /// Sets or moves the deadline of `key`.
     pub(super) fn set(&mut self, key: K, at: Timestamp) {
         self.clear(key);
@@ -43,8 +43,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_move_and_pass_in_order() {
-        let mut deadlines = Deadlines::default();
+    fn deadlines_expire_in_time_order() {
+        let mut deadlines = DeadlineQueue::default();
         for (key, secs) in [("a", 3), ("b", 2), ("c", 1), ("a", 1), ("c", 9)] {
             deadlines.set(key, Timestamp::from_secs(secs));
         }

@@ -2,12 +2,12 @@
 
 use super::Admission;
 use super::action::AdmissionAction;
-use super::connection::Connection;
-use super::link::{End, LinkId, Work};
-use super::links::Received;
+use super::connection::LinkHandshake;
+use super::link::{LinkClosure, LinkId, LinkTask};
+use super::links::LinkInput;
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::Purpose;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::hello::LinkPurpose;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl Admission {
@@ -16,32 +16,34 @@ impl Admission {
         &mut self,
         now: Timestamp,
         link: LinkId,
-        received: Result<Received, Code>,
-    ) -> Result<Option<Frame>, Code> {
-        let context = &mut self.shared.at(now);
+        received: Result<LinkInput, RefusalCode>,
+    ) -> Result<Option<Frame>, RefusalCode> {
+        let context = &mut self.state.context(now);
         let links = &mut self.links;
         let result = match received {
-            Ok(Received::FromContact(join, frame)) => {
+            Ok(LinkInput::FromContact(join, frame)) => {
                 self.joiner.handle_frame(context, links, join, frame)
             }
-            Ok(Received::FromJoiner(frame)) => {
-                let known = &self.introductions;
+            Ok(LinkInput::FromJoiner(frame)) => {
+                let cache = &self.identities;
                 let acceptor = &mut self.acceptor;
-                acceptor.handle_frame(context, links, known, link, frame)
+                acceptor.handle_frame(context, links, cache, link, frame)
             }
-            Ok(Received::Identified) => self.handle_identified(now, link).map(|()| None),
-            Ok(Received::Nothing) => Ok(None),
-            Ok(Received::Parents(frame)) => Ok(Some(frame)),
-            Ok(Received::Verify(source, introduction)) => {
-                let introductions = &mut self.introductions;
-                introductions.enqueue_shown(link, source, introduction);
-                introductions.start_waiting(context.actions);
+            Ok(LinkInput::PeerAuthenticated) => {
+                self.handle_peer_authenticated(now, link).map(|()| None)
+            }
+            Ok(LinkInput::Nothing) => Ok(None),
+            Ok(LinkInput::ForParent(frame)) => Ok(Some(frame)),
+            Ok(LinkInput::Verify(source, identity)) => {
+                let identities = &mut self.identities;
+                identities.enqueue_from_handshake(link, source, identity);
+                identities.start_queued(context.actions);
                 Ok(None)
             }
             Err(code) => Err(code),
         };
         if let Err(code) = result {
-            self.links.refuse(&mut self.shared.at(now), link, code);
+            self.links.refuse(&mut self.state.context(now), link, code);
         }
         self.handle_closed(now);
         result
@@ -50,60 +52,74 @@ impl Admission {
     /// Decides whether to accept a peer that has just proven itself. Nodes that start at the same
     /// time dial each other before they have an identity. In this case, the peer waits until
     /// [`Admission::set_identity`] calls this again.
-    fn handle_identified(&mut self, now: Timestamp, link: LinkId) -> Result<(), Code> {
-        if self.shared.local.identity().is_none() {
+    fn handle_peer_authenticated(
+        &mut self,
+        now: Timestamp,
+        link: LinkId,
+    ) -> Result<(), RefusalCode> {
+        if self.state.local.identity().is_none() {
             return Ok(());
         }
-        let Some((work, connection)) = self.judged(link) else {
+        let Some((work, handshake)) = self.awaiting_authorization(link) else {
             return Ok(());
         };
-        let (Some(peer), Some(theirs)) = (connection.peer(), connection.theirs()) else {
+        let (Some(peer), Some(theirs)) = (handshake.peer(), handshake.theirs()) else {
             return Ok(());
         };
         let (work, theirs) = (work.clone(), theirs.clone());
-        let context = &mut self.shared.at(now);
+        let context = &mut self.state.context(now);
         let links = &mut self.links;
         let purpose = theirs.purpose;
         match work {
-            Work::Accepted => match purpose {
-                Purpose::DialBack(join) => {
+            LinkTask::Accepted => match purpose {
+                LinkPurpose::DialBack(join) => {
                     let (joiner, local) = (&self.joiner, context.local);
                     let echo = joiner.check_dial_back(local, links, join, &peer, &theirs)?;
                     links.send_hello(context, link, echo);
                 }
-                Purpose::Join => links.send_hello(context, link, None),
-                Purpose::Member | Purpose::Messages => {
-                    context.actions.push_back(AdmissionAction::JudgeMember {
+                LinkPurpose::Join => links.send_hello(context, link, None),
+                LinkPurpose::Member | LinkPurpose::Messages => {
+                    context.actions.push_back(AdmissionAction::AuthorizeMember {
                         link,
                         peer,
                         purpose,
                     });
                 }
             },
-            Work::Check { id, .. } | Work::Member(id) | Work::Messages(id) if id != peer.id => {
-                return Err(Code::WrongMember);
+            LinkTask::Check { id, .. } | LinkTask::Member(id) | LinkTask::Messages(id)
+                if id != peer.id =>
+            {
+                return Err(RefusalCode::WrongMember);
             }
-            Work::Check { check, .. } => {
+            LinkTask::Check { check, .. } => {
                 // The listener is proven, and it sends its hello only to a proven dialer.
                 let fault = None;
                 context
                     .actions
                     .push_back(AdmissionAction::Checked { check, fault });
-                links.close(context, link, End::Bye(Code::Unreachable));
+                links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
             }
-            Work::DialBack(join) => {
+            LinkTask::DialBack(join) => {
                 let (acceptor, echo) = (&mut self.acceptor, theirs.echo);
                 acceptor.handle_dial_back(context, links, link, join, &peer, echo)?;
             }
-            Work::JoinAttempt(_) | Work::Member(_) | Work::Messages(_) | Work::OldAddress(..) => {
-                context.actions.push_back(AdmissionAction::JudgeListener {
-                    link,
-                    peer,
-                    purpose,
-                });
+            LinkTask::JoinAttempt(_)
+            | LinkTask::Member(_)
+            | LinkTask::Messages(_)
+            | LinkTask::OldAddress(..) => {
+                context
+                    .actions
+                    .push_back(AdmissionAction::AuthorizeListener {
+                        link,
+                        peer,
+                        purpose,
+                    });
             }
             // This work begins only after the handshake.
-            Work::HandedOver | Work::JoinRequest(_) | Work::Proven | Work::Rehearsal { .. } => {}
+            LinkTask::HandedOver
+            | LinkTask::JoinRequest(_)
+            | LinkTask::Authenticated
+            | LinkTask::DryRun { .. } => {}
         }
         Ok(())
     }
@@ -112,25 +128,25 @@ impl Admission {
     pub(super) fn handle_closed(&mut self, now: Timestamp) {
         while let Some(closed) = self.links.next_closed() {
             let link = closed.link;
-            self.introductions.cancel(link);
-            let context = &mut self.shared.at(now);
+            self.identities.cancel(link);
+            let context = &mut self.state.context(now);
             let (acceptor, links) = (&mut self.acceptor, &mut self.links);
-            match closed.work {
-                Work::Accepted | Work::HandedOver | Work::Proven => {}
-                Work::Check { check, .. } => {
+            match closed.task {
+                LinkTask::Accepted | LinkTask::HandedOver | LinkTask::Authenticated => {}
+                LinkTask::Check { check, .. } => {
                     // The parent ignores this if the check has succeeded before.
                     let fault = Some(closed.fault());
                     context
                         .actions
                         .push_back(AdmissionAction::Checked { check, fault });
                 }
-                Work::DialBack(join) => {
+                LinkTask::DialBack(join) => {
                     let cause = closed.end.code();
                     acceptor.handle_dial_back_closed(context, links, link, join, cause);
                 }
-                Work::JoinAttempt(join) => self.joiner.handle_closed(context, join, &closed),
-                Work::JoinRequest(join) => acceptor.handle_closed(context, links, join),
-                Work::Member(id) | Work::Messages(id) => {
+                LinkTask::JoinAttempt(join) => self.joiner.handle_closed(context, join, &closed),
+                LinkTask::JoinRequest(join) => acceptor.handle_closed(context, links, join),
+                LinkTask::Member(id) | LinkTask::Messages(id) => {
                     context.actions.push_back(AdmissionAction::DialFailed {
                         link,
                         id,
@@ -138,13 +154,13 @@ impl Admission {
                         code: closed.end.code(),
                     });
                 }
-                Work::OldAddress(join, _) => {
+                LinkTask::OldAddress(join, _) => {
                     acceptor.handle_old_address_closed(context, links, link, join);
                 }
-                Work::Rehearsal { join, introduction } => {
+                LinkTask::DryRun { join, identity } => {
                     acceptor.handle_closed(context, links, join);
-                    if let Some(tag) = introduction {
-                        self.introductions.forget(&tag);
+                    if let Some(digest) = identity {
+                        self.identities.forget(&digest);
                     }
                 }
             }
@@ -152,9 +168,12 @@ impl Admission {
     }
 
     /// Returns a connection if its peer is proven and waits for this node's decision.
-    pub(super) fn judged(&self, link: LinkId) -> Option<(&Work, &Connection)> {
-        let connection = self.links.connection(link)?;
-        let connection = connection.awaits_judgement().then_some(connection)?;
-        Some((self.links.work(link)?, connection))
+    pub(super) fn awaiting_authorization(
+        &self,
+        link: LinkId,
+    ) -> Option<(&LinkTask, &LinkHandshake)> {
+        let handshake = self.links.handshake(link)?;
+        let handshake = handshake.awaits_authorization().then_some(handshake)?;
+        Some((self.links.task(link)?, handshake))
     }
 }

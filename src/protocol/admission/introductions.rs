@@ -1,4 +1,4 @@
-//! [`KnownIntroductions`] has the introductions that this node has verified, and those that wait
+//! [`IdentityCache`] has the introductions that this node has verified, and those that wait
 //! for verification.
 //!
 //! The number of simultaneous verifications is limited, because they take much time. Peers in a
@@ -13,18 +13,18 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::action::AdmissionAction;
 use super::link::LinkId;
-use phalanx_gossip::member::IntroductionTag;
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields, IntroductionHash};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::member::IdentityDigest;
+use phalanx_gossip::wire::hello::{IdentityClaims, IdentityHash, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
-use phalanx_trust::VerifiedIntroduction;
+use phalanx_trust::VerifiedIdentitySignature;
 
 /// The most simultaneous verifications of introductions from peers in a handshake. The same limit
 /// applies separately to introductions that members pass on.
 pub const VERIFICATIONS_MAX: usize = 16;
 /// The most verified introductions in memory. If there are more, the oldest is dropped, and fetched
 /// again when it is needed. The parent stores those of its members itself.
-pub const INTRODUCTIONS_MAX: usize = 16_384;
+pub const CACHED_IDENTITIES_MAX: usize = 16_384;
 
 /// The id of one verification. It is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,50 +32,50 @@ pub struct VerificationId(u64);
 
 /// An introduction that this node has verified, and data that follows from it.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Introduced {
-    introduction: Introduction,
-    hash: IntroductionHash,
-    fields: IntroductionFields,
+pub struct VerifiedIdentity {
+    signed: SignedIdentity,
+    hash: IdentityHash,
+    claims: IdentityClaims,
     key: [u8; 32],
     is_id_bound: bool,
     not_after: Timestamp,
 }
 
-impl Introduced {
+impl VerifiedIdentity {
     /// Creates a verified introduction if the proof belongs to it.
-    fn new(introduction: Introduction, proof: &VerifiedIntroduction) -> Result<Self, Code> {
-        let fields = IntroductionFields::decode(&introduction.fields)
-            .map_err(|_| Code::ProtocolViolation)?;
+    fn new(signed: SignedIdentity, proof: &VerifiedIdentitySignature) -> Result<Self, RefusalCode> {
+        let claims =
+            IdentityClaims::decode(&signed.claims).map_err(|_| RefusalCode::ProtocolViolation)?;
         let peer = proof.peer();
-        if !proof.covers(&introduction.fields) || *peer.leaf_sha256().as_bytes() != fields.leaf {
-            return Err(Code::CertificateRejected);
+        if !proof.covers(&signed.claims) || *peer.leaf_sha256().as_bytes() != claims.leaf {
+            return Err(RefusalCode::CertificateRejected);
         }
         Ok(Self {
-            hash: introduction.hash(),
-            fields,
+            hash: signed.hash(),
+            claims,
             key: *peer.key_sha256().as_bytes(),
             is_id_bound: proof.is_id_bound(),
             not_after: peer.path_not_after(),
-            introduction,
+            signed,
         })
     }
 
     /// Returns the introduction in the received bytes. Pass them on unchanged.
     #[must_use]
-    pub const fn introduction(&self) -> &Introduction {
-        &self.introduction
+    pub const fn signed(&self) -> &SignedIdentity {
+        &self.signed
     }
 
     /// Returns its hash.
     #[must_use]
-    pub const fn hash(&self) -> IntroductionHash {
+    pub const fn hash(&self) -> IdentityHash {
         self.hash
     }
 
     /// Returns its fields.
     #[must_use]
-    pub const fn fields(&self) -> &IntroductionFields {
-        &self.fields
+    pub const fn claims(&self) -> &IdentityClaims {
+        &self.claims
     }
 
     /// Returns SHA-256 of the public key in its certificate. Member ids are reserved for this key.
@@ -100,38 +100,38 @@ impl Introduced {
 /// Stores the verified introductions of all nodes of one process, each only once. Clones refer to
 /// the same store.
 #[derive(Clone, Debug, Default)]
-pub struct IntroductionStore(Arc<Mutex<BTreeMap<IntroductionTag, Weak<Introduced>>>>);
+pub struct IdentityInterner(Arc<Mutex<BTreeMap<IdentityDigest, Weak<VerifiedIdentity>>>>);
 
-impl IntroductionStore {
+impl IdentityInterner {
     /// Returns the equal introduction of another node if there is one. Otherwise, stores and
     /// returns this one.
-    fn share(&self, introduced: Introduced) -> Arc<Introduced> {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let one = held.entry(introduced.hash.tag()).or_default();
-        let known = one.upgrade().filter(|known| **known == introduced);
+    fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
+        let mut interned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = interned.entry(verified.hash.digest()).or_default();
+        let known = slot.upgrade().filter(|known| **known == verified);
         known.unwrap_or_else(|| {
-            let introduced = Arc::new(introduced);
-            *one = Arc::downgrade(&introduced);
-            introduced
+            let verified = Arc::new(verified);
+            *slot = Arc::downgrade(&verified);
+            verified
         })
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct KnownIntroductions {
-    store: Option<IntroductionStore>,
-    verified: BTreeMap<IntroductionTag, Arc<Introduced>>,
-    oldest_first: VecDeque<IntroductionTag>,
-    shown: VecDeque<(LinkId, IpAddr, Introduction)>,
-    fetched: VecDeque<Introduction>,
-    under_way: BTreeMap<VerificationId, UnderWay>,
+pub(super) struct IdentityCache {
+    interner: Option<IdentityInterner>,
+    verified: BTreeMap<IdentityDigest, Arc<VerifiedIdentity>>,
+    oldest_first: VecDeque<IdentityDigest>,
+    from_handshakes: VecDeque<(LinkId, IpAddr, SignedIdentity)>,
+    fetched: VecDeque<SignedIdentity>,
+    in_flight: BTreeMap<VerificationId, InFlightVerification>,
     started: u64,
     wall_clock: WallClock,
 }
 
 /// The part that waits for the result of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum VerifyWaiter {
     /// A handshake on this connection, from this source.
     Link(LinkId, IpAddr),
     /// The parent, which has fetched it.
@@ -140,26 +140,26 @@ pub(super) enum Asker {
 
 /// The result of a verification.
 #[derive(Debug)]
-pub(super) struct Judged {
-    pub(super) asker: Asker,
-    pub(super) tag: IntroductionTag,
-    pub(super) fields: Option<IntroductionFields>,
-    pub(super) outcome: Result<(), Code>,
+pub(super) struct VerifyResult {
+    pub(super) waiter: VerifyWaiter,
+    pub(super) digest: IdentityDigest,
+    pub(super) claims: Option<IdentityClaims>,
+    pub(super) outcome: Result<(), RefusalCode>,
 }
 
 #[derive(Debug)]
-struct UnderWay {
-    asker: Asker,
-    introduction: Introduction,
+struct InFlightVerification {
+    waiter: VerifyWaiter,
+    signed: SignedIdentity,
     /// True if the trusted certificates have changed since it began. Then its result does not
     /// count.
     is_outdated: bool,
 }
 
-impl KnownIntroductions {
+impl IdentityCache {
     /// From now on, keeps introductions in a store that other nodes of this process also use.
-    pub(super) fn set_store(&mut self, store: IntroductionStore) {
-        self.store = Some(store);
+    pub(super) fn set_interner(&mut self, interner: IdentityInterner) {
+        self.interner = Some(interner);
     }
 
     /// Compares certificate dates with this clock from now on.
@@ -168,38 +168,41 @@ impl KnownIntroductions {
     }
 
     /// Queues an introduction that a peer has shown in a handshake.
-    pub(super) fn enqueue_shown(
+    pub(super) fn enqueue_from_handshake(
         &mut self,
         link: LinkId,
         source: IpAddr,
-        introduction: Introduction,
+        signed: SignedIdentity,
     ) {
-        self.shown.push_back((link, source, introduction));
+        self.from_handshakes.push_back((link, source, signed));
     }
 
     /// Queues an introduction that the parent has fetched.
-    pub(super) fn enqueue_fetched(&mut self, introduction: Introduction) {
-        self.fetched.push_back(introduction);
+    pub(super) fn enqueue_fetched(&mut self, signed: SignedIdentity) {
+        self.fetched.push_back(signed);
     }
 
     /// Starts as many verifications as there are places.
-    pub(super) fn start_waiting(&mut self, actions: &mut VecDeque<AdmissionAction>) {
-        while let Some((id, introduction)) = self.start_next() {
-            actions.push_back(AdmissionAction::Verify { id, introduction });
+    pub(super) fn start_queued(&mut self, actions: &mut VecDeque<AdmissionAction>) {
+        while let Some((id, signed)) = self.start_next() {
+            actions.push_back(AdmissionAction::Verify {
+                id,
+                signed_identity: signed,
+            });
         }
     }
 
-    fn start_next(&mut self) -> Option<(VerificationId, Introduction)> {
-        let (asker, introduction) = self.next_shown().or_else(|| self.next_fetched())?;
+    fn start_next(&mut self) -> Option<(VerificationId, SignedIdentity)> {
+        let (waiter, signed) = self.next_from_handshake().or_else(|| self.next_fetched())?;
         let id = VerificationId(self.started);
         self.started += 1;
-        let under_way = UnderWay {
-            asker,
-            introduction: introduction.clone(),
+        let in_flight = InFlightVerification {
+            waiter,
+            signed: signed.clone(),
             is_outdated: false,
         };
-        self.under_way.insert(id, under_way);
-        Some((id, introduction))
+        self.in_flight.insert(id, in_flight);
+        Some((id, signed))
     }
 
     /// Ends a verification. Returns `None` if it is unknown, or if it must be repeated because the
@@ -207,105 +210,116 @@ impl KnownIntroductions {
     pub(super) fn finish(
         &mut self,
         id: VerificationId,
-        outcome: Result<VerifiedIntroduction, Code>,
-    ) -> Option<Judged> {
-        let UnderWay {
-            asker,
-            introduction,
+        outcome: Result<VerifiedIdentitySignature, RefusalCode>,
+    ) -> Option<VerifyResult> {
+        let InFlightVerification {
+            waiter,
+            signed,
             is_outdated,
-        } = self.under_way.remove(&id)?;
+        } = self.in_flight.remove(&id)?;
         if is_outdated {
-            match asker {
-                Asker::Link(link, source) => self.shown.push_front((link, source, introduction)),
-                Asker::Parent => self.fetched.push_front(introduction),
+            match waiter {
+                VerifyWaiter::Link(link, source) => {
+                    self.from_handshakes.push_front((link, source, signed))
+                }
+                VerifyWaiter::Parent => self.fetched.push_front(signed),
             }
             return None;
         }
-        let tag = introduction.hash().tag();
-        let fields = IntroductionFields::decode(&introduction.fields).ok();
-        let introduced = outcome.and_then(|proof| Introduced::new(introduction, &proof));
-        let introduced = introduced.map(|introduced| match &self.store {
-            Some(store) => store.share(introduced),
-            None => Arc::new(introduced),
+        let digest = signed.hash().digest();
+        let claims = IdentityClaims::decode(&signed.claims).ok();
+        let verified = outcome.and_then(|proof| VerifiedIdentity::new(signed, &proof));
+        let verified = verified.map(|verified| match &self.interner {
+            Some(interner) => interner.intern(verified),
+            None => Arc::new(verified),
         });
-        Some(Judged {
-            asker,
-            tag,
-            fields,
-            outcome: introduced.map(|introduced| self.remember(tag, introduced)),
+        Some(VerifyResult {
+            waiter,
+            digest,
+            claims,
+            outcome: verified.map(|verified| self.insert(digest, verified)),
         })
     }
 
     /// Drops the waiting introduction of a closed connection. A running verification keeps its
     /// place, because its worker continues.
     pub(super) fn cancel(&mut self, link: LinkId) {
-        self.shown.retain(|(waiting, _, _)| *waiting != link);
+        self.from_handshakes
+            .retain(|(waiting, _, _)| *waiting != link);
     }
 
     /// Forgets all verified introductions, because the trusted certificates have changed.
     pub(super) fn clear(&mut self) {
         self.verified.clear();
         self.oldest_first.clear();
-        for under_way in self.under_way.values_mut() {
-            under_way.is_outdated = true;
+        for in_flight in self.in_flight.values_mut() {
+            in_flight.is_outdated = true;
         }
     }
 
     /// Forgets one verified introduction.
-    pub(super) fn forget(&mut self, tag: &IntroductionTag) {
-        if self.verified.remove(tag).is_some() {
-            self.oldest_first.retain(|held| held != tag);
+    pub(super) fn forget(&mut self, digest: &IdentityDigest) {
+        if self.verified.remove(digest).is_some() {
+            self.oldest_first.retain(|other| other != digest);
         }
     }
 
     #[cfg(test)]
-    pub(super) fn under_way(&self) -> usize {
-        self.under_way.len()
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
     /// Returns the verified introduction with this hash, or `None` if it is unknown or has expired.
-    pub(super) fn get(&self, now: Timestamp, hash: &IntroductionHash) -> Option<&Arc<Introduced>> {
-        let held = self.find(now, &hash.tag())?;
-        (held.hash == *hash).then_some(held)
+    pub(super) fn get(
+        &self,
+        now: Timestamp,
+        hash: &IdentityHash,
+    ) -> Option<&Arc<VerifiedIdentity>> {
+        let verified = self.find(now, &hash.digest())?;
+        (verified.hash == *hash).then_some(verified)
     }
 
     /// Returns the verified introduction with this tag, or `None` if it is unknown or has expired.
-    pub(super) fn find(&self, now: Timestamp, tag: &IntroductionTag) -> Option<&Arc<Introduced>> {
-        let held = self.verified.get(tag)?;
-        (self.wall_clock.at(now) <= held.not_after).then_some(held)
+    pub(super) fn find(
+        &self,
+        now: Timestamp,
+        digest: &IdentityDigest,
+    ) -> Option<&Arc<VerifiedIdentity>> {
+        let verified = self.verified.get(digest)?;
+        (self.wall_clock.to_wall_time(now) <= verified.not_after).then_some(verified)
     }
 
-    fn next_shown(&mut self) -> Option<(Asker, Introduction)> {
+    fn next_from_handshake(&mut self) -> Option<(VerifyWaiter, SignedIdentity)> {
         let busy: Vec<_> = self
-            .under_way
+            .in_flight
             .values()
-            .filter_map(|one| match one.asker {
-                Asker::Link(_, source) => Some(source),
-                Asker::Parent => None,
+            .filter_map(|entry| match entry.waiter {
+                VerifyWaiter::Link(_, source) => Some(source),
+                VerifyWaiter::Parent => None,
             })
             .collect();
         let next = self
-            .shown
+            .from_handshakes
             .iter()
             .position(|(_, source, _)| !busy.contains(source))
             .filter(|_| busy.len() < VERIFICATIONS_MAX)?;
-        let (link, source, introduction) = self.shown.remove(next)?;
-        Some((Asker::Link(link, source), introduction))
+        let (link, source, signed) = self.from_handshakes.remove(next)?;
+        Some((VerifyWaiter::Link(link, source), signed))
     }
 
-    fn next_fetched(&mut self) -> Option<(Asker, Introduction)> {
-        let is_fetched = |one: &&UnderWay| one.asker == Asker::Parent;
-        if self.under_way.values().filter(is_fetched).count() >= VERIFICATIONS_MAX {
+    fn next_fetched(&mut self) -> Option<(VerifyWaiter, SignedIdentity)> {
+        let is_fetched = |entry: &&InFlightVerification| entry.waiter == VerifyWaiter::Parent;
+        if self.in_flight.values().filter(is_fetched).count() >= VERIFICATIONS_MAX {
             return None;
         }
-        Some((Asker::Parent, self.fetched.pop_front()?))
+        Some((VerifyWaiter::Parent, self.fetched.pop_front()?))
     }
 
-    fn remember(&mut self, tag: IntroductionTag, introduced: Arc<Introduced>) {
-        if self.verified.insert(tag, introduced).is_none() {
-            self.oldest_first.push_back(tag);
+    fn insert(&mut self, digest: IdentityDigest, verified: Arc<VerifiedIdentity>) {
+        if self.verified.insert(digest, verified).is_none() {
+            self.oldest_first.push_back(digest);
         }
-        if self.verified.len() > INTRODUCTIONS_MAX
+        if self.verified.len() > CACHED_IDENTITIES_MAX
             && let Some(oldest) = self.oldest_first.pop_front()
         {
             self.verified.remove(&oldest);
@@ -318,8 +332,8 @@ mod tests {
     use super::*;
     use phalanx_gossip::member::{Generation, MemberId};
 
-    fn introduced(not_after: u64) -> Introduced {
-        let fields = IntroductionFields {
+    fn verified_identity(not_after: u64) -> VerifiedIdentity {
+        let claims = IdentityClaims {
             cluster: String::new(),
             cluster_id: None,
             id: MemberId::new("1").unwrap(),
@@ -331,16 +345,16 @@ mod tests {
             leaf: [0; 32],
             quic: None,
         };
-        let introduction = Introduction {
-            fields: Vec::new(),
+        let signed = SignedIdentity {
+            claims: Vec::new(),
             chain: Vec::new(),
             scheme: 0,
             signature: Vec::new(),
         };
-        Introduced {
-            hash: introduction.hash(),
-            introduction,
-            fields,
+        VerifiedIdentity {
+            hash: signed.hash(),
+            signed,
+            claims,
             key: [0; 32],
             is_id_bound: false,
             not_after: Timestamp::from_secs(not_after),
@@ -348,35 +362,35 @@ mod tests {
     }
 
     #[test]
-    fn nodes_share_what_they_have_verified_alike_and_nothing_else() {
-        let store = IntroductionStore::default();
-        let one = store.clone().share(introduced(9));
-        assert!(Arc::ptr_eq(&one, &store.share(introduced(9))));
+    fn interner_shares_only_equal_identities() {
+        let interner = IdentityInterner::default();
+        let one = interner.clone().intern(verified_identity(9));
+        assert!(Arc::ptr_eq(&one, &interner.intern(verified_identity(9))));
         // With other trusted certificates, the path can be a different one.
-        let other = store.share(introduced(8));
+        let other = interner.intern(verified_identity(8));
         assert_eq!((one.not_after.as_secs(), other.not_after.as_secs()), (9, 8));
     }
 
     #[test]
-    fn the_oldest_is_forgotten_when_there_is_no_room() {
-        let tag = |n: u64| {
+    fn full_cache_evicts_oldest_identity() {
+        let digest = |n: u64| {
             let mut bytes = [0; 16];
             bytes[..8].copy_from_slice(&n.to_le_bytes());
-            IntroductionTag(bytes)
+            IdentityDigest(bytes)
         };
-        let introduced = Arc::new(introduced(9));
-        let mut held = KnownIntroductions::default();
-        let last = INTRODUCTIONS_MAX as u64;
+        let verified = Arc::new(verified_identity(9));
+        let mut cache = IdentityCache::default();
+        let last = CACHED_IDENTITIES_MAX as u64;
         for n in (0..=last).chain([last]) {
-            held.remember(tag(n), Arc::clone(&introduced));
+            cache.insert(digest(n), Arc::clone(&verified));
         }
         assert_eq!(
-            (held.verified.len(), held.oldest_first.len()),
-            (INTRODUCTIONS_MAX, INTRODUCTIONS_MAX)
+            (cache.verified.len(), cache.oldest_first.len()),
+            (CACHED_IDENTITIES_MAX, CACHED_IDENTITIES_MAX)
         );
-        assert!(held.find(Timestamp::ZERO, &tag(0)).is_none());
-        assert!(held.find(Timestamp::from_secs(9), &tag(last)).is_some());
+        assert!(cache.find(Timestamp::ZERO, &digest(0)).is_none());
+        assert!(cache.find(Timestamp::from_secs(9), &digest(last)).is_some());
         let later = Timestamp::from_secs(10);
-        assert!(held.find(later, &tag(last)).is_none(), "expired");
+        assert!(cache.find(later, &digest(last)).is_none(), "expired");
     }
 }

@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::action::{AcceptedJoin, AdmissionAction, JoinOutcome, Peer};
-use super::connection::Connection;
-use super::context::Context;
-use super::link::{ClosedLink, End, LinkId, Work};
-use super::links::Links;
+use super::action::{AcceptedJoin, AdmissionAction, JoinOutcome, PeerInfo};
+use super::connection::LinkHandshake;
+use super::context::AdmissionContext;
+use super::link::{ClosedLink, LinkClosure, LinkId, LinkTask};
+use super::links::LinkTable;
 use super::local::LocalIdentity;
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
 use phalanx_gossip::wire::hello::{Hello, JoinId};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The most simultaneous attempts. Further ones end as busy.
@@ -23,8 +23,8 @@ pub const ATTEMPTS_MAX: usize = 16;
 /// The most times in a row that one address can ask for a higher generation.
 pub const RETRIES_MAX: u8 = 3;
 /// The longest wait for the answer to a join request. It is longer than the limit of the contact
-/// point ([`super::PENDING_TIMEOUT`]), so that its answer arrives in time.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
+/// point ([`super::PENDING_JOIN_TIMEOUT`]), so that its answer arrives in time.
+pub const JOIN_REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The limit for generations that a contact point can ask for, from this node's clock. It is a
 /// hundred years, because a clock without a battery starts in 1970. Without a limit, a hostile
@@ -33,28 +33,28 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 const GENERATION_AHEAD_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
 /// The pause before another attempt with a contact point whose id belongs to another key in this
 /// node's view. After this time, the id may be free.
-const ID_TAKEN_PAUSE: Duration = Duration::from_secs(5);
+const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause before another attempt if there are too many already.
-const NO_ROOM_PAUSE: Duration = Duration::from_millis(100);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Joiner {
-    attempts: BTreeMap<JoinId, Attempt>,
+    attempts: BTreeMap<JoinId, JoinAttempt>,
     /// The number of times in a row that an address asked for a higher generation.
     retries: BTreeMap<SocketAddr, u8>,
 }
 
 #[derive(Debug)]
-struct Attempt {
+struct JoinAttempt {
     addr: SocketAddr,
     link: LinkId,
-    stage: Stage,
+    stage: AttemptStage,
     /// True if this node only asks whether a join would succeed.
-    is_rehearsal: bool,
+    is_dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum AttemptStage {
     /// This node dials the contact point, and both ends prove themselves.
     Dialing,
     /// The contact point checks the request and connects back.
@@ -68,10 +68,10 @@ impl Joiner {
     /// Joins through the node at `addr`, unless such an attempt already runs.
     pub(super) fn start(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         addr: SocketAddr,
-        is_rehearsal: bool,
+        is_dry_run: bool,
     ) {
         if self.attempts.values().any(|attempt| attempt.addr == addr) {
             return;
@@ -79,17 +79,17 @@ impl Joiner {
         if self.attempts.len() >= ATTEMPTS_MAX || context.local.identity().is_none() {
             return context.actions.push_back(AdmissionAction::JoinEnded {
                 addr,
-                outcome: JoinOutcome::of(Code::Busy, NO_ROOM_PAUSE),
+                outcome: JoinOutcome::from_code(RefusalCode::Busy, BUSY_RETRY_DELAY),
                 correlation: None,
             });
         }
         let join = context.secrets.join_id();
-        let link = links.dial(context, addr, Work::JoinAttempt(join));
-        let attempt = Attempt {
+        let link = links.dial(context, addr, LinkTask::JoinAttempt(join));
+        let attempt = JoinAttempt {
             addr,
             link,
-            stage: Stage::Dialing,
-            is_rehearsal,
+            stage: AttemptStage::Dialing,
+            is_dry_run,
         };
         self.attempts.insert(join, attempt);
     }
@@ -97,8 +97,8 @@ impl Joiner {
     /// Asks the contact point to join. The parent has accepted the contact point before.
     pub(super) fn request(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         link: LinkId,
         join: JoinId,
     ) {
@@ -106,81 +106,93 @@ impl Joiner {
         let Some(attempt) = self.attempts.get_mut(&join) else {
             return;
         };
-        attempt.stage = Stage::Requested;
-        let connection = links.connection(link).expect("the connection is open");
-        let proven = connection.proven().expect("the handshake is complete");
-        let token = context.local.prove_token(connection);
+        attempt.stage = AttemptStage::Requested;
+        let handshake = links.handshake(link).expect("the connection is open");
+        let authenticated = handshake
+            .authenticated()
+            .expect("the handshake is complete");
+        let token = context.local.prove_token(handshake);
         let identity = context.local.identity();
         let identity = identity.expect("no node joins without an identity");
         let record = identity.record.clone();
-        let request = match attempt.is_rehearsal {
+        let request = match attempt.is_dry_run {
             false => Frame::JoinRequest {
                 join,
                 record,
                 token,
             },
-            true => Frame::Rehearse {
+            true => Frame::DryRunJoin {
                 join,
                 record,
                 token,
             },
         };
-        context.send_secret(proven, request);
-        links.set_deadline(link, context.now + ANSWER_TIMEOUT);
+        context.send_secret(authenticated, request);
+        links.set_deadline(link, context.now + JOIN_REPLY_TIMEOUT);
     }
 
     /// Tells the contact point that this node has its whole view, and ends the attempt with
     /// success.
     pub(super) fn finish(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         join: JoinId,
         ring: WireKeyring,
     ) {
         let attempt = self.attempts.get(&join);
-        let attempt = attempt.filter(|attempt| attempt.stage == Stage::Accepted);
+        let attempt = attempt.filter(|attempt| attempt.stage == AttemptStage::Accepted);
         let Some(link) = attempt.map(|attempt| attempt.link) else {
             return;
         };
-        let proven = links.connection(link).and_then(Connection::proven);
-        let proven = proven.expect("a contact accepts us on a proven connection");
+        let authenticated = links.handshake(link).and_then(LinkHandshake::authenticated);
+        let authenticated = authenticated.expect("a contact accepts us on a proven connection");
         let ring = context.local.keys_to_send(ring);
-        context.send_secret(proven, Frame::JoinDone { join, ring });
+        context.send_secret(authenticated, Frame::JoinDone { join, ring });
         links.hand_to_parent(context, link);
         self.end(context, links, join, JoinOutcome::Joined);
     }
 
     /// Ends an attempt as busy, because the parent refuses the contact point for now.
-    pub(super) fn postpone(&mut self, context: &mut Context<'_>, links: &Links, join: JoinId) {
-        let outcome = JoinOutcome::of(Code::Busy, ID_TAKEN_PAUSE);
+    pub(super) fn postpone(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &LinkTable,
+        join: JoinId,
+    ) {
+        let outcome = JoinOutcome::from_code(RefusalCode::Busy, ID_IN_USE_RETRY_DELAY);
         self.end(context, links, join, outcome);
     }
 
     /// Ends an attempt. The node may start it again at once, in the same generation.
-    pub(super) fn repeat(&mut self, context: &mut Context<'_>, links: &mut Links, join: JoinId) {
+    pub(super) fn repeat(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+    ) {
         let (link, identity) = (self.link(join), context.local.identity());
         if let (Some(link), Some(identity)) = (link, identity) {
             let min = identity.generation;
             self.end(context, links, join, JoinOutcome::Retry { min });
-            links.close(context, link, End::Bye(Code::Unreachable));
+            links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
         }
     }
 
     /// Ends all attempts of a former generation. The node may start them again with at least `min`.
     pub(super) fn end_all(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         min: Generation,
     ) {
-        for (_, Attempt { addr, link, .. }) in std::mem::take(&mut self.attempts) {
+        for (_, JoinAttempt { addr, link, .. }) in std::mem::take(&mut self.attempts) {
             context.actions.push_back(AdmissionAction::JoinEnded {
                 addr,
                 outcome: JoinOutcome::Retry { min },
                 correlation: links.correlation(link),
             });
-            links.close(context, link, End::Bye(Code::Unreachable));
+            links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
         }
     }
 }
@@ -191,48 +203,52 @@ impl Joiner {
     /// error refuses the contact point.
     pub(super) fn handle_frame(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         join: JoinId,
         frame: Frame,
-    ) -> Result<Option<Frame>, Code> {
+    ) -> Result<Option<Frame>, RefusalCode> {
         let attempt = self.attempts.get_mut(&join);
-        let attempt = attempt.ok_or(Code::ProtocolViolation)?;
+        let attempt = attempt.ok_or(RefusalCode::ProtocolViolation)?;
         let link = attempt.link;
         let generation_max = (context.now + GENERATION_AHEAD_MAX).as_millis();
-        if answered_join(&frame).is_some_and(|answered| answered != join) {
-            return Err(Code::ProtocolViolation);
+        if reply_join_id(&frame).is_some_and(|id| id != join) {
+            return Err(RefusalCode::ProtocolViolation);
         }
         match (attempt.stage, frame) {
             (
-                Stage::Requested,
+                AttemptStage::Requested,
                 Frame::JoinAccept {
                     ring,
                     token,
-                    lineage,
+                    origin,
                     ..
                 },
-            ) if !attempt.is_rehearsal => {
-                let connection = links.connection(link).ok_or(Code::ProtocolViolation)?;
-                context.local.check_token(connection, token)?;
+            ) if !attempt.is_dry_run => {
+                let handshake = links
+                    .handshake(link)
+                    .ok_or(RefusalCode::ProtocolViolation)?;
+                context.local.check_token(handshake, token)?;
                 if !context.local.accepts_contact_keys(&ring) {
-                    return Err(Code::ProtocolViolation);
+                    return Err(RefusalCode::ProtocolViolation);
                 }
-                attempt.stage = Stage::Accepted;
+                attempt.stage = AttemptStage::Accepted;
                 context
                     .actions
                     .push_back(AdmissionAction::Accepted(AcceptedJoin {
                         join,
-                        link: connection.proven().ok_or(Code::ProtocolViolation)?,
-                        peer: connection.peer().ok_or(Code::ProtocolViolation)?,
+                        link: handshake
+                            .authenticated()
+                            .ok_or(RefusalCode::ProtocolViolation)?,
+                        peer: handshake.peer().ok_or(RefusalCode::ProtocolViolation)?,
                         ring,
-                        lineage,
-                        named: connection.ours().and_then(|ours| ours.lineage),
+                        origin,
+                        hello_origin: handshake.ours().and_then(|ours| ours.origin),
                     }));
                 links.restart_deadline(context, link);
             }
             (
-                Stage::Requested,
+                AttemptStage::Requested,
                 Frame::JoinRefused {
                     code,
                     cause,
@@ -251,38 +267,38 @@ impl Joiner {
                     is_permanent: is_permanent(code, cause),
                 };
                 self.end(context, links, join, outcome);
-                links.close(context, link, End::Bye(code));
+                links.close(context, link, LinkClosure::Bye(code));
             }
-            (Stage::Requested, Frame::JoinRetry { generation, .. })
+            (AttemptStage::Requested, Frame::JoinRetry { generation, .. })
                 if generation <= generation_max =>
             {
                 let addr = attempt.addr;
                 self.retry(context, links, join, addr, Generation::new(generation));
-                links.close(context, link, End::Bye(Code::TooManyRetries));
+                links.close(context, link, LinkClosure::Bye(RefusalCode::TooManyRetries));
             }
             (
-                Stage::Requested,
-                Frame::Rehearsed {
+                AttemptStage::Requested,
+                Frame::DryRunResult {
                     clock,
                     code,
                     cause,
                     address,
                     ..
                 },
-            ) if attempt.is_rehearsal => {
-                let outcome = JoinOutcome::Rehearsed {
+            ) if attempt.is_dry_run => {
+                let outcome = JoinOutcome::DryRun {
                     clock: Timestamp::from_millis(clock),
                     refused: code.map(|code| (code, cause)),
                     dialed_back: address,
                 };
                 self.end(context, links, join, outcome);
-                links.close(context, link, End::Bye(Code::Unreachable));
+                links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
             }
-            (Stage::Accepted, frame @ (Frame::Introductions { .. } | Frame::Page { .. })) => {
+            (AttemptStage::Accepted, frame @ (Frame::Identities { .. } | Frame::Page { .. })) => {
                 links.restart_deadline(context, link);
                 return Ok(Some(frame));
             }
-            _ => return Err(Code::ProtocolViolation),
+            _ => return Err(RefusalCode::ProtocolViolation),
         }
         Ok(None)
     }
@@ -290,15 +306,15 @@ impl Joiner {
     /// Ends the attempt of a closed connection, unless it has ended before.
     pub(super) fn handle_closed(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut AdmissionContext<'_>,
         join: JoinId,
         closed: &ClosedLink,
     ) {
-        if let Some(Attempt { addr, .. }) = self.attempts.remove(&join) {
+        if let Some(JoinAttempt { addr, .. }) = self.attempts.remove(&join) {
             self.retries.remove(&addr);
             context.actions.push_back(AdmissionAction::JoinEnded {
                 addr,
-                outcome: JoinOutcome::of(closed.end.code(), closed.end.after()),
+                outcome: JoinOutcome::from_code(closed.end.code(), closed.end.retry_delay()),
                 correlation: closed.correlation,
             });
         }
@@ -307,15 +323,15 @@ impl Joiner {
     /// Ends an attempt, because the contact point requires a higher generation.
     fn retry(
         &mut self,
-        context: &mut Context<'_>,
-        links: &Links,
+        context: &mut AdmissionContext<'_>,
+        links: &LinkTable,
         join: JoinId,
         addr: SocketAddr,
         min: Generation,
     ) {
         let retries = self.retries.get(&addr).copied().unwrap_or_default();
         if retries >= RETRIES_MAX {
-            let outcome = JoinOutcome::of(Code::TooManyRetries, Duration::ZERO);
+            let outcome = JoinOutcome::from_code(RefusalCode::TooManyRetries, Duration::ZERO);
             return self.end(context, links, join, outcome);
         }
         self.end(context, links, join, JoinOutcome::Retry { min });
@@ -327,12 +343,12 @@ impl Joiner {
 
     fn end(
         &mut self,
-        context: &mut Context<'_>,
-        links: &Links,
+        context: &mut AdmissionContext<'_>,
+        links: &LinkTable,
         join: JoinId,
         outcome: JoinOutcome,
     ) {
-        if let Some(Attempt { addr, link, .. }) = self.attempts.remove(&join) {
+        if let Some(JoinAttempt { addr, link, .. }) = self.attempts.remove(&join) {
             self.retries.remove(&addr);
             context.actions.push_back(AdmissionAction::JoinEnded {
                 addr,
@@ -351,25 +367,27 @@ impl Joiner {
     pub(super) fn check_dial_back(
         &self,
         local: &LocalIdentity,
-        links: &Links,
+        links: &LinkTable,
         join: JoinId,
-        caller: &Peer,
+        caller: &PeerInfo,
         theirs: &Hello,
-    ) -> Result<Option<[u8; 32]>, Code> {
-        let attempt = self.attempts.get(&join).ok_or(Code::NotPending)?;
-        let first = links.connection(attempt.link).ok_or(Code::NotPending)?;
+    ) -> Result<Option<[u8; 32]>, RefusalCode> {
+        let attempt = self.attempts.get(&join).ok_or(RefusalCode::NotPending)?;
+        let first = links
+            .handshake(attempt.link)
+            .ok_or(RefusalCode::NotPending)?;
         let (Some(contact), Some(ours)) = (first.theirs(), first.ours()) else {
-            return Err(Code::NotPending);
+            return Err(RefusalCode::NotPending);
         };
         let is_tls = local.options().tls;
         let is_contact = caller.id == contact.id
             && caller.generation == contact.generation
-            && caller.introduction == contact.introduction;
+            && caller.identity == contact.identity;
         let knows_nonce = is_tls || theirs.echo == Some(ours.nonce);
-        if attempt.stage == Stage::Requested && is_contact && knows_nonce {
+        if attempt.stage == AttemptStage::Requested && is_contact && knows_nonce {
             Ok((!is_tls).then_some(contact.nonce))
         } else {
-            Err(Code::NotPending)
+            Err(RefusalCode::NotPending)
         }
     }
 
@@ -380,23 +398,23 @@ impl Joiner {
 }
 
 /// Returns the id of the join in an answer from a contact point.
-const fn answered_join(frame: &Frame) -> Option<JoinId> {
+const fn reply_join_id(frame: &Frame) -> Option<JoinId> {
     match frame {
         Frame::JoinAccept { join, .. }
         | Frame::JoinRefused { join, .. }
         | Frame::JoinRetry { join, .. }
-        | Frame::Rehearsed { join, .. } => Some(*join),
+        | Frame::DryRunResult { join, .. } => Some(*join),
         _ => None,
     }
 }
 
 impl JoinOutcome {
     /// Returns the outcome of a join whose connection has ended with this code.
-    pub(crate) fn of(code: Code, after: Duration) -> Self {
+    pub(crate) fn from_code(code: RefusalCode, after: Duration) -> Self {
         match code {
-            Code::Busy | Code::IdNotFreeYet => Self::Busy { code, after },
-            Code::HandshakeTimeout | Code::Unreachable => Self::Unreachable { code },
-            Code::OwnAddress => Self::OwnAddress,
+            RefusalCode::Busy | RefusalCode::IdNotFreeYet => Self::Busy { code, after },
+            RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
+            RefusalCode::OwnAddress => Self::OwnAddress,
             _ => Self::Refused {
                 code,
                 cause: None,
@@ -410,9 +428,9 @@ impl JoinOutcome {
 /// Returns whether another attempt would be refused again. If the contact point could not connect
 /// back, this depends on the cause. If there is no cause, the contact point found the joining node
 /// on another host than the advertised one.
-fn is_permanent(code: Code, cause: Option<Code>) -> bool {
+fn is_permanent(code: RefusalCode, cause: Option<RefusalCode>) -> bool {
     match code {
-        Code::DialBackFailed => cause.is_none_or(Code::is_permanent),
+        RefusalCode::DialBackFailed => cause.is_none_or(RefusalCode::is_permanent),
         code => code.is_permanent(),
     }
 }

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::acceptor::DIAL_BACK_TIMEOUT;
-use phalanx_gossip::member::{IntroductionTag, MemberId};
+use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::frame::Fault;
-use phalanx_gossip::wire::hello::{JoinId, LinkSecurity, Purpose, Side};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::PeerCheckFailure;
+use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, LinkSecurity, Side};
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The id of one connection. It is never used twice. Connections that [`super::Admission`] dials
 /// have even ids. Connections that the driver accepts have odd ids.
@@ -43,12 +43,12 @@ impl fmt::Display for LinkId {
 }
 
 /// A connection whose other end is proven. Only admission creates this type, so a function that
-/// takes a `ProvenLink` cannot send to an unproven node. The connection may have closed since. Then
+/// takes a `AuthenticatedLink` cannot send to an unproven node. The connection may have closed since. Then
 /// frames for it are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ProvenLink(LinkId);
+pub struct AuthenticatedLink(LinkId);
 
-impl ProvenLink {
+impl AuthenticatedLink {
     pub(super) const fn new(link: LinkId) -> Self {
         Self(link)
     }
@@ -63,28 +63,28 @@ impl ProvenLink {
 /// A change of a connection, which the driver reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkChange {
-    /// The peer or the network closed it. The code is [`Code::Unreachable`] if the reason is not
+    /// The peer or the network closed it. The code is [`RefusalCode::Unreachable`] if the reason is not
     /// known. The driver does not report connections that admission asked it to close.
-    Closed(Code),
+    Closed(RefusalCode),
     /// The host of the peer has closed it (FIN), but the peer has not said goodbye.
     Ended,
     /// The dial or the TLS handshake failed.
-    Failed(Code),
+    Failed(RefusalCode),
     /// It is open, and the TLS handshake is complete if there is one. Neither end is proven yet.
     Opened(OpenedLink),
 }
 
 /// Facts about a connection for the log. They are not proven.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LinkFacts {
+pub struct LinkInfo {
     /// The id of the connection in the logs of both ends.
     pub correlation: Option<CorrelationId>,
     /// Its purpose.
-    pub purpose: Option<Purpose>,
+    pub purpose: Option<LinkPurpose>,
     /// The member id in the hello of the other end.
     pub member: Option<MemberId>,
     /// The connection with the join request, if this is a dial-back.
-    pub first: Option<LinkId>,
+    pub join_link: Option<LinkId>,
 }
 
 /// An open connection, as the driver knows it.
@@ -113,7 +113,7 @@ impl OpenedLink {
 
 /// The work that needs a connection and ends with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum LinkTask {
     /// The peer dialled this node. The purpose is in its hello.
     Accepted,
     /// The parent wants to know whether this member and this node can prove themselves to each
@@ -135,36 +135,38 @@ pub(super) enum Work {
     /// one still answers. The duration is the time limit.
     OldAddress(JoinId, Duration),
     /// None, because the parent uses the connection for frames.
-    Proven,
+    Authenticated,
     /// The peer asks whether a join through this node would succeed. This node forgets its
     /// introduction afterwards.
-    Rehearsal {
+    DryRun {
         join: JoinId,
-        introduction: Option<IntroductionTag>,
+        identity: Option<IdentityDigest>,
     },
 }
 
-impl Work {
+impl LinkTask {
     /// Returns the purpose if this node dialled the connection.
-    pub(super) const fn purpose(&self) -> Option<Purpose> {
+    pub(super) const fn purpose(&self) -> Option<LinkPurpose> {
         match self {
-            Self::Check { .. } | Self::JoinAttempt(_) | Self::OldAddress(..) => Some(Purpose::Join),
-            Self::DialBack(join) => Some(Purpose::DialBack(*join)),
-            Self::Member(_) => Some(Purpose::Member),
-            Self::Messages(_) => Some(Purpose::Messages),
+            Self::Check { .. } | Self::JoinAttempt(_) | Self::OldAddress(..) => {
+                Some(LinkPurpose::Join)
+            }
+            Self::DialBack(join) => Some(LinkPurpose::DialBack(*join)),
+            Self::Member(_) => Some(LinkPurpose::Member),
+            Self::Messages(_) => Some(LinkPurpose::Messages),
             Self::Accepted
             | Self::HandedOver
             | Self::JoinRequest(_)
-            | Self::Proven
-            | Self::Rehearsal { .. } => None,
+            | Self::Authenticated
+            | Self::DryRun { .. } => None,
         }
     }
 
     /// Returns whether the peer dialled the connection and may not be a member.
-    pub(super) const fn is_for_stranger(&self) -> bool {
+    pub(super) const fn is_from_non_member(&self) -> bool {
         matches!(
             self,
-            Self::Accepted | Self::JoinRequest(_) | Self::Rehearsal { .. }
+            Self::Accepted | Self::JoinRequest(_) | Self::DryRun { .. }
         )
     }
 
@@ -174,7 +176,7 @@ impl Work {
             Self::Check { .. } | Self::DialBack(_) => {
                 Some(handshake_timeout.min(DIAL_BACK_TIMEOUT))
             }
-            Self::OldAddress(_, within) => Some(handshake_timeout.min(*within)),
+            Self::OldAddress(_, timeout) => Some(handshake_timeout.min(*timeout)),
             _ => None,
         }
     }
@@ -182,34 +184,34 @@ impl Work {
 
 /// The end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum LinkClosure {
     /// This node closes it with a goodbye, or stops dialling. The code is the reason for the work
     /// that needed it.
-    Bye(Code),
+    Bye(RefusalCode),
     /// The connection is closed already.
-    Lost(Code),
-    /// This node refuses the peer. The peer may try again `after` this time.
-    Refuse { code: Code, after: Duration },
+    Lost(RefusalCode),
+    /// This node refuses the peer. The peer may try again `retry_delay` this time.
+    Refuse { code: RefusalCode, after: Duration },
     /// The peer refuses this node.
-    Refused { code: Code, after: Duration },
+    Refused { code: RefusalCode, after: Duration },
 }
 
-impl End {
+impl LinkClosure {
     pub(super) const fn busy(after: Duration) -> Self {
         Self::Refuse {
-            code: Code::Busy,
+            code: RefusalCode::Busy,
             after,
         }
     }
 
-    pub(super) const fn code(self) -> Code {
+    pub(super) const fn code(self) -> RefusalCode {
         match self {
             Self::Bye(code) | Self::Lost(code) => code,
             Self::Refuse { code, .. } | Self::Refused { code, .. } => code,
         }
     }
 
-    pub(super) const fn after(self) -> Duration {
+    pub(super) const fn retry_delay(self) -> Duration {
         match self {
             Self::Bye(_) | Self::Lost(_) => Duration::ZERO,
             Self::Refuse { after, .. } | Self::Refused { after, .. } => after,
@@ -222,8 +224,8 @@ impl End {
 pub(super) struct ClosedLink {
     pub(super) link: LinkId,
     pub(super) addr: SocketAddr,
-    pub(super) work: Work,
-    pub(super) end: End,
+    pub(super) task: LinkTask,
+    pub(super) end: LinkClosure,
     /// The problem with the certificate of the peer.
     pub(super) rejection: Option<String>,
     pub(super) correlation: Option<CorrelationId>,
@@ -231,13 +233,16 @@ pub(super) struct ClosedLink {
 
 impl ClosedLink {
     /// Returns the reason for the end, and which end has found it.
-    pub(super) fn fault(self) -> Fault {
+    pub(super) fn fault(self) -> PeerCheckFailure {
         let code = self.end.code();
-        let is_network = matches!(code, Code::HandshakeTimeout | Code::Unreachable);
-        let is_ours = matches!(self.end, End::Refuse { .. }) || self.rejection.is_some();
-        Fault {
+        let is_network = matches!(
+            code,
+            RefusalCode::HandshakeTimeout | RefusalCode::Unreachable
+        );
+        let is_ours = matches!(self.end, LinkClosure::Refuse { .. }) || self.rejection.is_some();
+        PeerCheckFailure {
             by_peer: !is_ours && !is_network,
-            ..Fault::new(code, self.rejection.unwrap_or_default())
+            ..PeerCheckFailure::new(code, self.rejection.unwrap_or_default())
         }
     }
 }

@@ -1,6 +1,6 @@
-//! [`Links`] has all connections of this node.
+//! [`LinkTable`] has all connections of this node.
 //!
-//! Each entry has the handshake and the [`Work`] that needs the connection. Only [`Links::close`]
+//! Each entry has the handshake and the [`LinkTask`] that needs the connection. Only [`LinkTable::close`]
 //! removes an entry. It queues a [`ClosedLink`], and admission ends the work in it. This uses a
 //! `match`, so the compiler reports a kind of work that is not handled.
 
@@ -9,30 +9,30 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::action::{AdmissionAction, LinkRefusal};
-use super::connection::{Connection, Progress};
-use super::context::Context;
-use super::deadlines::Deadlines;
-use super::introductions::KnownIntroductions;
-use super::link::{ClosedLink, End, LinkFacts, LinkId, OpenedLink, Work};
+use super::connection::{HandshakeStep, LinkHandshake};
+use super::context::AdmissionContext;
+use super::deadlines::DeadlineQueue;
+use super::introductions::IdentityCache;
+use super::link::{ClosedLink, LinkClosure, LinkId, LinkInfo, LinkTask, OpenedLink};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::correlation::CorrelationId;
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::{Introduction, JoinId, Purpose};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The most accepted connections that are not proven yet or whose joins are pending. Further peers
 /// are told to try again later.
-pub const UNPROVEN_MAX: usize = 1_024;
+pub const UNAUTHENTICATED_MAX: usize = 1_024;
 
 /// The pause for further peers.
-const FULL_PAUSE: Duration = Duration::from_millis(100);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
-pub(super) struct Links {
-    open: BTreeMap<LinkId, Link>,
+pub(super) struct LinkTable {
+    open: BTreeMap<LinkId, LinkEntry>,
     closed: VecDeque<ClosedLink>,
-    deadlines: Deadlines<LinkId>,
+    deadlines: DeadlineQueue<LinkId>,
     dialed: u64,
     /// The nonces of this node's hellos on open connections that it dialled. If a received hello
     /// has one of them, this node has dialled itself.
@@ -40,53 +40,53 @@ pub(super) struct Links {
 }
 
 #[derive(Debug)]
-struct Link {
+struct LinkEntry {
     addr: SocketAddr,
     /// The handshake, or `None` while this node still dials.
-    connection: Option<Box<Connection>>,
-    work: Work,
+    handshake: Option<Box<LinkHandshake>>,
+    task: LinkTask,
     /// The problem with the certificate of the peer.
     rejection: Option<String>,
     /// The id in the logs of both ends, if the dial fails before there is a connection.
-    failed: Option<CorrelationId>,
+    failed_correlation: Option<CorrelationId>,
 }
 
 /// The next step after an input on a connection.
 #[derive(Debug)]
-pub(super) enum Received {
+pub(super) enum LinkInput {
     /// The contact point of this node's join has sent this frame.
     FromContact(JoinId, Frame),
     /// A proven node that joins through this one has sent this frame.
     FromJoiner(Frame),
     /// The peer is proven. Admission must decide whether to accept it.
-    Identified,
+    PeerAuthenticated,
     /// There is nothing more to do.
     Nothing,
     /// The parent must handle this frame.
-    Parents(Frame),
+    ForParent(Frame),
     /// The introduction of the peer must be verified. The address is the peer's.
-    Verify(IpAddr, Introduction),
+    Verify(IpAddr, SignedIdentity),
 }
 
 // Opening and closing.
-impl Links {
-    /// Dials an address, because `work` needs a connection.
+impl LinkTable {
+    /// Dials an address, because `task` needs a connection.
     pub(super) fn dial(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut AdmissionContext<'_>,
         addr: SocketAddr,
-        work: Work,
+        task: LinkTask,
     ) -> LinkId {
-        let purpose = work.purpose().expect("only work with a purpose dials");
+        let purpose = task.purpose().expect("only work with a purpose dials");
         let link = LinkId::dialed(self.dialed);
         self.dialed += 1;
         // A driver limits the TCP connection and the TLS handshake to one handshake time-out each.
         // This limit is for drivers that do not.
         let handshake_timeout = context.local.options().handshake_timeout;
-        let timeout = work.timeout(handshake_timeout);
+        let timeout = task.timeout(handshake_timeout);
         let timeout = timeout.unwrap_or(2 * handshake_timeout);
         self.deadlines.set(link, context.now + timeout);
-        self.open.insert(link, Link::new(addr, None, work));
+        self.open.insert(link, LinkEntry::new(addr, None, task));
         context.actions.push_back(AdmissionAction::Open {
             link,
             addr,
@@ -98,32 +98,35 @@ impl Links {
     /// Sends the first hello after a successful dial.
     pub(super) fn handle_dialed(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut AdmissionContext<'_>,
         link: LinkId,
         opened: OpenedLink,
         echo: Option<[u8; 32]>,
     ) {
-        let Some(held) = self.open.get_mut(&link) else {
+        let Some(entry) = self.open.get_mut(&link) else {
             return context.actions.push_back(AdmissionAction::Close(link));
         };
         // On connections between members, this node shows the introduction for the certificate of
         // the TLS handshake. On all others it shows the current introduction, because its record
         // names that one.
-        let opened = match held.work {
-            Work::Member(_) | Work::Messages(_) => opened,
+        let opened = match entry.task {
+            LinkTask::Member(_) | LinkTask::Messages(_) => opened,
             _ => opened.without_our_leaf(),
         };
-        let purpose = held.work.purpose().expect("only work with a purpose dials");
+        let purpose = entry
+            .task
+            .purpose()
+            .expect("only work with a purpose dials");
         let nonce = context.secrets.nonce();
         let hello = context.local.hello(&opened.channel, purpose, nonce, echo);
         let Some(hello) = hello else {
-            return self.close(context, link, End::Bye(Code::Busy));
+            return self.close(context, link, LinkClosure::Bye(RefusalCode::Busy));
         };
-        let mut connection = Connection::new(link, opened);
-        let frame = connection.create_hello(context.local, hello);
-        held.connection = Some(Box::new(connection));
+        let mut handshake = LinkHandshake::new(link, opened);
+        let frame = handshake.create_hello(context.local, hello);
+        entry.handshake = Some(Box::new(handshake));
         let handshake_timeout = context.local.options().handshake_timeout;
-        if held.work.timeout(handshake_timeout).is_none() {
+        if entry.task.timeout(handshake_timeout).is_none() {
             self.deadlines.set(link, context.now + handshake_timeout);
         }
         self.own_nonces.insert(nonce);
@@ -133,16 +136,16 @@ impl Links {
     /// Waits for the hello of a peer that has dialled this node.
     pub(super) fn handle_accepted(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut AdmissionContext<'_>,
         link: LinkId,
         opened: OpenedLink,
     ) {
-        let is_full = self.unproven() >= UNPROVEN_MAX;
-        let connection = Box::new(Connection::new(link, opened));
-        let held = Link::new(opened.peer, Some(connection), Work::Accepted);
-        self.open.insert(link, held);
+        let is_full = self.unauthenticated_count() >= UNAUTHENTICATED_MAX;
+        let handshake = Box::new(LinkHandshake::new(link, opened));
+        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkTask::Accepted);
+        self.open.insert(link, entry);
         if is_full {
-            return self.close(context, link, End::busy(FULL_PAUSE));
+            return self.close(context, link, LinkClosure::busy(BUSY_RETRY_DELAY));
         }
         self.restart_deadline(context, link);
     }
@@ -154,55 +157,65 @@ impl Links {
         rejection: Option<String>,
         correlation: Option<CorrelationId>,
     ) {
-        if let Some(held) = self.open.get_mut(&link) {
-            (held.rejection, held.failed) = (rejection, correlation);
+        if let Some(entry) = self.open.get_mut(&link) {
+            (entry.rejection, entry.failed_correlation) = (rejection, correlation);
         }
     }
 
-    pub(super) fn refuse(&mut self, context: &mut Context<'_>, link: LinkId, code: Code) {
+    pub(super) fn refuse(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        code: RefusalCode,
+    ) {
         let after = Duration::ZERO;
-        self.close(context, link, End::Refuse { code, after });
+        self.close(context, link, LinkClosure::Refuse { code, after });
     }
 
-    /// Removes a connection, and tells the peer, the driver and the log. [`Links::next_closed`]
+    /// Removes a connection, and tells the peer, the driver and the log. [`LinkTable::next_closed`]
     /// returns its work. Does nothing if the connection has ended before.
-    pub(super) fn close(&mut self, context: &mut Context<'_>, link: LinkId, end: End) {
-        let Some(held) = self.open.remove(&link) else {
+    pub(super) fn close(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        end: LinkClosure,
+    ) {
+        let Some(entry) = self.open.remove(&link) else {
             return;
         };
         self.deadlines.clear(link);
-        let connection = held.connection.as_deref();
-        if let Some(ours) = connection.and_then(Connection::ours) {
+        let handshake = entry.handshake.as_deref();
+        if let Some(ours) = handshake.and_then(LinkHandshake::ours) {
             self.own_nonces.remove(&ours.nonce);
         }
-        if connection.is_some() && held.work != Work::HandedOver {
+        if handshake.is_some() && entry.task != LinkTask::HandedOver {
             match end {
-                End::Bye(_) => context.send(link, Frame::Bye),
-                End::Refuse { code, after } => {
+                LinkClosure::Bye(_) => context.send(link, Frame::Bye),
+                LinkClosure::Refuse { code, after } => {
                     let after_ms = u32::try_from(after.as_millis()).unwrap_or(u32::MAX);
                     context.send(link, Frame::Refused { code, after_ms });
                 }
-                End::Lost(_) | End::Refused { .. } => {}
+                LinkClosure::Lost(_) | LinkClosure::Refused { .. } => {}
             }
         }
-        if !matches!(end, End::Lost(_)) {
+        if !matches!(end, LinkClosure::Lost(_)) {
             context.actions.push_back(AdmissionAction::Close(link));
         }
-        let by_us = matches!(end, End::Refuse { .. });
-        let is_refusal = by_us || matches!(end, End::Refused { .. });
+        let by_us = matches!(end, LinkClosure::Refuse { .. });
+        let is_refusal = by_us || matches!(end, LinkClosure::Refused { .. });
         // It is not a fault if a node dials itself, because its own address can be among its
         // contact points.
-        if is_refusal && end.code() != Code::OwnAddress {
-            let refusal = held.refusal(link, end.code(), None, by_us);
+        if is_refusal && end.code() != RefusalCode::OwnAddress {
+            let refusal = entry.refusal(link, end.code(), None, by_us);
             context.actions.push_back(AdmissionAction::Refused(refusal));
         }
         self.closed.push_back(ClosedLink {
             link,
-            addr: held.addr,
-            correlation: held.correlation(),
-            work: held.work,
+            addr: entry.addr,
+            correlation: entry.correlation(),
+            task: entry.task,
             end,
-            rejection: held.rejection,
+            rejection: entry.rejection,
         });
     }
 
@@ -217,34 +230,36 @@ impl Links {
     }
 
     /// Closes the connection with the earliest deadline, if that has passed.
-    pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
+    pub(super) fn handle_timeout(&mut self, context: &mut AdmissionContext<'_>) {
         let Some(link) = self.deadlines.pop(context.now) else {
             return;
         };
-        let Some(held) = self.open.get(&link) else {
+        let Some(entry) = self.open.get(&link) else {
             return;
         };
-        let is_proven_dial_back = held.connection.as_ref().is_some_and(|connection| {
-            connection.proven().is_some()
-                && matches!(connection.purpose(), Some(Purpose::DialBack(_)))
+        let is_authenticated_dial_back = entry.handshake.as_ref().is_some_and(|handshake| {
+            handshake.authenticated().is_some()
+                && matches!(handshake.purpose(), Some(LinkPurpose::DialBack(_)))
         });
-        let end = match (&held.connection, &held.work) {
+        let end = match (&entry.handshake, &entry.task) {
             // The dial-back was successful, and only the goodbye of the contact point is lost. So
             // this is not a refusal.
-            (Some(_), _) if is_proven_dial_back => End::Bye(Code::HandshakeTimeout),
-            (Some(_), _) => End::Refuse {
-                code: Code::HandshakeTimeout,
+            (Some(_), _) if is_authenticated_dial_back => {
+                LinkClosure::Bye(RefusalCode::HandshakeTimeout)
+            }
+            (Some(_), _) => LinkClosure::Refuse {
+                code: RefusalCode::HandshakeTimeout,
                 after: Duration::ZERO,
             },
             // A check does not distinguish a slow dial from a slow handshake.
-            (None, Work::Check { .. }) => End::Bye(Code::HandshakeTimeout),
-            (None, _) => End::Bye(Code::Unreachable),
+            (None, LinkTask::Check { .. }) => LinkClosure::Bye(RefusalCode::HandshakeTimeout),
+            (None, _) => LinkClosure::Bye(RefusalCode::Unreachable),
         };
         self.close(context, link, end);
     }
 
     /// Sets the deadline of a connection to one handshake time-out from now.
-    pub(super) fn restart_deadline(&mut self, context: &Context<'_>, link: LinkId) {
+    pub(super) fn restart_deadline(&mut self, context: &AdmissionContext<'_>, link: LinkId) {
         self.set_deadline(
             link,
             context.now + context.local.options().handshake_timeout,
@@ -257,123 +272,132 @@ impl Links {
 
     /// Replaces the work of a connection, and removes its deadline. The new work has its own
     /// deadline or none.
-    pub(super) fn set_work(&mut self, link: LinkId, work: Work) {
+    pub(super) fn set_task(&mut self, link: LinkId, task: LinkTask) {
         self.deadlines.clear(link);
-        self.link_mut(link).work = work;
+        self.link_mut(link).task = task;
     }
 }
 
 // The handshake.
-impl Links {
+impl LinkTable {
     /// Takes a frame. An error refuses the peer.
     pub(super) fn handle_frame(
         &mut self,
-        context: &mut Context<'_>,
-        known: &KnownIntroductions,
+        context: &mut AdmissionContext<'_>,
+        cache: &IdentityCache,
         link: LinkId,
         frame: Frame,
-    ) -> Result<Received, Code> {
-        let held = self.open.get_mut(&link);
-        let Some(Link {
-            connection: Some(connection),
-            work,
+    ) -> Result<LinkInput, RefusalCode> {
+        let entry = self.open.get_mut(&link);
+        let Some(LinkEntry {
+            handshake: Some(handshake),
+            task,
             ..
-        }) = held
+        }) = entry
         else {
             // This node has closed the connection, but the peer does not know that yet.
-            return Ok(Received::Nothing);
+            return Ok(LinkInput::Nothing);
         };
-        let end = match (frame, &*work) {
-            (_, Work::HandedOver) => return Ok(Received::Nothing),
-            (Frame::Refused { code, after_ms }, _) => End::Refused {
+        let end = match (frame, &*task) {
+            (_, LinkTask::HandedOver) => return Ok(LinkInput::Nothing),
+            (Frame::Refused { code, after_ms }, _) => LinkClosure::Refused {
                 code,
                 after: Duration::from_millis(after_ms.into()),
             },
-            (frame, Work::Proven) => return check_parents_frame(frame),
-            (Frame::Bye, _) => End::Bye(Code::Unreachable),
-            (frame, _) if connection.proven().is_none() => {
+            (frame, LinkTask::Authenticated) => return check_parent_frame(frame),
+            (Frame::Bye, _) => LinkClosure::Bye(RefusalCode::Unreachable),
+            (frame, _) if handshake.authenticated().is_none() => {
                 let (now, local) = (context.now, context.local);
                 let own_nonces = &self.own_nonces;
-                let progress = connection.handle_frame(now, local, known, own_nonces, frame)?;
-                return Ok(self.advance(context, link, progress));
+                let step = handshake.handle_frame(now, local, cache, own_nonces, frame)?;
+                return Ok(self.advance(context, link, step));
             }
-            (frame, Work::JoinAttempt(join)) => return Ok(Received::FromContact(*join, frame)),
-            (frame, work)
-                if work.is_for_stranger() && connection.purpose() == Some(Purpose::Join) =>
+            (frame, LinkTask::JoinAttempt(join)) => {
+                return Ok(LinkInput::FromContact(*join, frame));
+            }
+            (frame, task)
+                if task.is_from_non_member() && handshake.purpose() == Some(LinkPurpose::Join) =>
             {
-                return Ok(Received::FromJoiner(frame));
+                return Ok(LinkInput::FromJoiner(frame));
             }
-            _ => return Err(Code::ProtocolViolation),
+            _ => return Err(RefusalCode::ProtocolViolation),
         };
         self.close(context, link, end);
-        Ok(Received::Nothing)
+        Ok(LinkInput::Nothing)
     }
 
     /// Continues a handshake after the verification of the peer's introduction. An error refuses
     /// the peer.
     pub(super) fn handle_verified(
         &mut self,
-        context: &mut Context<'_>,
-        known: &KnownIntroductions,
+        context: &mut AdmissionContext<'_>,
+        cache: &IdentityCache,
         link: LinkId,
-        outcome: Result<(), Code>,
-    ) -> Result<Received, Code> {
-        let held = self.open.get_mut(&link);
-        let connection = held.and_then(|held| held.connection.as_mut());
-        let connection = connection.filter(|connection| connection.awaits_verification());
-        let Some(connection) = connection else {
-            return Ok(Received::Nothing);
+        outcome: Result<(), RefusalCode>,
+    ) -> Result<LinkInput, RefusalCode> {
+        let entry = self.open.get_mut(&link);
+        let handshake = entry.and_then(|entry| entry.handshake.as_mut());
+        let handshake = handshake.filter(|handshake| handshake.awaits_verification());
+        let Some(handshake) = handshake else {
+            return Ok(LinkInput::Nothing);
         };
         outcome?;
-        let progress = connection.handle_verified(context.now, known)?;
-        Ok(self.advance(context, link, progress))
+        let step = handshake.handle_verified(context.now, cache)?;
+        Ok(self.advance(context, link, step))
     }
 
-    fn advance(&mut self, context: &mut Context<'_>, link: LinkId, progress: Progress) -> Received {
-        match progress {
-            Progress::Answer(frame) => context.send(link, frame),
-            Progress::Identified => return Received::Identified,
-            Progress::Up => match self.connection(link).and_then(Connection::purpose) {
-                Some(Purpose::Member) => self.hand_to_parent(context, link),
-                Some(Purpose::Messages) => self.hand_over(context, link, None),
-                Some(Purpose::DialBack(_) | Purpose::Join) | None => {}
-            },
-            Progress::Verify(introduction) => {
-                return Received::Verify(self.link_mut(link).addr.ip(), introduction);
+    fn advance(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        step: HandshakeStep,
+    ) -> LinkInput {
+        match step {
+            HandshakeStep::Reply(frame) => context.send(link, frame),
+            HandshakeStep::PeerAuthenticated => return LinkInput::PeerAuthenticated,
+            HandshakeStep::Complete => {
+                match self.handshake(link).and_then(LinkHandshake::purpose) {
+                    Some(LinkPurpose::Member) => self.hand_to_parent(context, link),
+                    Some(LinkPurpose::Messages) => self.hand_over(context, link, None),
+                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join) | None => {}
+                }
+            }
+            HandshakeStep::Verify(signed_identity) => {
+                return LinkInput::Verify(self.link_mut(link).addr.ip(), signed_identity);
             }
         }
-        Received::Nothing
+        LinkInput::Nothing
     }
 
     /// Answers the hello of a dialer with this node's own. This tells the dialer that this node has
     /// verified it.
     pub(super) fn send_hello(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut AdmissionContext<'_>,
         link: LinkId,
         echo: Option<[u8; 32]>,
     ) {
-        let connection = self.connection_mut(link);
-        let purpose = connection.purpose();
+        let handshake = self.handshake_mut(link);
+        let purpose = handshake.purpose();
         let purpose = purpose.expect("the dialer has sent its hello");
         let nonce = context.secrets.nonce();
-        let channel = connection.channel();
+        let channel = handshake.channel();
         let hello = context.local.hello(channel, purpose, nonce, echo);
         let hello = hello.expect("a node without an identity answers nobody");
-        let frame = connection.create_hello(context.local, hello);
+        let frame = handshake.create_hello(context.local, hello);
         context.send(link, frame);
     }
 
     /// Tells the listener that this node has verified it.
-    pub(super) fn send_ready(&mut self, context: &mut Context<'_>, link: LinkId) {
-        let frame = self.connection_mut(link).create_ready();
+    pub(super) fn send_ready(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        let frame = self.handshake_mut(link).create_ready();
         context.send(link, frame);
     }
 
     /// Completes a dial to a member, because the parent has accepted it.
-    pub(super) fn complete_dial(&mut self, context: &mut Context<'_>, link: LinkId) {
-        if matches!(self.link_mut(link).work, Work::Messages(_)) {
-            let ready = self.connection_mut(link).create_ready();
+    pub(super) fn complete_dial(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        if matches!(self.link_mut(link).task, LinkTask::Messages(_)) {
+            let ready = self.handshake_mut(link).create_ready();
             self.hand_over(context, link, Some(ready));
         } else {
             self.send_ready(context, link);
@@ -382,55 +406,60 @@ impl Links {
     }
 
     /// Gives a proven connection to the parent, which exchanges frames on it.
-    pub(super) fn hand_to_parent(&mut self, context: &mut Context<'_>, link: LinkId) {
-        self.set_work(link, Work::Proven);
-        let connection = self.connection_mut(link);
-        let (proven, purpose) = (connection.proven(), connection.purpose());
-        context.actions.push_back(AdmissionAction::Proven {
-            link: proven.expect("the handshake is complete"),
-            peer: connection.peer().expect("proven by its hello"),
-            side: connection.side(),
+    pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        self.set_task(link, LinkTask::Authenticated);
+        let handshake = self.handshake_mut(link);
+        let (authenticated, purpose) = (handshake.authenticated(), handshake.purpose());
+        context.actions.push_back(AdmissionAction::Authenticated {
+            link: authenticated.expect("the handshake is complete"),
+            peer: handshake.peer().expect("proven by its hello"),
+            side: handshake.side(),
             purpose: purpose.expect("the dialer has sent its hello"),
         });
     }
 
     /// Gives a proven connection to the parent, which exchanges messages instead of frames on it.
-    fn hand_over(&mut self, context: &mut Context<'_>, link: LinkId, first: Option<Frame>) {
-        self.set_work(link, Work::HandedOver);
-        let connection = self.connection_mut(link);
-        let proven = connection.proven();
+    fn hand_over(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        first: Option<Frame>,
+    ) {
+        self.set_task(link, LinkTask::HandedOver);
+        let handshake = self.handshake_mut(link);
+        let authenticated = handshake.authenticated();
         context.actions.push_back(AdmissionAction::HandOver {
-            link: proven.expect("the handshake is complete"),
-            peer: connection.peer().expect("proven by its hello"),
-            side: connection.side(),
+            link: authenticated.expect("the handshake is complete"),
+            peer: handshake.peer().expect("proven by its hello"),
+            side: handshake.side(),
             first,
         });
     }
 
-    fn link_mut(&mut self, link: LinkId) -> &mut Link {
+    fn link_mut(&mut self, link: LinkId) -> &mut LinkEntry {
         self.open.get_mut(&link).expect("the connection is open")
     }
 
-    fn connection_mut(&mut self, link: LinkId) -> &mut Connection {
-        let connection = self.link_mut(link).connection.as_mut();
-        connection.expect("the connection is open")
+    fn handshake_mut(&mut self, link: LinkId) -> &mut LinkHandshake {
+        let handshake = self.link_mut(link).handshake.as_mut();
+        handshake.expect("the connection is open")
     }
 }
 
 // Views.
-impl Links {
+impl LinkTable {
     /// Returns the ids of all connections.
     pub(super) fn ids(&self) -> Vec<LinkId> {
         self.open.keys().copied().collect()
     }
 
     /// Returns the handshake of a connection, or `None` while this node still dials.
-    pub(super) fn connection(&self, link: LinkId) -> Option<&Connection> {
-        self.open.get(&link)?.connection.as_deref()
+    pub(super) fn handshake(&self, link: LinkId) -> Option<&LinkHandshake> {
+        self.open.get(&link)?.handshake.as_deref()
     }
 
-    pub(super) fn work(&self, link: LinkId) -> Option<&Work> {
-        Some(&self.open.get(&link)?.work)
+    pub(super) fn task(&self, link: LinkId) -> Option<&LinkTask> {
+        Some(&self.open.get(&link)?.task)
     }
 
     pub(super) fn correlation(&self, link: LinkId) -> Option<CorrelationId> {
@@ -438,17 +467,17 @@ impl Links {
     }
 
     /// Returns facts about a connection for the log. The field `first` is always `None`.
-    pub(super) fn facts(&self, link: LinkId) -> LinkFacts {
-        let Some(held) = self.open.get(&link) else {
-            return LinkFacts::default();
+    pub(super) fn info(&self, link: LinkId) -> LinkInfo {
+        let Some(entry) = self.open.get(&link) else {
+            return LinkInfo::default();
         };
-        let connection = held.connection.as_deref();
-        let purpose = held.work.purpose();
-        LinkFacts {
-            correlation: held.correlation(),
-            purpose: purpose.or_else(|| connection.and_then(Connection::purpose)),
-            member: held.claimed_id(),
-            first: None,
+        let handshake = entry.handshake.as_deref();
+        let purpose = entry.task.purpose();
+        LinkInfo {
+            correlation: entry.correlation(),
+            purpose: purpose.or_else(|| handshake.and_then(LinkHandshake::purpose)),
+            member: entry.claimed_id(),
+            join_link: None,
         }
     }
 
@@ -456,22 +485,22 @@ impl Links {
     pub(super) fn refusal(
         &self,
         link: LinkId,
-        code: Code,
-        cause: Option<Code>,
+        code: RefusalCode,
+        cause: Option<RefusalCode>,
         by_us: bool,
     ) -> Option<LinkRefusal> {
-        let held = self.open.get(&link)?;
-        Some(held.refusal(link, code, cause, by_us))
+        let entry = self.open.get(&link)?;
+        Some(entry.refusal(link, code, cause, by_us))
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         self.deadlines.next()
     }
 
-    /// Returns the number of accepted connections that count for [`UNPROVEN_MAX`].
-    fn unproven(&self) -> usize {
-        let works = self.open.values().map(|held| &held.work);
-        works.filter(|work| work.is_for_stranger()).count()
+    /// Returns the number of accepted connections that count for [`UNAUTHENTICATED_MAX`].
+    fn unauthenticated_count(&self) -> usize {
+        let tasks = self.open.values().map(|entry| &entry.task);
+        tasks.filter(|task| task.is_from_non_member()).count()
     }
 
     #[cfg(test)]
@@ -483,37 +512,45 @@ impl Links {
     #[cfg(test)]
     pub(super) fn are_all_handed_over(&self) -> bool {
         let mut links = self.open.values();
-        links.all(|held| matches!(held.work, Work::HandedOver | Work::Proven))
+        links.all(|entry| matches!(entry.task, LinkTask::HandedOver | LinkTask::Authenticated))
     }
 }
 
-impl Link {
-    const fn new(addr: SocketAddr, connection: Option<Box<Connection>>, work: Work) -> Self {
+impl LinkEntry {
+    const fn new(addr: SocketAddr, handshake: Option<Box<LinkHandshake>>, task: LinkTask) -> Self {
         Self {
             addr,
-            connection,
-            work,
+            handshake,
+            task,
             rejection: None,
-            failed: None,
+            failed_correlation: None,
         }
     }
 
     fn correlation(&self) -> Option<CorrelationId> {
-        let connection = self.connection.as_deref();
-        connection.and_then(Connection::correlation).or(self.failed)
+        let handshake = self.handshake.as_deref();
+        handshake
+            .and_then(LinkHandshake::correlation)
+            .or(self.failed_correlation)
     }
 
     /// Returns the member id in the peer's hello. It is not proven.
     fn claimed_id(&self) -> Option<MemberId> {
-        Some(self.connection.as_ref()?.theirs()?.id.clone())
+        Some(self.handshake.as_ref()?.theirs()?.id.clone())
     }
 
-    fn refusal(&self, link: LinkId, code: Code, cause: Option<Code>, by_us: bool) -> LinkRefusal {
+    fn refusal(
+        &self,
+        link: LinkId,
+        code: RefusalCode,
+        cause: Option<RefusalCode>,
+        by_us: bool,
+    ) -> LinkRefusal {
         LinkRefusal {
             link,
             peer: self.addr,
             id: self.claimed_id(),
-            purpose: self.connection.as_deref().and_then(Connection::purpose),
+            purpose: self.handshake.as_deref().and_then(LinkHandshake::purpose),
             code,
             cause,
             by_us,
@@ -523,19 +560,19 @@ impl Link {
 }
 
 /// Passes a frame on a proven connection to the parent, unless it belongs to a handshake or a join.
-fn check_parents_frame(frame: Frame) -> Result<Received, Code> {
+fn check_parent_frame(frame: Frame) -> Result<LinkInput, RefusalCode> {
     match frame {
         Frame::Hello { .. }
-        | Frame::Introduction(_)
+        | Frame::Identity(_)
         | Frame::JoinAccept { .. }
         | Frame::JoinDone { .. }
         | Frame::JoinRefused { .. }
         | Frame::JoinRequest { .. }
         | Frame::JoinRetry { .. }
         | Frame::Ready
-        | Frame::Rehearse { .. }
-        | Frame::Rehearsed { .. }
-        | Frame::WantIntroduction => Err(Code::ProtocolViolation),
-        frame => Ok(Received::Parents(frame)),
+        | Frame::DryRunJoin { .. }
+        | Frame::DryRunResult { .. }
+        | Frame::WantIdentity => Err(RefusalCode::ProtocolViolation),
+        frame => Ok(LinkInput::ForParent(frame)),
     }
 }

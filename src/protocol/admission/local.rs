@@ -1,17 +1,17 @@
 //! [`LocalIdentity`] creates this node's hellos and proofs, and checks those of each peer.
 
-use super::action::Peer;
-use super::connection::Connection;
-use super::introductions::KnownIntroductions;
-use super::options::{AdmissionOptions, GossipCredentials, Identity};
+use super::action::PeerInfo;
+use super::connection::LinkHandshake;
+use super::introductions::IdentityCache;
+use super::options::{AdmissionOptions, GossipCredentials, NodeIdentity};
 use crate::seal::{self, JoinToken};
-use phalanx_gossip::member::{Lineage, MemberRecord, Participation, ProtocolRange};
+use phalanx_gossip::member::{ClusterOrigin, Lifecycle, MemberRecord, ProtocolRange};
 use phalanx_gossip::wire::frame::WireKeyring;
 use phalanx_gossip::wire::hello::{
-    Hello, Introduction, IntroductionFields, KEY_IDS_MAX, LinkSecurity, Purpose, Side,
+    Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, LinkSecurity, Side, SignedIdentity,
     proof_statement,
 };
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{decode_record, record_statement};
 use phalanx_time::Timestamp;
 
@@ -19,12 +19,12 @@ use phalanx_time::Timestamp;
 #[derive(Debug)]
 pub(super) struct LocalIdentity {
     options: AdmissionOptions,
-    identity: Option<Identity>,
+    identity: Option<NodeIdentity>,
     /// The credentials before the last change of the certificate in this generation. They are
     /// needed for connections whose TLS handshake used the former certificate.
-    former: Option<GossipCredentials>,
+    previous: Option<GossipCredentials>,
     key_ids: Vec<u64>,
-    lineage: Option<Lineage>,
+    origin: Option<ClusterOrigin>,
     is_leaving: bool,
 }
 
@@ -33,25 +33,28 @@ impl LocalIdentity {
         Self {
             options,
             identity: None,
-            former: None,
+            previous: None,
             key_ids: Vec::new(),
-            lineage: None,
+            origin: None,
             is_leaving: false,
         }
     }
 
     /// Sets the identity that this node shows from now on.
-    pub(super) fn set_identity(&mut self, identity: Identity) {
-        let held = self.identity.take();
-        let is_same_generation = |held: &Identity| held.generation == identity.generation;
-        let leaf = |credentials: &GossipCredentials| credentials.introduction.hash();
-        let shown = identity.credentials.as_ref().map(leaf);
-        match held {
-            Some(held) if is_same_generation(&held) => {
-                let renewed = held.credentials.filter(|held| Some(leaf(held)) != shown);
-                self.former = renewed.or_else(|| self.former.take());
+    pub(super) fn set_identity(&mut self, identity: NodeIdentity) {
+        let existing = self.identity.take();
+        let is_same_generation =
+            |existing: &NodeIdentity| existing.generation == identity.generation;
+        let hash_of = |credentials: &GossipCredentials| credentials.signed_identity.hash();
+        let new_hash = identity.credentials.as_ref().map(hash_of);
+        match existing {
+            Some(existing) if is_same_generation(&existing) => {
+                let renewed = existing
+                    .credentials
+                    .filter(|existing| Some(hash_of(existing)) != new_hash);
+                self.previous = renewed.or_else(|| self.previous.take());
             }
-            _ => self.former = None,
+            _ => self.previous = None,
         }
         self.identity = Some(identity);
     }
@@ -62,13 +65,13 @@ impl LocalIdentity {
     }
 
     /// Sets the cluster that each hello names.
-    pub(super) const fn set_lineage(&mut self, lineage: Lineage) {
-        self.lineage = Some(lineage);
+    pub(super) const fn set_origin(&mut self, origin: ClusterOrigin) {
+        self.origin = Some(origin);
     }
 
     /// Returns the cluster that each hello names.
-    pub(super) const fn lineage(&self) -> Option<Lineage> {
-        self.lineage
+    pub(super) const fn origin(&self) -> Option<ClusterOrigin> {
+        self.origin
     }
 
     /// Uses this join token from now on.
@@ -85,13 +88,13 @@ impl LocalIdentity {
         &self.options
     }
 
-    pub(super) const fn identity(&self) -> Option<&Identity> {
+    pub(super) const fn identity(&self) -> Option<&NodeIdentity> {
         self.identity.as_ref()
     }
 
     /// Allows a test to change the identity in any way.
     #[cfg(test)]
-    pub(super) const fn identity_mut(&mut self) -> &mut Option<Identity> {
+    pub(super) const fn identity_mut(&mut self) -> &mut Option<NodeIdentity> {
         &mut self.identity
     }
 
@@ -99,7 +102,7 @@ impl LocalIdentity {
     pub(super) fn hello(
         &self,
         channel: &LinkSecurity,
-        purpose: Purpose,
+        purpose: LinkPurpose,
         nonce: [u8; 32],
         echo: Option<[u8; 32]>,
     ) -> Option<Hello> {
@@ -111,18 +114,18 @@ impl LocalIdentity {
             tls: self.options.tls,
             id: self.options.id.clone(),
             generation: identity.generation,
-            introduction: self.introduction(channel).map(Introduction::hash),
+            identity: self.signed_identity(channel).map(SignedIdentity::hash),
             key_ids: self.key_ids.clone(),
             nonce,
             echo,
             purpose,
-            lineage: self.lineage,
+            origin: self.origin,
         })
     }
 
     /// Returns the introduction for the certificate that this node uses on a connection.
-    pub(super) fn introduction(&self, channel: &LinkSecurity) -> Option<&Introduction> {
-        Some(&self.credentials(channel)?.introduction)
+    pub(super) fn signed_identity(&self, channel: &LinkSecurity) -> Option<&SignedIdentity> {
+        Some(&self.credentials(channel)?.signed_identity)
     }
 
     /// Returns the credentials for a connection. If the TLS handshake used the former certificate,
@@ -136,34 +139,34 @@ impl LocalIdentity {
         else {
             return Some(current);
         };
-        let names_leaf = |held: &&GossipCredentials| {
-            let fields = IntroductionFields::decode(&held.introduction.fields);
+        let has_leaf = |credentials: &&GossipCredentials| {
+            let fields = IdentityClaims::decode(&credentials.signed_identity.claims);
             fields.is_ok_and(|fields| fields.leaf == *leaf)
         };
-        let fitting = self.former.iter().find(names_leaf);
-        Some(fitting.unwrap_or(current))
+        let matching = self.previous.iter().find(has_leaf);
+        Some(matching.unwrap_or(current))
     }
 
     /// Returns the proof for this node's encoded hello. It is empty without TLS.
-    pub(super) fn prove(&self, side: Side, channel: &LinkSecurity, hello: &[u8]) -> Vec<u8> {
+    pub(super) fn sign_hello(&self, side: Side, channel: &LinkSecurity, hello: &[u8]) -> Vec<u8> {
         match (channel, self.credentials(channel)) {
             (LinkSecurity::Tls { exporter, .. }, Some(credentials)) => {
                 let statement = proof_statement(side, exporter, hello);
-                credentials.gossip.sign(&statement).to_vec()
+                credentials.key_pair.sign(&statement).to_vec()
             }
             (LinkSecurity::Plain, _) | (_, None) => Vec::new(),
         }
     }
 
-    /// Checks the hello of a peer that is not proven yet. Returns the first fault. `is_own` is true
+    /// Checks the hello of a peer that is not proven yet. Returns the first fault. `is_same_origin` is true
     /// if the hello is this node's own, because this node has dialled itself.
-    pub(super) fn check(
+    pub(super) fn check_hello(
         &self,
         channel: &LinkSecurity,
         hello: &Hello,
         proof: &[u8],
         is_own: bool,
-    ) -> Result<(), Code> {
+    ) -> Result<(), RefusalCode> {
         let is_tls = matches!(channel, LinkSecurity::Tls { .. });
         let ids = self
             .options
@@ -171,21 +174,25 @@ impl LocalIdentity {
             .as_ref()
             .zip(hello.cluster_id.as_ref());
         if hello.tls != is_tls || self.options.tls != is_tls {
-            Err(Code::SecurityMismatch)
+            Err(RefusalCode::SecurityMismatch)
         } else if hello.cluster != self.options.cluster {
-            Err(Code::ClusterNameMismatch)
+            Err(RefusalCode::ClusterNameMismatch)
         } else if ids.is_some_and(|(ours, theirs)| ours != theirs) {
-            Err(Code::ClusterIdMismatch)
-        } else if hello.protocols.common(ProtocolRange::CURRENT).is_none() {
-            Err(Code::ProtocolMismatch)
+            Err(RefusalCode::ClusterIdMismatch)
+        } else if hello
+            .protocols
+            .highest_common(ProtocolRange::CURRENT)
+            .is_none()
+        {
+            Err(RefusalCode::ProtocolMismatch)
         } else if is_own {
-            Err(Code::OwnAddress)
+            Err(RefusalCode::OwnAddress)
         } else if hello.id == self.options.id {
-            Err(Code::MemberIdInUse)
-        } else if hello.introduction.is_some() != is_tls || proof.is_empty() == is_tls {
-            Err(Code::ProtocolViolation)
+            Err(RefusalCode::MemberIdInUse)
+        } else if hello.identity.is_some() != is_tls || proof.is_empty() == is_tls {
+            Err(RefusalCode::ProtocolViolation)
         } else if self.is_leaving {
-            Err(Code::Leaving)
+            Err(RefusalCode::Leaving)
         } else {
             Ok(())
         }
@@ -196,36 +203,36 @@ impl LocalIdentity {
     pub(super) fn check_record(
         &self,
         now: Timestamp,
-        known: &KnownIntroductions,
-        joiner: &Peer,
+        cache: &IdentityCache,
+        joiner: &PeerInfo,
         encoded: &[u8],
-    ) -> Result<MemberRecord, Code> {
-        let record = decode_record(encoded).map_err(|_| Code::ProtocolViolation)?;
-        let is_signed = match &joiner.introduction {
+    ) -> Result<MemberRecord, RefusalCode> {
+        let record = decode_record(encoded).map_err(|_| RefusalCode::ProtocolViolation)?;
+        let is_signed = match &joiner.identity {
             None => record.signature.is_empty(),
-            Some(hash) => known.get(now, hash).is_some_and(|introduced| {
+            Some(hash) => cache.get(now, hash).is_some_and(|verified| {
                 let statement = record_statement(&self.options.cluster, record.body);
-                let key = &introduced.fields().gossip_key;
+                let key = &verified.claims().gossip_key;
                 seal::verify(key, &statement, record.signature)
             }),
         };
-        let is_sound = record.id == joiner.id.as_str()
+        let is_valid = record.id == joiner.id.as_str()
             && record.generation == joiner.generation
-            && record.participation != Participation::Left
-            && record.introduction == joiner.introduction.map(|hash| hash.tag())
+            && record.lifecycle != Lifecycle::Left
+            && record.identity == joiner.identity.map(|hash| hash.digest())
             && is_signed;
-        if is_sound {
+        if is_valid {
             Ok(record.to_record())
         } else {
-            Err(Code::ProtocolViolation)
+            Err(RefusalCode::ProtocolViolation)
         }
     }
 
     /// Returns the proof for one connection that this node knows the join token, or `None` if it
     /// has no token.
-    pub(super) fn prove_token(&self, connection: &Connection) -> Option<[u8; 32]> {
+    pub(super) fn prove_token(&self, handshake: &LinkHandshake) -> Option<[u8; 32]> {
         let token = self.options.token.as_ref()?;
-        let statement = connection.token_statement(connection.side())?;
+        let statement = handshake.token_statement(handshake.side())?;
         Some(token.prove(&statement))
     }
 
@@ -233,18 +240,18 @@ impl LocalIdentity {
     /// everything.
     pub(super) fn check_token(
         &self,
-        connection: &Connection,
+        handshake: &LinkHandshake,
         proof: Option<[u8; 32]>,
-    ) -> Result<(), Code> {
+    ) -> Result<(), RefusalCode> {
         let Some(token) = &self.options.token else {
             return Ok(());
         };
-        let proof = proof.ok_or(Code::TokenRequired)?;
-        let statement = connection.token_statement(connection.side().other());
+        let proof = proof.ok_or(RefusalCode::TokenRequired)?;
+        let statement = handshake.token_statement(handshake.side().other());
         let statement = statement.expect("both ends of a proven connection have sent hellos");
         match token.verify(&statement, &proof) {
             true => Ok(()),
-            false => Err(Code::TokenMismatch),
+            false => Err(RefusalCode::TokenMismatch),
         }
     }
 

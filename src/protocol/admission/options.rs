@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::seal::{GossipKeyPair, JoinToken};
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::wire::hello::Introduction;
+use phalanx_gossip::wire::hello::SignedIdentity;
 
 /// The settings of admission.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct AdmissionOptions {
     /// that.
     pub handshake_timeout: Duration,
     /// The addresses at which this node connects back to joining nodes.
-    pub dial_back: DialBack,
+    pub dial_back: DialBackPolicy,
     /// The join token, if there is one. Both ends of a join must prove that they know it.
     pub token: Option<JoinToken>,
 }
@@ -32,7 +32,7 @@ pub struct AdmissionOptions {
 /// The addresses at which a contact point connects back to a joining node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum DialBack {
+pub enum DialBackPolicy {
     /// The advertised address.
     Any,
     /// None. So a joining node need not be reachable at its advertised address, and without TLS a
@@ -45,7 +45,7 @@ pub enum DialBack {
 
 /// The identity of a node in one generation.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// The generation.
     pub generation: Generation,
     /// The encoded record for join requests.
@@ -58,7 +58,7 @@ pub struct Identity {
 #[derive(Clone, Debug)]
 pub struct GossipCredentials {
     /// The gossip key pair of this generation.
-    pub gossip: GossipKeyPair,
+    pub key_pair: GossipKeyPair,
     /// The introduction that contains its public keys.
-    pub introduction: Introduction,
+    pub signed_identity: SignedIdentity,
 }

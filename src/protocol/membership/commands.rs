@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use super::connections::Job;
+use super::connections::PeerJob;
 use super::{
-    CertificateOffer, Common, ConnectError, ContactPoint, ExamineError, ForgetError, KeyStatus,
-    LinkId, Membership, RotateError,
+    CertificateOffer, ConnectError, ConnectivityCheckError, ContactPoint, ForgetError, Interned,
+    KeyStatus, LinkId, Membership, RotateError,
 };
 #[cfg(doc)]
 use super::{Event, Output, Swim};
@@ -17,11 +17,11 @@ use phalanx_time::{Timestamp, WallClock};
 /// A change in the surroundings of a running node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Changed {
+pub enum EnvironmentChange {
     /// There is a new join token.
     JoinToken(JoinToken),
     /// The application wants to know whether the node is with the majority.
-    NeedsStanding,
+    QuorumNeeded,
     /// The wall clock was set.
     WallClock(WallClock),
 }
@@ -33,24 +33,24 @@ impl Membership {
         self.now = now;
         let (mut context, parts) = self.split();
         parts.joining.set_contacts(&mut context, contacts);
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Finds out whether joins through these addresses would succeed, without joining.
-    /// [`Output::Rehearsed`] has each result. From now on, no other node can join through this one.
-    pub fn rehearse(&mut self, now: Timestamp, addrs: Vec<SocketAddr>) {
+    /// [`Output::DryRunFinished`] has each result. From now on, no other node can join through this one.
+    pub fn dry_run(&mut self, now: Timestamp, addrs: Vec<SocketAddr>) {
         self.now = now;
-        self.parts.joining.rehearse(addrs);
-        self.settle();
+        self.parts.joining.dry_run(addrs);
+        self.run_to_quiescence();
     }
 
     /// Removes this node from the [`LiveView`](super::LiveView) of all members permanently. It
     /// still takes part, sends and answers, so that it can hand over its work before it leaves.
-    pub fn retire(&mut self, now: Timestamp) {
+    pub fn drain(&mut self, now: Timestamp) {
         self.now = now;
         let (mut context, parts) = self.split();
-        parts.local.retire(&mut context);
-        self.settle();
+        parts.local.drain(&mut context);
+        self.run_to_quiescence();
     }
 
     /// Says goodbye. [`Event::LeaveFinished`] follows when enough members have acknowledged it, or
@@ -60,14 +60,14 @@ impl Membership {
         let (mut context, parts) = self.split();
         parts.joining.stop();
         parts.local.leave(&mut context, deadline);
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Shares data in memory with other nodes of this process from now on.
-    pub fn share(&mut self, common: Common) {
-        self.swim.share_records(common.records);
-        self.admission.share_introductions(common.introductions);
-        self.parts.introductions.share(common.signatures);
+    pub fn share(&mut self, interned: Interned) {
+        self.swim.share_records(interned.records);
+        self.admission.share_identities(interned.identities);
+        self.parts.identities.share(interned.signatures);
     }
 
     /// Drops the tombstone of a member that is dead or has left, on this node and through gossip on
@@ -80,7 +80,7 @@ impl Membership {
     pub fn forget(&mut self, now: Timestamp, id: &MemberId) -> Result<(), ForgetError> {
         self.now = now;
         let forgotten = self.swim.forget(now, id.as_str());
-        self.settle();
+        self.run_to_quiescence();
         forgotten
     }
 
@@ -100,7 +100,7 @@ impl Membership {
             return Err(RotateError::NotRunning);
         }
         parts.keys.rotate(&mut context, &mut parts.connections);
-        self.settle();
+        self.run_to_quiescence();
         self.parts.keys.status().ok_or(RotateError::Plaintext)
     }
 
@@ -108,47 +108,47 @@ impl Membership {
     /// same. The new offer replaces an earlier one. If the node presents this certificate already,
     /// nothing follows.
     ///
-    /// [`Output::SignIntroduction`] asks for an introduction, which the key of the new certificate
+    /// [`Output::SignIdentity`] asks for an introduction, which the key of the new certificate
     /// must sign. After that, the node's record names the introduction, with the next incarnation.
     /// Use the new certificate in TLS only then. Without TLS, nothing happens.
     pub fn offer_certificate(&mut self, now: Timestamp, offer: CertificateOffer) {
         self.now = now;
-        if let Some(held) = self.options.certificate {
-            let is_new = held.leaf != offer.certificate.leaf;
-            let renewal = &mut self.parts.introductions.renewal;
+        if let Some(current) = self.options.certificate {
+            let is_new = current.leaf != offer.certificate.leaf;
+            let renewal = &mut self.parts.identities.renewal;
             renewal.replace(now, is_new.then_some(offer));
         }
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Verifies all members again, because the trusted certificates of this node have changed.
     /// Members that are still trusted notice nothing, and the others are removed. Members that were
     /// not trusted before get another chance.
-    pub fn reload_trust(&mut self, now: Timestamp) {
+    pub fn reload_tls(&mut self, now: Timestamp) {
         self.now = now;
         let (mut context, parts) = self.split();
-        parts.introductions.reload_trust(&mut context);
-        parts.joining.reload_trust();
-        self.settle();
+        parts.identities.reload_tls(&mut context);
+        parts.joining.reload_tls();
+        self.run_to_quiescence();
     }
 
     /// Takes a change in the surroundings of this node. After a change of the wall clock, this node
     /// verifies all members again, because only the dates of certificates depend on it. A new join
     /// token is valid for the next joins of this node and of others. A voter needs no
-    /// [`Changed::NeedsStanding`], because it asks the other voters in any case.
-    pub fn handle_changed(&mut self, now: Timestamp, changed: Changed) {
+    /// [`EnvironmentChange::QuorumNeeded`], because it asks the other voters in any case.
+    pub fn handle_environment_change(&mut self, now: Timestamp, change: EnvironmentChange) {
         self.now = now;
-        match changed {
-            Changed::JoinToken(token) => self.admission.set_token(token),
-            Changed::NeedsStanding => self.parts.voters.begin(now),
-            Changed::WallClock(wall_clock) => {
+        match change {
+            EnvironmentChange::JoinToken(token) => self.admission.set_token(token),
+            EnvironmentChange::QuorumNeeded => self.parts.quorum.begin(now),
+            EnvironmentChange::WallClock(wall_clock) => {
                 let (mut context, parts) = self.split();
                 // If the whole machine stood still, so did the clock of the node.
-                parts.voters.forget_answers();
-                parts.introductions.set_wall_clock(&mut context, wall_clock);
+                parts.quorum.clear_acks();
+                parts.identities.set_wall_clock(&mut context, wall_clock);
             }
         }
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Sets one value of this node's metadata, or removes it if `value` is `None`. All members see
@@ -166,7 +166,7 @@ impl Membership {
     ) -> Result<u64, MetadataError> {
         self.now = now;
         let (mut context, parts) = self.split();
-        if parts.local.is_over() {
+        if parts.local.is_leaving_or_stopped() {
             return Err(MetadataError::NotRunning);
         }
         if parts.metadata.set(&mut context, key, value)? {
@@ -177,7 +177,7 @@ impl Membership {
                 };
                 parts.local.set_record(&mut context, record);
             }
-            self.settle();
+            self.run_to_quiescence();
         }
         Ok(self.parts.metadata.version())
     }
@@ -195,7 +195,7 @@ impl Membership {
             return Err(ConnectError::NotRunning);
         }
         let link = parts.connections.connect(&mut context, id)?;
-        self.settle();
+        self.run_to_quiescence();
         Ok(link)
     }
 
@@ -206,38 +206,38 @@ impl Membership {
         self.now = now;
         let (mut context, parts) = self.split();
         parts.connections.close(&mut context, link, None);
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Makes all live members connect to each other, including this node, to test whether they
     /// reach and trust each other. If there is a `chain`, all live members check instead whether
-    /// they would trust these certificates of this node. [`Output::Examined`] has the result, after
+    /// they would trust these certificates of this node. [`Output::ConnectivityChecked`] has the result, after
     /// twenty seconds at the latest.
     ///
     /// # Errors
     ///
-    /// [`ExamineError`] if there is no test. Then no member was asked.
-    pub fn examine(
+    /// [`ConnectivityCheckError`] if there is no test. Then no member was asked.
+    pub fn check_connectivity(
         &mut self,
         now: Timestamp,
         chain: Option<Vec<Vec<u8>>>,
-    ) -> Result<(), ExamineError> {
+    ) -> Result<(), ConnectivityCheckError> {
         self.now = now;
         let (context, parts) = self.split();
         if !parts.local.is_running() {
-            return Err(ExamineError::NotRunning);
+            return Err(ConnectivityCheckError::NotRunning);
         }
-        let (question, members) = parts.survey.start(&context, chain)?;
+        let (request, members) = parts.connectivity.start(&context, chain)?;
         for id in members {
-            self.reach(&id, Job::Question(question));
+            self.with_connection(&id, PeerJob::PeerCheck(request));
         }
-        self.settle();
+        self.run_to_quiescence();
         Ok(())
     }
 
     /// Stores the reason why a dial will fail. `rejection` describes the problem with the peer's
     /// certificate, for people. Call this before [`Membership::handle_link`].
-    pub fn note_failure(
+    pub fn record_dial_failure(
         &mut self,
         link: LinkId,
         rejection: Option<String>,

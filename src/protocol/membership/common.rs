@@ -1,26 +1,26 @@
-//! [`Common`] is the data that the nodes of one process share.
+//! [`Interned`] is the data that the nodes of one process share.
 
-use crate::admission::IntroductionStore;
+use crate::admission::IdentityInterner;
 use phalanx_gossip::swim::RecordStore;
-use phalanx_trust::GoodSignatures;
+use phalanx_trust::SignatureCache;
 
 /// Data that all nodes of a process share, because a simulation of a thousand nodes would otherwise
 /// store and verify it a thousand times. Clones share it too. It does not change the behaviour of a
 /// node.
 #[derive(Clone, Debug, Default)]
-pub struct Common {
+pub struct Interned {
     /// Their records and suspicions.
     pub(super) records: RecordStore,
     /// The introductions of the members.
-    pub(super) introductions: IntroductionStore,
-    pub(super) signatures: GoodSignatures,
+    pub(super) identities: IdentityInterner,
+    pub(super) signatures: SignatureCache,
 }
 
-impl Common {
+impl Interned {
     /// Returns the signatures that the nodes have verified. Their [`Trust`](phalanx_trust::Trust)
     /// can use them too.
     #[must_use]
-    pub const fn signatures(&self) -> &GoodSignatures {
+    pub const fn signatures(&self) -> &SignatureCache {
         &self.signatures
     }
 }

@@ -1,4 +1,4 @@
-//! [`Context`] is the state that the parts of [`Membership`](super::Membership) borrow for the
+//! [`MembershipContext`] is the state that the parts of [`Membership`](super::Membership) borrow for the
 //! length of a call.
 
 use std::collections::VecDeque;
@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use rand::seq::IteratorRandom;
 use rand_pcg::Pcg64;
 
-use super::options::Options;
+use super::options::MembershipOptions;
 use super::output::{Event, Output};
 use crate::admission::{Admission, LinkId};
-use crate::seal::Secrets;
+use crate::seal::SecretGenerator;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Member, Swim};
 use phalanx_gossip::wire::frame::Frame;
@@ -21,17 +21,17 @@ use phalanx_time::Timestamp;
 /// The time, the options, the sources of randomness, failure detection, admission, and the queue of
 /// outputs.
 #[derive(Debug)]
-pub(super) struct Context<'a> {
+pub(super) struct MembershipContext<'a> {
     pub(super) now: Timestamp,
-    pub(super) options: &'a Options,
-    pub(super) secrets: &'a mut Secrets,
+    pub(super) options: &'a MembershipOptions,
+    pub(super) secrets: &'a mut SecretGenerator,
     pub(super) rng: &'a mut Pcg64,
     pub(super) swim: &'a mut Swim,
     pub(super) admission: &'a mut Admission,
     pub(super) outbox: &'a mut VecDeque<Output>,
 }
 
-impl Context<'_> {
+impl MembershipContext<'_> {
     /// Queues an output for the driver.
     pub(super) fn emit(&mut self, output: Output) {
         self.outbox.push_back(output);
@@ -56,24 +56,32 @@ impl Context<'_> {
     /// Returns up to `count` different live members at random, from those that this node has
     /// reached.
     pub(super) fn random_live(&mut self, count: usize) -> Vec<MemberId> {
-        let live = self.swim.members().filter(|held| is_reached(held));
-        let drawn = live.sample(self.rng, count);
-        drawn.into_iter().map(|held| held.id().clone()).collect()
+        let live = self
+            .swim
+            .members()
+            .filter(|member| is_live_and_validated(member));
+        let sample = live.sample(self.rng, count);
+        sample
+            .into_iter()
+            .map(|member| member.id().clone())
+            .collect()
     }
 
     /// Returns the other live members that this node has reached.
     pub(super) fn live(&self) -> impl Iterator<Item = &Member> {
-        self.swim.members().filter(|held| is_reached(held))
+        self.swim
+            .members()
+            .filter(|member| is_live_and_validated(member))
     }
 
     /// Returns whether a live member that this node has reached is at this address.
-    pub(super) fn is_taken(&self, addr: SocketAddr) -> bool {
-        self.live().any(|held| held.record().addr == addr)
+    pub(super) fn is_member_address(&self, addr: SocketAddr) -> bool {
+        self.live().any(|member| member.record().addr == addr)
     }
 
     pub(super) fn is_live(&self, id: &MemberId) -> bool {
-        let held = self.swim.member(id.as_str());
-        held.is_some_and(|held| held.state().is_live())
+        let member = self.swim.member(id.as_str());
+        member.is_some_and(|member| member.state().is_live())
     }
 
     pub(super) const fn is_tls(&self) -> bool {
@@ -82,7 +90,7 @@ impl Context<'_> {
 
     /// Applies all updates of a body without any check. Only sabotage uses this.
     #[cfg(any(test, feature = "fault-injection"))]
-    pub(super) fn believe(&mut self, body: &[u8]) {
+    pub(super) fn apply_unchecked(&mut self, body: &[u8]) {
         let updates = GossipBody::decode(body).ok().into_iter();
         for update in updates.flat_map(|body| body.updates()).flatten() {
             self.swim.handle_update(self.now, &update);
@@ -90,6 +98,6 @@ impl Context<'_> {
     }
 }
 
-fn is_reached(member: &Member) -> bool {
-    member.state().is_live() && member.is_reached()
+fn is_live_and_validated(member: &Member) -> bool {
+    member.state().is_live() && member.is_validated()
 }

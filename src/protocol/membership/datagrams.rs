@@ -1,4 +1,4 @@
-//! [`Datagrams`] checks received datagrams, and adds header and tag to sent ones. A body is used
+//! [`DatagramCodec`] checks received datagrams, and adds header and tag to sent ones. A body is used
 //! only if all of this is true:
 //!
 //! 1. The datagram belongs to this protocol, to this cluster and to the same security mode, with or
@@ -12,20 +12,20 @@
 
 use std::net::SocketAddr;
 
-use super::Basis;
-use super::context::Context;
-use super::introductions::Introductions;
-use super::keys::Keys;
-use super::local::Local;
+use super::JoinDeps;
+use super::context::MembershipContext;
+use super::introductions::Identities;
+use super::keys::KeyManager;
+use super::local::LocalNode;
 use super::output::Output;
-use crate::admission::Allowance;
-use crate::seal::{Replay, Sequence, ShownKeys, TagError};
+use crate::admission::AmplificationLimit;
+use crate::seal::{AdvertisedKeys, MacError, ReplayWindows, SequenceCounter};
 use phalanx_gossip::member::{Generation, MemberId};
 #[cfg(any(test, feature = "fault-injection"))]
-use phalanx_gossip::sabotage::Sabotage;
+use phalanx_gossip::sabotage::FaultSwitch;
 use phalanx_gossip::swim::BodyError;
 use phalanx_gossip::wire::codec::DecodeError;
-use phalanx_gossip::wire::datagram::{self, Datagram, DatagramGroup, DatagramHeader};
+use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, MessageKind};
 
@@ -45,7 +45,7 @@ pub enum DatagramError {
     OtherCluster,
     /// Its tag is wrong, or this node does not know the key.
     #[error(transparent)]
-    Tag(#[from] TagError),
+    Tag(#[from] MacError),
     /// It is for another member.
     #[error("meant for {recipient}")]
     OtherRecipient {
@@ -96,21 +96,21 @@ pub struct DatagramStats {
     /// Datagrams that have arrived before, or are too old to know.
     pub replayed: u64,
     /// The sent datagrams by the kind of their message, in the order of [`MessageKind::ALL`].
-    pub sent_by_kind: [Traffic; MessageKind::ALL.len()],
+    pub sent_by_kind: [TrafficStats; MessageKind::ALL.len()],
     /// The accepted datagrams by kind, in the same order.
-    pub received_by_kind: [Traffic; MessageKind::ALL.len()],
+    pub received_by_kind: [TrafficStats; MessageKind::ALL.len()],
 }
 
 /// Datagrams of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct TrafficStats {
     /// The number of datagrams.
     pub datagrams: u64,
     /// The sum of their lengths in bytes.
     pub bytes: u64,
 }
 
-impl Traffic {
+impl TrafficStats {
     fn add(traffic: &mut [Self; MessageKind::ALL.len()], kind: Option<MessageKind>, len: usize) {
         if let Some(kind) = kind {
             let traffic = &mut traffic[kind as usize];
@@ -122,26 +122,26 @@ impl Traffic {
 
 /// Checks and sends datagrams. See the [module documentation](self).
 #[derive(Debug)]
-pub(super) struct Datagrams {
+pub(super) struct DatagramCodec {
     /// The hash of the cluster name. Datagrams without TLS contain it.
     cluster: u64,
     /// The generation to which `sequence` belongs.
     generation: Generation,
-    sequence: Sequence,
-    replay: Replay,
+    sequence: SequenceCounter,
+    replay: ReplayWindows,
     /// The datagrams that are left for addresses at which this node has never reached a member.
-    unproven: Allowance<SocketAddr>,
+    unvalidated_limit: AmplificationLimit<SocketAddr>,
     stats: DatagramStats,
 }
 
-impl Datagrams {
+impl DatagramCodec {
     pub(super) fn new(cluster: &str, generation: Generation) -> Self {
         Self {
             cluster: cluster_hash(cluster),
             generation,
-            sequence: Sequence::default(),
-            replay: Replay::default(),
-            unproven: Allowance::default(),
+            sequence: SequenceCounter::default(),
+            replay: ReplayWindows::default(),
+            unvalidated_limit: AmplificationLimit::default(),
             stats: DatagramStats::default(),
         }
     }
@@ -157,17 +157,17 @@ impl Datagrams {
 }
 
 // Receiving.
-impl Datagrams {
+impl DatagramCodec {
     /// Checks a datagram, passes its body to failure detection, and counts the result.
     pub(super) fn receive(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        basis: Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        deps: JoinDeps<'_>,
         from: SocketAddr,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
-        let result = self.open(context, local, basis, from, payload);
+        let result = self.open(context, local, deps, from, payload);
         match &result {
             Ok(()) => {
                 self.stats.received += 1;
@@ -180,9 +180,9 @@ impl Datagrams {
 
     fn open(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        mut basis: Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        mut deps: JoinDeps<'_>,
         from: SocketAddr,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
@@ -192,43 +192,43 @@ impl Datagrams {
         let datagram = datagram::parse(payload)?;
         let header = datagram.header;
         #[cfg(any(test, feature = "fault-injection"))]
-        if context.swim.does(Sabotage::GarbageBelieved) {
-            context.believe(datagram.body);
+        if context.swim.has_fault(FaultSwitch::RejectedUpdatesApplied) {
+            context.apply_unchecked(datagram.body);
         }
-        self.check_group(context, local, &mut basis, from, &datagram)?;
+        self.check_group(context, local, &mut deps, from, &datagram)?;
         self.check_replay(context, &header)?;
         // This allows an answer to it, and one ping by this node.
-        self.unproven.give_back(context.now, &from, 2);
-        if let DatagramGroup::Tagged { key, newest } = header.group {
-            let shown = ShownKeys {
+        self.unvalidated_limit.refund(context.now, &from, 2);
+        if let DatagramScope::Tagged { key, newest } = header.scope {
+            let advertised = AdvertisedKeys {
                 active: key,
                 newest,
             };
-            let keys = basis.keys;
-            keys.handle_shown(context, basis.connections, header.sender, shown);
+            let keys = deps.keys;
+            keys.handle_advertised(context, deps.connections, header.sender, advertised);
         }
         let body = GossipBody::decode(datagram.body)?;
         let (sender, generation) = (header.sender, header.generation);
-        let introductions = basis.introductions;
-        introductions.receive_body(context, local, sender, generation, &body)?;
+        let identities = deps.identities;
+        identities.receive_body(context, local, sender, generation, &body)?;
         let received = &mut self.stats.received_by_kind;
-        Traffic::add(received, MessageKind::of(datagram.body), payload.len());
+        TrafficStats::add(received, MessageKind::of(datagram.body), payload.len());
         Ok(())
     }
 
     fn check_group(
         &self,
-        context: &mut Context<'_>,
-        local: &Local,
-        basis: &mut Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        deps: &mut JoinDeps<'_>,
         from: SocketAddr,
         datagram: &Datagram<'_>,
     ) -> Result<(), DatagramError> {
         let header = datagram.header;
-        let tagged = match (header.group, datagram.tag, context.is_tls()) {
-            (DatagramGroup::Plain(cluster), _, false) if cluster == self.cluster => None,
-            (DatagramGroup::Plain(_), _, false) => return Err(DatagramError::OtherCluster),
-            (DatagramGroup::Tagged { key, .. }, Some(tag), true) => Some((key, tag)),
+        let tagged = match (header.scope, datagram.tag, context.is_tls()) {
+            (DatagramScope::Plain(cluster), _, false) if cluster == self.cluster => None,
+            (DatagramScope::Plain(_), _, false) => return Err(DatagramError::OtherCluster),
+            (DatagramScope::Tagged { key, .. }, Some(tag), true) => Some((key, tag)),
             _ => return Err(DatagramError::OtherMode),
         };
         if header.recipient != context.options.local.id.as_str() {
@@ -239,18 +239,18 @@ impl Datagrams {
         let Some((key, tag)) = tagged else {
             return Ok(());
         };
-        if !basis.keys.keyring().holds(key) {
-            let keys = &mut basis.keys;
-            keys.handle_unknown(context, basis.connections, from, header.sender);
-            return Err(TagError::UnknownKey { key }.into());
+        if !deps.keys.keyring().contains(key) {
+            let keys = &mut deps.keys;
+            keys.handle_unknown(context, deps.connections, from, header.sender);
+            return Err(MacError::UnknownKey { key }.into());
         }
-        let secret = basis.introductions.secret(local, header.sender);
-        let (held, secret) = secret.ok_or(BodyError::UnknownSender)?;
+        let secret = deps.identities.pair_secret(local, header.sender);
+        let (expected, secret) = secret.ok_or(BodyError::UnknownSender)?;
         let got = header.generation;
-        if got != held {
-            return Err(BodyError::OtherLife { got, held }.into());
+        if got != expected {
+            return Err(BodyError::GenerationMismatch { got, expected }.into());
         }
-        let keyring = basis.keys.keyring();
+        let keyring = deps.keys.keyring();
         Ok(keyring.verify(key, secret, datagram.covered, &tag)?)
     }
 
@@ -258,7 +258,7 @@ impl Datagrams {
     /// nothing, so there is no check. Nodes that are not members have no replay window.
     fn check_replay(
         &mut self,
-        context: &Context<'_>,
+        context: &MembershipContext<'_>,
         header: &DatagramHeader<'_>,
     ) -> Result<(), DatagramError> {
         if !context.is_tls() {
@@ -266,8 +266,8 @@ impl Datagrams {
         }
         let (generation, sequence) = (header.generation, header.sequence);
         let sender = context.swim.member(header.sender);
-        let sender = sender.filter(|held| held.record().generation == generation);
-        match sender.map(|held| self.replay.accept(held.id(), generation, sequence)) {
+        let sender = sender.filter(|member| member.record().generation == generation);
+        match sender.map(|member| self.replay.accept(member.id(), generation, sequence)) {
             Some(false) => Err(DatagramError::Replayed { sequence }),
             Some(true) | None => Ok(()),
         }
@@ -279,7 +279,7 @@ impl Datagrams {
             DatagramError::Malformed(_) | DatagramError::NotRunning => &mut stats.malformed,
             DatagramError::OtherMode => &mut stats.other_mode,
             DatagramError::OtherCluster => &mut stats.other_cluster,
-            DatagramError::Tag(TagError::UnknownKey { .. }) => &mut stats.unknown_key,
+            DatagramError::Tag(MacError::UnknownKey { .. }) => &mut stats.unknown_key,
             DatagramError::Tag(_) => &mut stats.bad_tag,
             DatagramError::OtherRecipient { .. } => &mut stats.other_recipient,
             DatagramError::Replayed { .. } => &mut stats.replayed,
@@ -291,20 +291,20 @@ impl Datagrams {
 }
 
 // Sending.
-impl Datagrams {
+impl DatagramCodec {
     /// Sends a body to a member in a datagram. Returns the body if one of the two has no UDP
     /// socket, because it must be sent over a connection then.
     pub(super) fn send(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        introductions: &mut Introductions,
-        keys: &Keys,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        identities: &mut Identities,
+        keys: &KeyManager,
         to: &MemberId,
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {
         let member = context.swim.member(to.as_str())?;
-        let (record, is_reached) = (member.record(), member.is_reached());
+        let (record, is_validated) = (member.record(), member.is_validated());
         let (addr, own) = (record.addr, &context.options.local);
         if !(record.udp && own.udp) {
             return Some(body);
@@ -314,14 +314,14 @@ impl Datagrams {
         if addr == own.advertised {
             return None;
         }
-        if !is_reached && !self.unproven.take(context.now, addr) {
+        if !is_validated && !self.unvalidated_limit.try_acquire(context.now, addr) {
             return None;
         }
         let kind = MessageKind::of(&body);
-        let payload = self.seal(context, local, introductions, keys, to, body)?;
+        let payload = self.seal(context, local, identities, keys, to, body)?;
         self.stats.sent += 1;
         self.stats.sent_bytes += payload.len() as u64;
-        Traffic::add(&mut self.stats.sent_by_kind, kind, payload.len());
+        TrafficStats::add(&mut self.stats.sent_by_kind, kind, payload.len());
         context.emit(Output::Transmit { to: addr, payload });
         None
     }
@@ -330,29 +330,29 @@ impl Datagrams {
     /// not be copied. With TLS, returns `None` if the introduction of the member is not known.
     pub(super) fn seal(
         &mut self,
-        context: &Context<'_>,
-        local: &Local,
-        introductions: &mut Introductions,
-        keys: &Keys,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        identities: &mut Identities,
+        keys: &KeyManager,
         to: &MemberId,
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {
         let (tls, keyring) = (context.is_tls(), keys.keyring());
         let sender = context.options.local.id.as_str();
-        let group = if tls {
-            DatagramGroup::Tagged {
+        let scope = if tls {
+            DatagramScope::Tagged {
                 key: keyring.active(),
                 newest: keyring.newest(),
             }
         } else {
-            DatagramGroup::Plain(self.cluster)
+            DatagramScope::Plain(self.cluster)
         };
         // Sequence numbers start again with each generation.
         if self.generation != local.generation() {
-            (self.generation, self.sequence) = (local.generation(), Sequence::default());
+            (self.generation, self.sequence) = (local.generation(), SequenceCounter::default());
         }
         let header = DatagramHeader {
-            group,
+            scope,
             sender,
             generation: self.generation,
             recipient: to.as_str(),
@@ -364,7 +364,7 @@ impl Datagrams {
         datagram::encode_header(&header, &mut payload);
         payload.rotate_left(body_len);
         if tls {
-            let (_, secret) = introductions.secret(local, to.as_str())?;
+            let (_, secret) = identities.pair_secret(local, to.as_str())?;
             let tag = keyring.tag(secret, &payload);
             payload.extend_from_slice(&tag);
         }

@@ -5,26 +5,28 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connections::{Content, FailedDial, FailedHandshake, Job, Request, Unfinished, Work};
-use super::context::Context;
-use super::introductions::{Step, refuses_certificate};
-use super::joining::{judge_joiner, judge_listener, judge_member};
-use super::{Event, Membership, Output, Over, Parts};
-use crate::admission::{AdmissionAction, JoinVerdict, LinkId, Peer};
+use super::connections::{
+    ConnectionWork, ContentKind, FailedDial, FailedHandshake, FetchRequest, PeerJob, UnfinishedWork,
+};
+use super::context::MembershipContext;
+use super::introductions::{RenewalStep, refuses_certificate};
+use super::joining::{authorize_joiner, authorize_listener, authorize_member};
+use super::{Event, Membership, Output, Parts, TransportChoice};
+use crate::admission::{AdmissionAction, JoinVerdict, LinkId, PeerInfo};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{self, FallbackOutcome, Member, PortState, SyncOutcome};
-use phalanx_gossip::wire::frame::{Fault, Frame};
-use phalanx_gossip::wire::hello::{Purpose, Side};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::wire::hello::{LinkPurpose, Side};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::decode_record;
 
 /// The pause for a joining node if this node only tests joins for `phalanx doctor`.
-const NOT_HERE: Duration = Duration::from_secs(1);
+const DRY_RUN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Membership {
-    /// Divides the node into the [`Context`] for one call, and the parts.
-    pub(super) fn split(&mut self) -> (Context<'_>, &mut Parts) {
-        let context = Context {
+    /// Divides the node into the [`MembershipContext`] for one call, and the parts.
+    pub(super) fn split(&mut self) -> (MembershipContext<'_>, &mut Parts) {
+        let context = MembershipContext {
             now: self.now,
             options: &self.options,
             secrets: &mut self.secrets,
@@ -37,17 +39,17 @@ impl Membership {
     }
 
     /// Does everything that follows from the last input or command.
-    pub(super) fn settle(&mut self) {
-        self.notice_lateness();
+    pub(super) fn run_to_quiescence(&mut self) {
+        self.report_late_wakeup();
         loop {
             let (mut context, parts) = self.split();
-            parts.return_work(&mut context);
-            if parts.local.run(&mut context, parts.metadata.own()) {
+            parts.fail_unfinished_work(&mut context);
+            if parts.local.try_start(&mut context, parts.metadata.own()) {
                 context.admission.set_key_ids(parts.keys.key_ids());
                 parts.joining.retry(&mut context);
             }
-            let (joining, basis) = parts.for_joining();
-            joining.finish(&mut context, basis);
+            let (joining, deps) = parts.for_joining();
+            joining.finish(&mut context, deps);
             parts.joining.advance(&mut context, &mut parts.local);
             if let Some(action) = context.admission.poll() {
                 self.dispatch_admission(action);
@@ -55,26 +57,28 @@ impl Membership {
                 self.dispatch_swim(action);
             } else {
                 let (mut context, parts) = self.split();
-                parts.survey.advance(&mut context, &mut parts.connections);
-                self.ask_members();
+                parts
+                    .connectivity
+                    .advance(&mut context, &mut parts.connections);
+                self.send_requests();
                 let (mut context, parts) = self.split();
                 // A join may have waited only for a record that has just been accepted.
-                let (joining, basis) = parts.for_joining();
-                joining.finish(&mut context, basis);
+                let (joining, deps) = parts.for_joining();
+                joining.finish(&mut context, deps);
                 joining.report_ready(&mut context);
-                let is_settled = context.admission.is_settled() && context.swim.is_settled();
-                if is_settled && !parts.connections.has_unfinished() {
+                let is_quiescent = context.admission.is_quiescent() && context.swim.is_idle();
+                if is_quiescent && !parts.connections.has_unfinished() {
                     break;
                 }
             }
             let (mut context, parts) = self.split();
-            parts.local.show_record(&mut context);
+            parts.local.publish_record(&mut context);
         }
     }
 
     /// Reports to failure detection if the driver has called later than requested. Only the first
     /// call after a wakeup can be late.
-    pub(super) fn notice_lateness(&mut self) {
+    pub(super) fn report_late_wakeup(&mut self) {
         let now = self.now;
         if let Some(wakeup) = self.wakeup.take_if(|wakeup| wakeup.at < now) {
             let late_by = now.saturating_since(wakeup.at);
@@ -84,64 +88,67 @@ impl Membership {
 
     /// Asks members for missing introductions and metadata, and whether they would trust the next
     /// certificate of this node.
-    fn ask_members(&mut self) {
+    fn send_requests(&mut self) {
         let (mut context, parts) = self.split();
-        if !parts.local.is_over() {
-            let opinions = parts.survey.take_opinions(context.now);
-            match parts.introductions.renew(&mut context, opinions) {
-                Step::Ask(chain, members) => {
-                    let question = parts.survey.ask_about(&context, chain, &members);
+        if !parts.local.is_leaving_or_stopped() {
+            let verdicts = parts.connectivity.take_verdicts(context.now);
+            match parts.identities.renew(&mut context, verdicts) {
+                RenewalStep::Poll(chain, members) => {
+                    let request = parts
+                        .connectivity
+                        .start_chain_poll(&context, chain, &members);
                     for id in members {
-                        self.reach(&id, Job::Question(question));
+                        self.with_connection(&id, PeerJob::PeerCheck(request));
                     }
                 }
-                Step::Present(certificate) => {
+                RenewalStep::Present(certificate) => {
                     self.options.certificate = Some(certificate);
                     let (mut context, parts) = self.split();
-                    parts.introductions.set_keys(&mut context);
+                    parts.identities.set_keys(&mut context);
                     parts.local.renew(&mut context);
                 }
-                Step::Wait => {}
+                RenewalStep::Wait => {}
             }
         }
         let (mut context, parts) = self.split();
-        let introductions = &mut parts.introductions;
-        introductions.fetch(&mut context, &parts.local, &mut parts.connections);
+        let identities = &mut parts.identities;
+        identities.fetch(&mut context, &parts.local, &mut parts.connections);
         while let (mut context, parts) = self.split()
             && let Some(peer) = parts
-                .introductions
-                .parking
+                .identities
+                .pending
                 .next_peer(&mut context, &parts.connections)
         {
-            self.reach(&peer, Job::Introductions);
+            self.with_connection(&peer, PeerJob::Identities);
         }
         while let (mut context, parts) = self.split()
             && let Some(peer) = parts.metadata.next_peer(&mut context, &parts.connections)
         {
-            self.reach(&peer, Job::Metadata);
+            self.with_connection(&peer, PeerJob::Metadata);
         }
     }
 
     /// Does a job on a connection to a member. If there is no connection, it opens one.
-    pub(super) fn reach(&mut self, id: &MemberId, job: Job) {
+    pub(super) fn with_connection(&mut self, id: &MemberId, job: PeerJob) {
         let (mut context, parts) = self.split();
         let (context, connections) = (&mut context, &mut parts.connections);
-        let Some((link, job)) = connections.reach(context, id, job) else {
+        let Some((link, job)) = connections.with_connection(context, id, job) else {
             return;
         };
         match job {
-            Job::Body(body) => context.send(link, Frame::Body(body)),
-            Job::Introductions => parts
-                .introductions
-                .parking
-                .request(context, connections, link),
-            Job::Metadata => parts.metadata.request(context, connections, link),
-            Job::Probe(probe) => {
+            PeerJob::Body(body) => context.send(link, Frame::Body(body)),
+            PeerJob::Identities => parts.identities.pending.request(context, connections, link),
+            PeerJob::Metadata => parts.metadata.request(context, connections, link),
+            PeerJob::Probe(probe) => {
                 let view = context.swim.view().hash();
                 context.send(link, Frame::Probe { probe, view });
             }
-            Job::PushPull => parts.keys.start_push_pull(context, connections, link),
-            Job::Question(question) => parts.survey.ask(context, connections, link, question),
+            PeerJob::Sync => parts.keys.start_sync(context, connections, link),
+            PeerJob::PeerCheck(request) => {
+                parts
+                    .connectivity
+                    .send_request(context, connections, link, request)
+            }
         }
     }
 }
@@ -153,14 +160,16 @@ impl Membership {
         let (now, context) = (context.now, &mut context);
         match action {
             AdmissionAction::Accept { join, peer, .. } => {
-                let (joining, basis) = parts.for_joining();
-                joining.accept(context, basis, join, &peer);
+                let (joining, deps) = parts.for_joining();
+                joining.accept(context, deps, join, &peer);
             }
             AdmissionAction::Accepted(accepted) => {
-                let (joining, basis) = parts.for_joining();
-                joining.handle_accepted(context, basis, accepted);
+                let (joining, deps) = parts.for_joining();
+                joining.handle_accepted(context, deps, accepted);
             }
-            AdmissionAction::Checked { check, fault } => parts.survey.handle_checked(check, fault),
+            AdmissionAction::Checked { check, fault } => {
+                parts.connectivity.handle_checked(check, fault)
+            }
             AdmissionAction::Close(link) => {
                 parts.connections.remove(link, None);
                 context.emit(Output::Close(link));
@@ -172,8 +181,8 @@ impl Membership {
                 ring,
                 ..
             } => {
-                let (joining, basis) = parts.for_joining();
-                joining.commit(context, basis, link.id(), &peer, &record, &ring);
+                let (joining, deps) = parts.for_joining();
+                joining.commit(context, deps, link.id(), &peer, &record, &ring);
             }
             AdmissionAction::DialFailed {
                 link,
@@ -197,52 +206,58 @@ impl Membership {
                     .joining
                     .handle_join_ended(context, local, addr, correlation, outcome);
             }
-            AdmissionAction::Judged {
-                tag,
+            AdmissionAction::IdentityVerified {
+                digest,
                 outcome,
-                fields,
+                fields: claims,
             } => {
                 let (local, connections) = (&parts.local, &mut parts.connections);
-                parts.introductions.handle_judged(
+                parts.identities.handle_verified(
                     context,
                     local,
                     connections,
-                    tag,
+                    digest,
                     outcome,
-                    fields,
+                    claims,
                 );
             }
-            AdmissionAction::JudgeJoin { join, peer, record } => {
-                let verdict = match parts.joining.is_rehearsing() {
-                    true => JoinVerdict::Postpone(Code::Busy, NOT_HERE),
-                    false => judge_joiner(context, &parts.introductions, &peer, &record),
+            AdmissionAction::AuthorizeJoin { join, peer, record } => {
+                let verdict = match parts.joining.is_dry_run() {
+                    true => JoinVerdict::Postpone(RefusalCode::Busy, DRY_RUN_RETRY_DELAY),
+                    false => authorize_joiner(context, &parts.identities, &peer, &record),
                 };
-                context.admission.answer_join(now, join, verdict);
+                context.admission.handle_join_verdict(now, join, verdict);
             }
-            AdmissionAction::JudgeListener {
+            AdmissionAction::AuthorizeListener {
                 link,
                 peer,
                 purpose,
-            } => parts.judge_listener(context, link, peer, purpose),
-            AdmissionAction::JudgeMember {
+            } => parts.authorize_listener(context, link, peer, purpose),
+            AdmissionAction::AuthorizeMember {
                 link,
                 peer,
                 purpose,
             } => {
-                let verdict = parts.judge_member(context, &peer, purpose);
-                context.admission.answer_member(now, link, verdict);
+                let verdict = parts.authorize_member(context, &peer, purpose);
+                context.admission.handle_member_verdict(now, link, verdict);
             }
             AdmissionAction::Open { link, addr, .. } => {
                 // A member that was never reached may have named the port of a third party for
                 // QUIC.
                 let to = parts.connections.dials.for_messages(link);
-                let over = match to.filter(|id| has_reached(context, id)) {
-                    Some(id) => Over::QuicOrTcp(parts.introductions.quic_port(context, id)),
-                    None => Over::Tcp,
+                let transport = match to.filter(|id| is_validated(context, id)) {
+                    Some(id) => TransportChoice::QuicOrTcp(parts.identities.quic_port(context, id)),
+                    None => TransportChoice::Tcp,
                 };
-                context.emit(Output::Open { link, addr, over });
+                context.emit(Output::Open {
+                    link,
+                    addr,
+                    transport,
+                });
             }
-            AdmissionAction::Proven { link, peer, .. } => self.handle_proven(link.id(), &peer),
+            AdmissionAction::Authenticated { link, peer, .. } => {
+                self.handle_authenticated(link.id(), &peer)
+            }
             AdmissionAction::Refused(refusal) => {
                 let refused = FailedHandshake {
                     peer: refusal.peer,
@@ -250,34 +265,40 @@ impl Membership {
                     by_us: refusal.by_us,
                     correlation: refusal.correlation,
                 };
-                let tell = parts.joining.judge_refusal(context, &refused);
+                let to_output = parts.joining.refusal_output(context, &refused);
                 let connections = &mut parts.connections;
-                connections.record_refusal(context, refused, refusal.id, tell);
+                connections.record_refusal(context, refused, refusal.id, to_output);
             }
             AdmissionAction::Send(link, frame) => context.send(link, frame),
-            AdmissionAction::Verify { id, introduction } => {
-                context.emit(Output::VerifyIntroduction { id, introduction });
+            AdmissionAction::Verify {
+                id,
+                signed_identity,
+            } => {
+                context.emit(Output::VerifyIdentity {
+                    id,
+                    signed_identity,
+                });
             }
         }
     }
 
     /// Starts to use a connection between members, first for the jobs that have waited for it.
-    fn handle_proven(&mut self, link: LinkId, peer: &Peer) {
+    fn handle_authenticated(&mut self, link: LinkId, peer: &PeerInfo) {
         let (mut context, parts) = self.split();
         let (now, id) = (context.now, &peer.id);
-        note_reached(&mut context, link, peer);
+        record_address_validated(&mut context, link, peer);
         let connections = &mut parts.connections;
         let jobs = connections.open_member(now, link, id, peer.generation);
-        if parts.introductions.certificates(&context).is_member(peer) {
+        if parts.identities.certificates(&context).is_member(peer) {
             let keys = &mut parts.keys;
-            keys.offer(&mut context, &parts.introductions, link, id, &peer.key_ids);
+            keys.offer(&mut context, &parts.identities, link, id, &peer.key_ids);
         }
         for job in jobs {
-            self.reach(id, job);
+            self.with_connection(id, job);
         }
         let (mut context, parts) = self.split();
         let connections = &mut parts.connections;
-        if let Some(surplus) = connections.surplus(context.swim) {
+        if let Some(surplus) = connections.eviction_candidate(context.swim) {
             connections.close(&mut context, surplus, None);
         }
         parts.joining.send_view(&mut context, connections, link);
@@ -286,62 +307,70 @@ impl Membership {
 
 // Actions of failure detection.
 impl Membership {
-    fn dispatch_swim(&mut self, action: swim::Action) {
-        use swim::Action;
+    fn dispatch_swim(&mut self, action: swim::SwimAction) {
+        use swim::SwimAction;
         let (mut context, parts) = self.split();
         let context = &mut context;
         match action {
-            Action::CheckPort { to, check, is_told } => {
-                if is_told && parts.connections.is_connected(&to) {
+            SwimAction::CheckPort {
+                to,
+                check,
+                is_remote_accusation,
+            } => {
+                if is_remote_accusation && parts.connections.is_connected(&to) {
                     context
                         .swim
                         .handle_port(context.now, check, PortState::Open);
-                } else if let Some(addr) = parts.connections.dials.address(context, &to) {
+                } else if let Some(addr) = parts.connections.dials.reserve_dial(context, &to) {
                     context.emit(Output::CheckPort { check, addr });
                 } else {
                     context
                         .swim
-                        .handle_port(context.now, check, PortState::Silent);
+                        .handle_port(context.now, check, PortState::NoResponse);
                 }
             }
-            Action::Connect { to } => parts.connections.keep(context, &to),
-            Action::Event(event) => parts.handle_event(context, event, false),
-            Action::ProcessEnded(event) => parts.handle_event(context, event, true),
-            Action::Fallback { to, probe } => self.reach(&to, Job::Probe(probe)),
-            Action::Dropped(ref id) | Action::Forgot(ref id) => {
-                if matches!(action, Action::Dropped(_)) {
+            SwimAction::Connect { to } => parts.connections.ensure_monitored(context, &to),
+            SwimAction::Event(event) => parts.handle_event(context, event, false),
+            SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
+            SwimAction::FallbackProbe { to, probe } => {
+                self.with_connection(&to, PeerJob::Probe(probe))
+            }
+            SwimAction::TombstoneRemoved(ref id) | SwimAction::TombstoneExpired(ref id) => {
+                if matches!(action, SwimAction::TombstoneRemoved(_)) {
                     parts.joining.forget(id);
                 }
-                parts.introductions.forget(id);
+                parts.identities.forget(id);
                 parts.connections.dials.forget(id);
                 parts.datagrams.forget(id);
                 parts.metadata.forget(id);
-                parts.stability.forget(context, id);
+                parts.flap_damper.forget(context, id);
             }
-            Action::LeaveFinished { acks } => parts.local.finish_leave(context, acks),
-            Action::NeedsGeneration { above } => {
+            SwimAction::LeaveFinished { acks } => parts.local.finish_leave(context, acks),
+            SwimAction::NeedsGeneration { above } => {
                 // Another process has this node's id in a later generation. The two must not raise
                 // their generations in turn, so the one with the lower generation stops.
                 if above > parts.local.generation() {
-                    parts.local.stop(context, Code::MemberIdInUse, None, None);
+                    parts
+                        .local
+                        .stop(context, RefusalCode::MemberIdInUse, None, None);
                 }
             }
-            Action::PushPull { with } => self.reach(&with, Job::PushPull),
-            Action::Reached(id) => {
+            SwimAction::StartSync { with } => self.with_connection(&with, PeerJob::Sync),
+            SwimAction::Validated(id) => {
                 if let Some(member) = context.swim.member(id.as_str()) {
                     parts.joining.handle_found(member.record());
                 }
             }
-            Action::Send { to, body } => {
-                let (introductions, keys) = (&mut parts.introductions, &parts.keys);
+            SwimAction::Send { to, body } => {
+                let (identities, keys) = (&mut parts.identities, &parts.keys);
                 let datagrams = &mut parts.datagrams;
-                let unsent = datagrams.send(context, &parts.local, introductions, keys, &to, body);
+                let unsent = datagrams.send(context, &parts.local, identities, keys, &to, body);
                 if let Some(body) = unsent {
                     parts.connections.validate_address(context, &to);
-                    self.reach(&to, Job::Body(body));
+                    self.with_connection(&to, PeerJob::Body(body));
                 }
             }
-            Action::SendFrame { to, body } => self.reach(&to, Job::Body(body)),
+            SwimAction::SendFrame { to, body } => self.with_connection(&to, PeerJob::Body(body)),
         }
     }
 }
@@ -350,9 +379,9 @@ impl Membership {
 impl Parts {
     /// Gives unfinished work of closed connections, and jobs that got no connection, back to their
     /// parts.
-    fn return_work(&mut self, context: &mut Context<'_>) {
+    fn fail_unfinished_work(&mut self, context: &mut MembershipContext<'_>) {
         while let Some(unfinished) = self.connections.next_unfinished() {
-            let Unfinished {
+            let UnfinishedWork {
                 peer,
                 code,
                 lost,
@@ -362,52 +391,51 @@ impl Parts {
             for work in work {
                 match work {
                     // Admission reports the end of the attempt.
-                    Work::Join(_) => {}
-                    Work::PushPull(_) => {
+                    ConnectionWork::Join(_) => {}
+                    ConnectionWork::Sync(_) => {
                         let outcome = SyncOutcome::Failed;
-                        self.connections.record_push_pull(context, &peer, outcome);
+                        self.connections.record_sync(context, &peer, outcome);
                     }
-                    Work::Question(question) => {
-                        let fault = Fault::new(code, "the connection ended before it answered");
-                        self.survey.handle_silence(&peer, question, fault);
+                    ConnectionWork::PeerCheck(request) => {
+                        let fault =
+                            PeerCheckFailure::new(code, "the connection ended before it answered");
+                        self.connectivity.handle_no_reply(&peer, request, fault);
                     }
-                    Work::Request(Request { content, tags, .. }) => match content {
-                        Content::Introductions => self.introductions.parking.retry(context, tags),
-                        Content::Metadata => {
-                            self.metadata.retry(context, Some(&peer), tags);
+                    ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {
+                        ContentKind::Identities => self.identities.pending.retry(context, digests),
+                        ContentKind::Metadata => {
+                            self.metadata.retry(context, Some(&peer), digests);
                         }
                     },
-                    Work::Survey => self.survey.abandon(&peer),
+                    ConnectionWork::InboundCheck => self.connectivity.abandon(&peer),
                 }
             }
             for job in jobs {
                 match job {
                     // Gossip sends it again.
-                    Job::Body(_) => {}
-                    Job::Introductions => {
-                        self.introductions
-                            .parking
-                            .handle_unreachable(context, &peer);
+                    PeerJob::Body(_) => {}
+                    PeerJob::Identities => {
+                        self.identities.pending.handle_unreachable(context, &peer);
                     }
-                    Job::Metadata => self.metadata.handle_unreachable(context, &peer),
-                    Job::Probe(probe) => {
+                    PeerJob::Metadata => self.metadata.handle_unreachable(context, &peer),
+                    PeerJob::Probe(probe) => {
                         // A member that refuses is up, unless another node is known to have its
                         // address.
-                        let is_there = matches!(code, Code::Busy | Code::JoinFirst)
-                            && !self.connections.dials.is_displaced(&peer);
-                        let outcome = match is_there {
+                        let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
+                            && !self.connections.dials.is_address_reused(&peer);
+                        let outcome = match is_up {
                             true => FallbackOutcome::Refused,
                             false => FallbackOutcome::Failed,
                         };
                         context.swim.handle_fallback(context.now, probe, outcome);
                     }
-                    Job::PushPull => {
+                    PeerJob::Sync => {
                         let outcome = SyncOutcome::Failed;
-                        self.connections.record_push_pull(context, &peer, outcome);
+                        self.connections.record_sync(context, &peer, outcome);
                     }
-                    Job::Question(question) => {
-                        let fault = Fault::new(code, "it could not be asked");
-                        self.survey.handle_silence(&peer, question, fault);
+                    PeerJob::PeerCheck(request) => {
+                        let fault = PeerCheckFailure::new(code, "it could not be asked");
+                        self.connectivity.handle_no_reply(&peer, request, fault);
                     }
                 }
             }
@@ -422,24 +450,24 @@ impl Parts {
     /// through the member's address.
     fn handle_dial_failed(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
         id: &MemberId,
         addr: SocketAddr,
-        code: Code,
+        code: RefusalCode,
     ) {
         let Some(failed) = self.connections.fail_dial(link, code) else {
             return;
         };
         if refuses_certificate(code) {
-            self.introductions.renewal.ask_soon(context.now);
+            self.identities.renewal.poll_soon(context.now);
         }
         if failed == FailedDial::Messages {
             context.emit(Output::ConnectFailed { link, code });
         }
-        if code == Code::JoinFirst && self.local.is_running() {
-            let introductions = &self.introductions;
-            self.joining.rejoin(context, introductions, id, addr);
+        if code == RefusalCode::JoinFirst && self.local.is_running() {
+            let identities = &self.identities;
+            self.joining.rejoin(context, identities, id, addr);
         }
     }
 
@@ -447,16 +475,16 @@ impl Parts {
     /// peer since the handshake.
     fn hand_over(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
-        peer: Peer,
+        peer: PeerInfo,
         side: Side,
         first: Option<Frame>,
     ) {
         let is_dialed = self.connections.dials.finish_for_messages(link);
-        match self.judge_member(context, &peer, Purpose::Messages) {
+        match self.authorize_member(context, &peer, LinkPurpose::Messages) {
             Ok(()) => {
-                note_reached(context, link, &peer);
+                record_address_validated(context, link, &peer);
                 self.connections.hand_over(context, link, peer, side, first);
             }
             Err(code) => {
@@ -469,110 +497,111 @@ impl Parts {
     }
 
     /// Decides whether to accept a peer that this node has dialled.
-    fn judge_listener(
+    fn authorize_listener(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
-        peer: Peer,
-        purpose: Purpose,
+        peer: PeerInfo,
+        purpose: LinkPurpose,
     ) {
-        let (now, introductions) = (context.now, &self.introductions);
+        let (now, identities) = (context.now, &self.identities);
         let connections = &mut self.connections;
         let joining = &mut self.joining;
-        if purpose == Purpose::Join
-            && !joining.is_wanted(context, connections, introductions, &peer)
+        if purpose == LinkPurpose::Join
+            && !joining.should_join(context, connections, identities, &peer)
         {
             return context.admission.close(now, link, None);
         }
-        let verdict = judge_listener(context, introductions, &peer, purpose);
-        let held = context.swim.member(peer.id.as_str());
-        let is_there = held.is_some_and(|held| held.record().addr == peer.addr);
-        if verdict == Err(Code::MemberIdInUse) && is_there {
-            connections.dials.displace(peer.id);
+        let verdict = authorize_listener(context, identities, &peer, purpose);
+        let member = context.swim.member(peer.id.as_str());
+        let is_at_address = member.is_some_and(|member| member.record().addr == peer.addr);
+        if verdict == Err(RefusalCode::MemberIdInUse) && is_at_address {
+            connections.dials.mark_address_reused(peer.id);
         }
-        context.admission.answer_listener(now, link, verdict);
+        context
+            .admission
+            .handle_listener_verdict(now, link, verdict);
     }
 
-    fn judge_member(
+    fn authorize_member(
         &self,
-        context: &Context<'_>,
-        peer: &Peer,
-        purpose: Purpose,
-    ) -> Result<(), Code> {
-        judge_member(
-            context,
-            &self.connections,
-            &self.introductions,
-            peer,
-            purpose,
-        )
+        context: &MembershipContext<'_>,
+        peer: &PeerInfo,
+        purpose: LinkPurpose,
+    ) -> Result<(), RefusalCode> {
+        authorize_member(context, &self.connections, &self.identities, peer, purpose)
     }
 
     /// Updates the parts after a change of a member, and tells the application. `has_ended` is true
     /// if the member is dead and its process is known to have ended.
-    fn handle_event(&mut self, context: &mut Context<'_>, event: Event, has_ended: bool) {
+    fn handle_event(&mut self, context: &mut MembershipContext<'_>, event: Event, has_ended: bool) {
         match &event {
             Event::MemberJoined(record) | Event::MemberUpdated(record) => {
                 let (id, generation) = (&record.id, record.generation);
-                if has_reached(context, id) {
+                if is_validated(context, id) {
                     self.joining.handle_found(record);
                 }
                 self.connections
-                    .close_former_messages(context, id, generation);
+                    .close_outdated_message_links(context, id, generation);
                 // Another node may have answered at its address before. Now the member may be there
                 // again.
                 self.connections.dials.forget(id);
                 if matches!(event, Event::MemberJoined(_)) {
-                    self.joining.handle_company();
+                    self.joining.handle_peer_joined();
                 }
                 let is_broadcast = context.options.params.broadcast_updates;
-                let source = self.introductions.source();
-                self.metadata.follow(context, source, record, is_broadcast);
+                let source = self.identities.source();
+                self.metadata
+                    .update_from(context, source, record, is_broadcast);
             }
             Event::MemberRefuted(record) => {
                 let is_broadcast = context.options.params.broadcast_disputes;
-                let source = self.introductions.source();
-                self.metadata.follow(context, source, record, is_broadcast);
+                let source = self.identities.source();
+                self.metadata
+                    .update_from(context, source, record, is_broadcast);
             }
             Event::MemberDied { record, .. } | Event::MemberLeft(record) => {
                 match event {
                     // This node does not look for a member that it never reached, because the
                     // member may be invented.
-                    _ if !has_reached(context, &record.id) => {}
+                    _ if !is_validated(context, &record.id) => {}
                     Event::MemberLeft(_) => self.joining.handle_found(record),
                     _ => {
-                        let introductions = &self.introductions;
-                        self.joining.handle_dead(context, introductions, record);
+                        let identities = &self.identities;
+                        self.joining.handle_dead(context, identities, record);
                     }
                 }
                 self.connections
                     .close_all(context, &record.id, record.generation);
                 self.joining.resume_if_alone(context, &self.local);
                 self.keys.forget(&record.id);
-                self.metadata.unfollow(&record.id);
+                self.metadata.stop_fetching(&record.id);
             }
             _ => {}
         }
-        self.stability.handle_event(context, event, has_ended);
+        self.flap_damper.handle_event(context, event, has_ended);
     }
 }
 
 /// Reports to failure detection that a member is reached, if this node has dialled it at its
 /// address.
-fn note_reached(context: &mut Context<'_>, link: LinkId, peer: &Peer) {
-    let is_there = |held: &&Member| {
-        let record = held.record();
+fn record_address_validated(context: &mut MembershipContext<'_>, link: LinkId, peer: &PeerInfo) {
+    let is_at_address = |member: &&Member| {
+        let record = member.record();
         link.is_dialed() && (record.generation, record.addr) == (peer.generation, peer.addr)
     };
-    let held = context.swim.member(peer.id.as_str());
-    if let Some(held) = held.filter(is_there).filter(|held| !held.is_reached()) {
-        let encoded = Arc::clone(held.encoded());
+    let member = context.swim.member(peer.id.as_str());
+    if let Some(member) = member
+        .filter(is_at_address)
+        .filter(|member| !member.is_validated())
+    {
+        let encoded = Arc::clone(member.encoded());
         let record = decode_record(&encoded).expect("it was decoded before");
         context.swim.admit(context.now, &record);
     }
 }
 
-fn has_reached(context: &Context<'_>, id: &MemberId) -> bool {
-    let held = context.swim.member(id.as_str());
-    held.is_some_and(Member::is_reached)
+fn is_validated(context: &MembershipContext<'_>, id: &MemberId) -> bool {
+    let member = context.swim.member(id.as_str());
+    member.is_some_and(Member::is_validated)
 }

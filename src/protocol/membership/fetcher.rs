@@ -1,4 +1,4 @@
-//! [`Fetcher`] gets missing introductions or missing metadata, of which this node has only the hash
+//! [`ContentFetcher`] gets missing introductions or missing metadata, of which this node has only the hash
 //! in a record. It chooses the members to ask.
 //!
 //! ```text
@@ -7,12 +7,14 @@
 //! ```
 //!
 //! Members mostly pass on only records whose contents they have themselves, so the sender of a
-//! record usually has its content. [`Connections`] has the running requests.
+//! record usually has its content. [`PeerConnections`] has the running requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::connections::{Connections, Content, Request, Tag, Work};
-use super::context::Context;
+use super::connections::{
+    ConnectionWork, ContentDigest, ContentKind, FetchRequest, PeerConnections,
+};
+use super::context::MembershipContext;
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
@@ -22,33 +24,33 @@ pub const FETCHES_MAX: usize = 4;
 
 /// The contents of one kind that are missing.
 #[derive(Debug)]
-pub(super) struct Fetcher {
-    content: Content,
+pub(super) struct ContentFetcher {
+    kind: ContentKind,
     request_len_max: usize,
-    source: Source,
-    wanted: BTreeMap<Tag, Wanted>,
+    policy: FetchPolicy,
+    wanted: BTreeMap<ContentDigest, MissingContent>,
     /// The contents of `wanted` for which no request runs.
-    idle: BTreeSet<Tag>,
+    idle: BTreeSet<ContentDigest>,
     /// The contents of `wanted` that wait until a certain time.
-    later: BTreeSet<(Timestamp, Tag)>,
+    delayed: BTreeSet<(Timestamp, ContentDigest)>,
     /// The members to ask as soon as there is a connection.
-    dialled: BTreeSet<MemberId>,
+    dialing: BTreeSet<MemberId>,
 }
 
 /// The choice of the member to ask for a content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum FetchPolicy {
     /// Any member with which there is a request anyway, because every member that knows the hash
     /// has the content.
-    Anybody,
+    AnyMember,
     /// Only the member that has sent the record, because others may know the hash and still wait
     /// for the content themselves.
-    Teller,
+    SenderOnly,
 }
 
 /// One content that is missing.
 #[derive(Debug)]
-struct Wanted {
+struct MissingContent {
     /// The next member to ask.
     peer: MemberId,
     /// The connection on which the record arrived, if there is one. The content is requested on the
@@ -57,58 +59,65 @@ struct Wanted {
     /// The earliest time to ask.
     at: Timestamp,
     /// The number of requests for it so far.
-    asked: u32,
+    attempts: u32,
 }
 
-impl Fetcher {
+impl ContentFetcher {
     /// Creates a fetcher with at most `request_len_max` contents in one request.
-    pub(super) const fn new(content: Content, request_len_max: usize, source: Source) -> Self {
+    pub(super) const fn new(
+        kind: ContentKind,
+        request_len_max: usize,
+        policy: FetchPolicy,
+    ) -> Self {
         Self {
-            content,
+            kind,
             request_len_max,
-            source,
+            policy,
             wanted: BTreeMap::new(),
             idle: BTreeSet::new(),
-            later: BTreeSet::new(),
-            dialled: BTreeSet::new(),
+            delayed: BTreeSet::new(),
+            dialing: BTreeSet::new(),
         }
     }
 
     /// Records that a content is missing. `from` has sent the record with its hash.
-    pub(super) fn want(&mut self, tag: Tag, from: &MemberId, via: Option<LinkId>) {
-        let wanted = self.wanted.entry(tag).or_insert_with(|| {
-            self.idle.insert(tag);
-            Wanted {
+    pub(super) fn want(&mut self, digest: ContentDigest, from: &MemberId, via: Option<LinkId>) {
+        let wanted = self.wanted.entry(digest).or_insert_with(|| {
+            self.idle.insert(digest);
+            MissingContent {
                 peer: from.clone(),
                 via,
                 at: Timestamp::ZERO,
-                asked: 0,
+                attempts: 0,
             }
         });
         wanted.via = wanted.via.or(via);
     }
 
     /// Records that a content has arrived, or is no longer needed.
-    pub(super) fn forget(&mut self, tag: &Tag) {
-        if let Some(wanted) = self.wanted.remove(tag) {
-            self.idle.remove(tag);
-            self.later.remove(&(wanted.at, *tag));
+    pub(super) fn forget(&mut self, digest: &ContentDigest) {
+        if let Some(wanted) = self.wanted.remove(digest) {
+            self.idle.remove(digest);
+            self.delayed.remove(&(wanted.at, *digest));
         }
     }
 
     /// Returns the contents for which no request runs.
-    pub(super) fn idle(&self) -> impl Iterator<Item = &Tag> {
+    pub(super) fn idle(&self) -> impl Iterator<Item = &ContentDigest> {
         self.idle.iter()
     }
 
     /// Returns the connections on which to request contents, because their records arrived there.
-    pub(super) fn links_to_ask(&self, connections: &Connections) -> Vec<LinkId> {
+    pub(super) fn links_to_request(&self, connections: &PeerConnections) -> Vec<LinkId> {
         if self.idle.is_empty() {
             return Vec::new();
         }
-        let asked: BTreeSet<_> = connections.requests(self.content).map(|it| it.0).collect();
-        let vias = self.idle.iter().filter_map(|tag| self.wanted[tag].via);
-        let links: BTreeSet<_> = vias.filter(|link| !asked.contains(link)).collect();
+        let requested: BTreeSet<_> = connections.requests(self.kind).map(|it| it.0).collect();
+        let vias = self
+            .idle
+            .iter()
+            .filter_map(|digest| self.wanted[digest].via);
+        let links: BTreeSet<_> = vias.filter(|link| !requested.contains(link)).collect();
         links.into_iter().collect()
     }
 
@@ -116,126 +125,129 @@ impl Fetcher {
     pub(super) fn next_peer(
         &mut self,
         now: Timestamp,
-        connections: &Connections,
+        connections: &PeerConnections,
     ) -> Option<MemberId> {
-        self.wake(now);
+        self.release_due(now);
         if self.idle.is_empty() {
             return None;
         }
-        let asked: Vec<_> = connections.requests(self.content).map(|it| it.1).collect();
-        if self.dialled.len() + asked.len() >= FETCHES_MAX {
+        let requested: Vec<_> = connections.requests(self.kind).map(|it| it.1).collect();
+        if self.dialing.len() + requested.len() >= FETCHES_MAX {
             return None;
         }
-        let is_free = |peer: &MemberId| !self.dialled.contains(peer) && !asked.contains(&peer);
-        let idle = self.idle.iter().map(|tag| &self.wanted[tag]);
+        let is_free = |peer: &MemberId| !self.dialing.contains(peer) && !requested.contains(&peer);
+        let idle = self.idle.iter().map(|digest| &self.wanted[digest]);
         let mut peers = idle
             .filter(|wanted| wanted.via.is_none())
             .map(|wanted| &wanted.peer);
         let peer = peers.find(|peer| is_free(peer)).cloned()?;
-        self.dialled.insert(peer.clone());
+        self.dialing.insert(peer.clone());
         Some(peer)
     }
 
     /// Begins a request on a connection, and returns the contents to ask for. Contents from this
-    /// member's records come first. With [`Source::Anybody`], all others without a request follow.
+    /// member's records come first. With [`FetchPolicy::AnyMember`], all others without a request follow.
     /// Returns nothing if a request already runs there, or if nothing is missing.
     pub(super) fn request(
         &mut self,
-        context: &Context<'_>,
-        connections: &mut Connections,
+        context: &MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
-    ) -> Vec<Tag> {
+    ) -> Vec<ContentDigest> {
         let Some((with, _)) = connections.peer(link) else {
             return Vec::new();
         };
         let with = with.clone();
-        self.dialled.remove(&with);
-        if connections.request(link, self.content).is_some() {
+        self.dialing.remove(&with);
+        if connections.request(link, self.kind).is_some() {
             return Vec::new();
         }
-        let tags = self.choose(context.now, link, &with);
-        if !tags.is_empty() {
-            let request = Request {
-                content: self.content,
-                tags: tags.iter().copied().collect(),
+        let digests = self.choose(context.now, link, &with);
+        if !digests.is_empty() {
+            let request = FetchRequest {
+                kind: self.kind,
+                digests: digests.iter().copied().collect(),
                 deadline: context.deadline(),
             };
-            connections.begin(link, Work::Request(request));
+            connections.begin(link, ConnectionWork::Fetch(request));
         }
-        tags
+        digests
     }
 
-    fn choose(&mut self, now: Timestamp, link: LinkId, with: &MemberId) -> Vec<Tag> {
-        self.wake(now);
-        let mut tags: Vec<_> = self.idle.iter().copied().collect();
-        if self.source == Source::Teller {
-            tags.retain(|tag| self.wanted[tag].peer == *with);
+    fn choose(&mut self, now: Timestamp, link: LinkId, with: &MemberId) -> Vec<ContentDigest> {
+        self.release_due(now);
+        let mut digests: Vec<_> = self.idle.iter().copied().collect();
+        if self.policy == FetchPolicy::SenderOnly {
+            digests.retain(|digest| self.wanted[digest].peer == *with);
         }
-        tags.sort_by_key(|tag| {
-            let wanted = &self.wanted[tag];
+        digests.sort_by_key(|digest| {
+            let wanted = &self.wanted[digest];
             (wanted.via != Some(link), wanted.peer != *with)
         });
-        tags.truncate(self.request_len_max);
-        for tag in &tags {
-            self.idle.remove(tag);
+        digests.truncate(self.request_len_max);
+        for digest in &digests {
+            self.idle.remove(digest);
         }
-        tags
+        digests
     }
 
     /// Takes the contents that a request did not get. Returns those that are still needed, each
     /// with the number of requests so far. For each, call [`Self::retry`] to ask another member, or
     /// [`Self::forget`].
-    pub(super) fn reopen(&mut self, tags: BTreeSet<Tag>) -> Vec<(Tag, u32)> {
-        let ask = |tag| {
-            let wanted = self.wanted.get_mut(&tag)?;
-            wanted.asked += 1;
-            Some((tag, wanted.asked))
+    pub(super) fn record_miss(
+        &mut self,
+        digests: BTreeSet<ContentDigest>,
+    ) -> Vec<(ContentDigest, u32)> {
+        let count_attempt = |digest| {
+            let wanted = self.wanted.get_mut(&digest)?;
+            wanted.attempts += 1;
+            Some((digest, wanted.attempts))
         };
-        tags.into_iter().filter_map(ask).collect()
+        digests.into_iter().filter_map(count_attempt).collect()
     }
 
     /// Records that a member cannot be reached. Returns the contents that were meant for its
-    /// request, like [`Self::reopen`].
-    pub(super) fn fail_dial(&mut self, peer: &MemberId) -> Vec<(Tag, u32)> {
-        if !self.dialled.remove(peer) {
+    /// request, like [`Self::record_miss`].
+    pub(super) fn fail_dial(&mut self, peer: &MemberId) -> Vec<(ContentDigest, u32)> {
+        if !self.dialing.remove(peer) {
             return Vec::new();
         }
-        let tags = self.idle.iter().copied().filter(|tag| {
-            let wanted = &self.wanted[tag];
+        let digests = self.idle.iter().copied().filter(|digest| {
+            let wanted = &self.wanted[digest];
             wanted.peer == *peer && wanted.via.is_none()
         });
-        self.reopen(tags.collect())
+        self.record_miss(digests.collect())
     }
 
     /// Lets the next request for a content go to this member, but not before `at`.
-    pub(super) fn retry(&mut self, tag: Tag, peer: MemberId, at: Timestamp) {
-        if let Some(wanted) = self.wanted.get_mut(&tag) {
+    pub(super) fn retry(&mut self, digest: ContentDigest, peer: MemberId, at: Timestamp) {
+        if let Some(wanted) = self.wanted.get_mut(&digest) {
             wanted.via = None;
             wanted.peer = peer;
-            self.idle.remove(&tag);
-            self.later.remove(&(wanted.at, tag));
+            self.idle.remove(&digest);
+            self.delayed.remove(&(wanted.at, digest));
             wanted.at = at;
-            self.later.insert((at, tag));
+            self.delayed.insert((at, digest));
         }
     }
 
     /// Makes the contents idle whose waiting time is over.
-    fn wake(&mut self, now: Timestamp) {
-        while self.later.first().is_some_and(|(at, _)| *at <= now)
-            && let Some((_, tag)) = self.later.pop_first()
+    fn release_due(&mut self, now: Timestamp) {
+        while self.delayed.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, digest)) = self.delayed.pop_first()
         {
-            self.idle.insert(tag);
+            self.idle.insert(digest);
         }
     }
 
     /// Returns whether this node dials this member to ask it.
-    pub(super) fn is_dialling(&self, peer: &MemberId) -> bool {
-        self.dialled.contains(peer)
+    pub(super) fn is_dialing(&self, peer: &MemberId) -> bool {
+        self.dialing.contains(peer)
     }
 
     /// Returns when the waiting time of the next content is over.
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        self.later.first().map(|(at, _)| *at)
+        self.delayed.first().map(|(at, _)| *at)
     }
 }
 
@@ -250,8 +262,8 @@ mod tests {
     }
 
     /// Returns connections with these members.
-    fn connected(members: &[&str]) -> (Connections, Vec<LinkId>) {
-        let mut connections = Connections::default();
+    fn connected(members: &[&str]) -> (PeerConnections, Vec<LinkId>) {
+        let mut connections = PeerConnections::default();
         let links = (0..)
             .map(LinkId::accepted)
             .zip(members)
@@ -263,69 +275,69 @@ mod tests {
         (connections, links)
     }
 
-    fn tag(n: u8) -> Tag {
+    fn digest(n: u8) -> ContentDigest {
         [n; 16]
     }
 
     #[test]
-    fn the_member_that_told_of_a_content_is_asked_first_and_then_another_one() {
-        let mut fetcher = Fetcher::new(Content::Introductions, 2, Source::Anybody);
+    fn fetch_tries_record_sender_then_other_member() {
+        let mut fetcher = ContentFetcher::new(ContentKind::Identities, 2, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
         let (context, _) = node.split();
-        fetcher.want(tag(7), &id("a"), None);
-        fetcher.want(tag(8), &id("b"), None);
-        fetcher.want(tag(9), &id("b"), None);
+        fetcher.want(digest(7), &id("a"), None);
+        fetcher.want(digest(8), &id("b"), None);
+        fetcher.want(digest(9), &id("b"), None);
         assert_eq!(fetcher.next_peer(NOW, &connections), Some(id("a")));
         assert_eq!(fetcher.next_peer(NOW, &connections), Some(id("b")));
         assert_eq!(fetcher.next_peer(NOW, &connections), None);
-        let asked = fetcher.request(&context, &mut connections, links[0]);
-        assert_eq!(asked, [tag(8), tag(9)]);
+        let requested = fetcher.request(&context, &mut connections, links[0]);
+        assert_eq!(requested, [digest(8), digest(9)]);
         let request = connections
-            .request(links[0], Content::Introductions)
+            .request(links[0], ContentKind::Identities)
             .unwrap();
-        assert!(request.tags.remove(&tag(8)) && !request.tags.remove(&tag(8)));
-        fetcher.forget(&tag(8));
-        let open = connections.finish_request(links[0], Content::Introductions);
-        assert_eq!(fetcher.reopen(open), [(tag(9), 1)]);
+        assert!(request.digests.remove(&digest(8)) && !request.digests.remove(&digest(8)));
+        fetcher.forget(&digest(8));
+        let missing = connections.finish_request(links[0], ContentKind::Identities);
+        assert_eq!(fetcher.record_miss(missing), [(digest(9), 1)]);
         let at = NOW + std::time::Duration::from_secs(5);
-        fetcher.retry(tag(9), id("c"), at);
+        fetcher.retry(digest(9), id("c"), at);
         assert_eq!(fetcher.next_peer(NOW, &connections), None);
         assert_eq!(fetcher.next_timeout(), Some(at));
         assert_eq!(fetcher.next_peer(at, &connections), Some(id("c")));
-        assert_eq!(fetcher.fail_dial(&id("c")), [(tag(9), 2)]);
+        assert_eq!(fetcher.fail_dial(&id("c")), [(digest(9), 2)]);
     }
 
     #[test]
-    fn only_the_member_that_told_of_a_content_is_asked_if_others_may_lack_it() {
-        let mut fetcher = Fetcher::new(Content::Metadata, 8, Source::Teller);
+    fn sender_only_policy_skips_other_members() {
+        let mut fetcher = ContentFetcher::new(ContentKind::Metadata, 8, FetchPolicy::SenderOnly);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
         let (context, _) = node.split();
-        fetcher.want(tag(1), &id("a"), None);
-        fetcher.want(tag(2), &id("b"), None);
-        let asked = fetcher.request(&context, &mut connections, links[0]);
-        assert_eq!(asked, [tag(2)]);
+        fetcher.want(digest(1), &id("a"), None);
+        fetcher.want(digest(2), &id("b"), None);
+        let requested = fetcher.request(&context, &mut connections, links[0]);
+        assert_eq!(requested, [digest(2)]);
     }
 
     #[test]
-    fn a_content_that_was_told_of_on_a_connection_is_asked_for_there() {
-        let mut fetcher = Fetcher::new(Content::Introductions, 8, Source::Anybody);
+    fn fetch_uses_connection_that_delivered_record() {
+        let mut fetcher = ContentFetcher::new(ContentKind::Identities, 8, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["a"]);
         let mut node = node(None);
         let (context, _) = node.split();
-        fetcher.want(tag(1), &id("a"), Some(links[0]));
+        fetcher.want(digest(1), &id("a"), Some(links[0]));
         assert_eq!(fetcher.next_peer(NOW, &connections), None);
-        assert_eq!(fetcher.links_to_ask(&connections), links);
-        let asked = fetcher.request(&context, &mut connections, links[0]);
-        assert_eq!(asked, [tag(1)]);
+        assert_eq!(fetcher.links_to_request(&connections), links);
+        let requested = fetcher.request(&context, &mut connections, links[0]);
+        assert_eq!(requested, [digest(1)]);
         let deadline = context.deadline();
         assert_eq!(connections.overdue(NOW), []);
         assert_eq!(connections.overdue(deadline), links);
-        assert!(fetcher.links_to_ask(&connections).is_empty());
+        assert!(fetcher.links_to_request(&connections).is_empty());
         assert!(
             connections
-                .request(links[0], Content::Introductions)
+                .request(links[0], ContentKind::Identities)
                 .is_some()
         );
     }

@@ -1,13 +1,13 @@
 //! Passes each frame between members to the right part.
 
 use super::Membership;
-use super::connections::{DigestStep, Work, answer_push_pull, send_pages};
+use super::connections::{ConnectionWork, DigestStep, reply_to_sync, send_pages};
 use crate::admission::{FrameError, LinkId};
-use crate::seal::ShownKeys;
+use crate::seal::AdvertisedKeys;
 use phalanx_gossip::swim::{BodyError, FallbackOutcome, SyncOutcome};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::message::GossipBody;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 impl Membership {
     /// Takes a frame from a proven peer that is not for admission.
@@ -19,12 +19,12 @@ impl Membership {
             connections.close(context, link, None);
             return Ok(());
         }
-        if let (Frame::WantIntroductions(tags), true) = (&frame, context.is_tls()) {
+        if let (Frame::WantIdentities(digests), true) = (&frame, context.is_tls()) {
             // Every proven peer may ask for them, including a joining node that this one has
             // accepted.
             parts
-                .introductions
-                .answer(context, &parts.local, link, tags);
+                .identities
+                .handle_request(context, &parts.local, link, digests);
             return Ok(());
         }
         let Some((peer, generation)) = connections.peer(link) else {
@@ -33,67 +33,67 @@ impl Membership {
         let peer = peer.clone();
         let from = (link, &peer);
         let is_joining = connections.join(link).is_some();
-        let introductions = &mut parts.introductions;
-        let is_sound = match frame {
-            Frame::Introductions { entries, last } => introductions
-                .parking
+        let identities = &mut parts.identities;
+        let is_valid = match frame {
+            Frame::Identities { entries, last } => identities
+                .pending
                 .receive(context, connections, link, entries, last)
                 .is_some(),
             Frame::Page { entries, last } => {
                 let local = &parts.local;
-                let answers = introductions.receive_page(context, local, &peer, link, entries);
-                let is_sound = answers.is_some();
-                connections.answer_page(context, link, answers.unwrap_or_default());
+                let corrections = identities.receive_page(context, local, &peer, link, entries);
+                let is_valid = corrections.is_some();
+                connections.reply_to_page(context, link, corrections.unwrap_or_default());
                 if connections.receive_page(link, last, context.deadline()) {
-                    connections.finish_push_pull(context, link, SyncOutcome::Done);
+                    connections.finish_sync(context, link, SyncOutcome::Done);
                 }
-                is_sound
+                is_valid
             }
             // A contact point sends nothing else before this node has joined.
             _ if is_joining => false,
             Frame::Body(body) => match GossipBody::decode(&body) {
                 Ok(body) => {
                     let (local, from) = (&parts.local, peer.as_str());
-                    let taken = introductions.receive_body(context, local, from, generation, &body);
+                    let result = identities.receive_body(context, local, from, generation, &body);
                     // If the sender is no longer a member, it breaks no rule. It will hear of that.
-                    !matches!(taken, Err(BodyError::Malformed(_)))
+                    !matches!(result, Err(BodyError::Malformed(_)))
                 }
                 Err(_) => false,
             },
             Frame::Digest { entries, last } => {
                 match connections.receive_digest(link, entries, last, context.deadline()) {
                     DigestStep::Complete(theirs) => {
-                        let difference = context.swim.view().compare(&theirs);
-                        context.send(link, Frame::Want(difference.want));
-                        send_pages(context, link, difference.give);
+                        let diff = context.swim.view().compare(&theirs);
+                        context.send(link, Frame::Want(diff.want));
+                        send_pages(context, link, diff.give);
                         true
                     }
                     DigestStep::More => true,
-                    DigestStep::Unasked => false,
+                    DigestStep::Unexpected => false,
                 }
             }
-            Frame::Examine { request } => {
+            Frame::CheckPeers { request } => {
                 parts
-                    .survey
-                    .handle_examine(context, connections, from, request);
+                    .connectivity
+                    .handle_check_peers(context, connections, from, request);
                 true
             }
-            Frame::Examined {
+            Frame::PeerCheckReport {
                 request,
-                fault,
-                findings,
+                failure,
+                checks,
             } => {
-                connections.finish(link, |work| matches!(work, Work::Question(_)));
-                let answer = fault.map_or(Ok(findings), Err);
-                parts.survey.receive(&peer, request, answer);
+                connections.finish(link, |work| matches!(work, ConnectionWork::PeerCheck(_)));
+                let reply = failure.map_or(Ok(checks), Err);
+                parts.connectivity.receive(&peer, request, reply);
                 true
             }
-            Frame::JudgeChain { request, chain } => {
-                let others = (&*connections, &*introductions);
+            Frame::VerifyChain { request, chain } => {
+                let others = (&*connections, &*identities);
                 let question = (request, chain);
                 parts
-                    .survey
-                    .handle_judge_chain(context, others, from, question);
+                    .connectivity
+                    .handle_verify_chain(context, others, from, question);
                 true
             }
             Frame::Metadata { entries, last } => parts
@@ -102,7 +102,7 @@ impl Membership {
                 .is_some(),
             Frame::Keys(ring) => {
                 let keys = &mut parts.keys;
-                keys.receive(context, connections, introductions, link, &peer, &ring);
+                keys.receive(context, connections, identities, link, &peer, &ring);
                 true
             }
             Frame::Probe { probe, .. } => {
@@ -114,37 +114,35 @@ impl Membership {
                 true
             }
             Frame::ProbeAck { probe, view } => {
-                let voice = context.swim.voice(peer.as_str());
-                parts.voters.receive(&peer, voice, probe);
-                let outcome = FallbackOutcome::Answered { view };
+                let key_group = context.swim.key_group(peer.as_str());
+                parts.quorum.handle_ack(&peer, key_group, probe);
+                let outcome = FallbackOutcome::Acked { view };
                 context.swim.handle_fallback(context.now, probe, outcome);
                 true
             }
             Frame::Same => {
-                connections.finish_push_pull(context, link, SyncOutcome::Done);
+                connections.finish_sync(context, link, SyncOutcome::Done);
                 true
             }
             Frame::Sync {
                 key_ids,
                 view,
-                lineage,
+                origin,
             } => {
-                parts.joining.cluster.meet(context, lineage, None);
+                parts.joining.cluster.observe_cluster(context, origin, None);
                 context
                     .swim
                     .handle_contact(context.now, peer.as_str(), generation);
-                if let Some(shown) = ShownKeys::of(&key_ids) {
+                if let Some(advertised) = AdvertisedKeys::from_ids(&key_ids) {
                     let keys = &mut parts.keys;
-                    keys.handle_shown(context, connections, peer.as_str(), shown);
+                    keys.handle_advertised(context, connections, peer.as_str(), advertised);
                 }
-                parts
-                    .keys
-                    .offer(context, introductions, link, &peer, &key_ids);
-                answer_push_pull(context, link, view);
+                parts.keys.offer(context, identities, link, &peer, &key_ids);
+                reply_to_sync(context, link, view);
                 true
             }
-            Frame::WantMetadata(tags) => {
-                parts.metadata.answer(context, link, &tags);
+            Frame::WantMetadata(digests) => {
+                parts.metadata.handle_request(context, link, &digests);
                 true
             }
             Frame::Want(ids) => {
@@ -154,10 +152,10 @@ impl Membership {
             }
             _ => false,
         };
-        if is_sound {
+        if is_valid {
             return Ok(());
         }
-        let code = Code::ProtocolViolation;
+        let code = RefusalCode::ProtocolViolation;
         parts.connections.close(context, link, Some(code));
         Err(FrameError { frame: name, code })
     }

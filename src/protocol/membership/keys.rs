@@ -1,4 +1,4 @@
-//! [`Keys`] spreads the gossip keys of the cluster, and makes new ones by schedule or on request
+//! [`KeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on request
 //! (`docs/PROTOCOL.md`, "Keys"). Without TLS, there are no gossip keys.
 //!
 //! Keys spread through syncs. When there is a new key, this node syncs with a few members at once.
@@ -9,35 +9,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::connections::{Connections, Job};
-use super::context::Context;
-use super::introductions::Introductions;
-use super::options::Options;
+use super::connections::{PeerConnections, PeerJob};
+use super::context::MembershipContext;
+use super::introductions::Identities;
+use super::options::MembershipOptions;
 use crate::admission::LinkId;
-use crate::seal::{GossipKey, Keyring, ShownKeys};
+use crate::seal::{AdvertisedKeys, GossipKey, Keyring};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
 use phalanx_time::Timestamp;
 
 /// The number of members that get a new key at once.
-const KEY_NEWS_FANOUT: usize = 3;
+const NEW_KEY_FANOUT: usize = 3;
 /// The pause between two such spreads. A new key within this pause spreads more slowly, because
 /// only members that notice it ask for it.
-const KEY_NEWS_PAUSE: Duration = Duration::from_millis(100);
+const SPREAD_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The shortest time between two requests to the same member for a key that this node lacks.
 const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The gossip keys of this node.
 #[derive(Debug)]
-pub struct Keys {
+pub struct KeyManager {
     keyring: Keyring,
     is_tls: bool,
     /// The epoch of the new key that was requested here, until the cluster uses it.
-    wanted: Option<u64>,
+    requested_epoch: Option<u64>,
     /// When a new key may be spread at once again.
     spread_at: Timestamp,
     /// The members that were asked for an unknown key, and the time of the request.
-    asked: BTreeMap<MemberId, Timestamp>,
+    requested_at: BTreeMap<MemberId, Timestamp>,
     /// When to check the schedule of rotations again. Until then, another member should make the
     /// new key.
     postponed_to: Timestamp,
@@ -52,7 +52,7 @@ pub struct KeyStatus {
     /// The epoch of the newest key.
     pub newest_epoch: u64,
     /// The number of keys.
-    pub held: usize,
+    pub key_count: usize,
 }
 
 /// The reason why there is no new gossip key. Nothing has changed.
@@ -70,7 +70,7 @@ pub enum RotateError {
 phalanx_time::debug_as_text! { RotateError; }
 
 // Views.
-impl Keys {
+impl KeyManager {
     /// Returns the state of the gossip keys, or `None` without TLS.
     #[must_use]
     pub fn status(&self) -> Option<KeyStatus> {
@@ -78,22 +78,22 @@ impl Keys {
         self.is_tls.then(|| KeyStatus {
             active_epoch,
             newest_epoch,
-            held: self.keyring.held().count(),
+            key_count: self.keyring.key_ids().count(),
         })
     }
 
     /// Returns the ids of the gossip keys in ascending order. Without TLS, there are none.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
-        let held = self.keyring.held().filter(|_| self.is_tls);
-        let mut ids: Vec<_> = held.map(|id| id.0).collect();
+        let keys = self.keyring.key_ids().filter(|_| self.is_tls);
+        let mut ids: Vec<_> = keys.map(|id| id.0).collect();
         ids.sort_unstable();
         ids
     }
 
     /// Returns the ids of the keys that this node shows to other members.
     pub(super) fn key_ids(&self) -> Vec<u64> {
-        self.keyring.shown()
+        self.keyring.advertised_ids()
     }
 
     pub(super) const fn keyring(&self) -> &Keyring {
@@ -105,7 +105,7 @@ impl Keys {
     }
 
     /// Returns when to check whether the schedule requires a new key.
-    pub(super) fn next_rotation(&self, options: &Options) -> Option<Timestamp> {
+    pub(super) fn next_rotation(&self, options: &MembershipOptions) -> Option<Timestamp> {
         let interval = options.key_rotation.filter(|_| self.is_tls)?;
         let due = self.keyring.newest_since() + interval;
         Some(due.max(self.postponed_to))
@@ -113,24 +113,28 @@ impl Keys {
 }
 
 // The rotation of keys.
-impl Keys {
-    pub(super) fn new(now: Timestamp, options: &Options, key: GossipKey) -> Self {
+impl KeyManager {
+    pub(super) fn new(now: Timestamp, options: &MembershipOptions, key: GossipKey) -> Self {
         let spread = options.params.sync_interval * 3;
         Self {
             keyring: Keyring::new(now, key, spread),
             is_tls: options.certificate.is_some(),
-            wanted: None,
+            requested_epoch: None,
             spread_at: Timestamp::default(),
-            asked: BTreeMap::new(),
+            requested_at: BTreeMap::new(),
             postponed_to: Timestamp::default(),
         }
     }
 
     /// Makes a new gossip key and spreads it. If the newest key is not active yet and too far
     /// ahead, this happens after it has become active.
-    pub(super) fn rotate(&mut self, context: &mut Context<'_>, connections: &mut Connections) {
+    pub(super) fn rotate(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+    ) {
         let (_, newest) = self.keyring.epochs();
-        self.wanted = Some(newest.wrapping_add(1));
+        self.requested_epoch = Some(newest.wrapping_add(1));
         let fresh = context.secrets.gossip_key();
         if self.keyring.rotate(context.now, &fresh) {
             self.advance(context, connections);
@@ -141,14 +145,14 @@ impl Keys {
     /// Makes another key active if that is due. If an operator has requested a new key, and an even
     /// newer one becomes active instead, this node makes another one. Otherwise, a hostile member
     /// could replace each new key with one that it knows.
-    fn advance(&mut self, context: &mut Context<'_>, connections: &mut Connections) {
+    fn advance(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
         let has_changed = self
             .keyring
             .advance(context.now, context.swim.view().live_len());
         context.admission.set_key_ids(self.key_ids());
         let (active, newest) = self.keyring.epochs();
-        match self.wanted.filter(|_| has_changed) {
-            Some(wanted) if wanted == active => self.wanted = None,
+        match self.requested_epoch.filter(|_| has_changed) {
+            Some(wanted) if wanted == active => self.requested_epoch = None,
             Some(wanted) if wanted != newest => self.rotate(context, connections),
             _ => {}
         }
@@ -163,8 +167,8 @@ impl Keys {
     /// requires it.
     pub(super) fn handle_timeout(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         is_running: bool,
     ) {
         if self
@@ -184,12 +188,12 @@ impl Keys {
         let own = &context.options.local.id;
         // This counts voices, because the holder of one certificate could invent any number of
         // members with lower ids.
-        let before = context.live().filter(|held| held.id() < own);
-        let before = before.map(|held| context.swim.voice(held.id().as_str()));
+        let before = context.live().filter(|member| member.id() < own);
+        let before = before.map(|member| context.swim.key_group(member.id().as_str()));
         let before = before.collect::<BTreeSet<_>>().len();
         let before = u32::try_from(before).unwrap_or(u32::MAX);
-        let patience = (context.options.params.sync_interval * 3).saturating_mul(before);
-        let due = context.options.key_rotation.unwrap_or_default() + patience;
+        let delay = (context.options.params.sync_interval * 3).saturating_mul(before);
+        let due = context.options.key_rotation.unwrap_or_default() + delay;
         let is_our_turn = self.keyring.newest_since() + due <= context.now;
         if is_our_turn && context.swim.view().live_len() > 1 {
             if is_running {
@@ -202,47 +206,52 @@ impl Keys {
 }
 
 // The exchange of keys.
-impl Keys {
+impl KeyManager {
     /// Starts a sync with a member as soon as there is a connection.
-    fn push_pull(&self, context: &mut Context<'_>, connections: &mut Connections, with: &MemberId) {
-        if let Some((link, _)) = connections.reach(context, with, Job::PushPull) {
-            self.start_push_pull(context, connections, link);
+    fn sync_with(
+        &self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        with: &MemberId,
+    ) {
+        if let Some((link, _)) = connections.with_connection(context, with, PeerJob::Sync) {
+            self.start_sync(context, connections, link);
         }
     }
 
     /// Starts a sync on a connection, unless one with the member already runs. The first frame
     /// names this node's keys.
-    pub(super) fn start_push_pull(
+    pub(super) fn start_sync(
         &self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
     ) {
         // Every node that has met another member has a lineage.
-        if let Some(lineage) = context.admission.lineage()
-            && connections.start_push_pull(link, context.deadline())
+        if let Some(origin) = context.admission.origin()
+            && connections.start_sync(link, context.deadline())
         {
             let sync = Frame::Sync {
                 key_ids: self.key_ids(),
                 view: context.swim.view().hash(),
-                lineage,
+                origin,
             };
             context.send(link, sync);
         }
     }
 
     /// Returns the keys for a member or a joining node. Call this only if the other node gets them.
-    pub(super) fn hand_out(&mut self) -> WireKeyring {
+    pub(super) fn export(&mut self) -> WireKeyring {
         match self.is_tls {
-            true => self.keyring.hand_out(),
+            true => self.keyring.export(),
             false => WireKeyring::default(),
         }
     }
 
     /// Returns the keys for a contact point. There are none if no other node has them.
-    pub(super) fn bring(&mut self) -> WireKeyring {
+    pub(super) fn export_if_shared(&mut self) -> WireKeyring {
         match self.keyring.is_shared() {
-            true => self.hand_out(),
+            true => self.export(),
             false => WireKeyring::default(),
         }
     }
@@ -250,27 +259,27 @@ impl Keys {
     /// Sends this node's keys to a member that shows other ones.
     pub(super) fn offer(
         &mut self,
-        context: &mut Context<'_>,
-        introductions: &Introductions,
+        context: &mut MembershipContext<'_>,
+        identities: &Identities,
         link: LinkId,
         to: &MemberId,
         theirs: &[u64],
     ) {
         if self.is_tls && theirs != self.key_ids() {
-            self.send(context, introductions, link, to);
+            self.send(context, identities, link, to);
         }
     }
 
     /// Sends this node's keys to a member if its certificate is still valid.
     fn send(
         &mut self,
-        context: &mut Context<'_>,
-        introductions: &Introductions,
+        context: &mut MembershipContext<'_>,
+        identities: &Identities,
         link: LinkId,
         to: &MemberId,
     ) {
-        if !introductions.has_expired(context.now, to) {
-            context.send(link, Frame::Keys(self.keyring.hand_out()));
+        if !identities.has_expired(context.now, to) {
+            context.send(link, Frame::Keys(self.keyring.export()));
         }
     }
 
@@ -279,18 +288,18 @@ impl Keys {
     /// one of the two does not accept a key.
     pub(super) fn receive(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
-        introductions: &Introductions,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        identities: &Identities,
         link: LinkId,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
         if self.is_tls {
-            let has_started = connections.push_pull(link).is_some();
+            let has_started = connections.sync_round(link).is_some();
             self.install(context, connections, from, ring);
             if has_started && self.keyring.has_more_than(ring) {
-                self.send(context, introductions, link, from);
+                self.send(context, identities, link, from);
             }
         }
     }
@@ -298,15 +307,15 @@ impl Keys {
     /// Takes the keys of another member.
     pub(super) fn install(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
-        let speaker = (from, context.swim.voice(from.as_str()));
-        let is_news = self.keyring.install(context.now, speaker, ring);
+        let reporter = (from, context.swim.key_group(from.as_str()));
+        let is_newer = self.keyring.install(context.now, reporter, ring);
         self.advance(context, connections);
-        if is_news {
+        if is_newer {
             self.spread(context, connections);
         }
     }
@@ -314,29 +323,29 @@ impl Keys {
     /// Takes the keys of the cluster that this node joins.
     pub(super) fn adopt(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
         if self.is_tls {
-            let speaker = (from, context.swim.voice(from.as_str()));
-            let is_news = self.keyring.adopt(context.now, speaker, ring);
+            let reporter = (from, context.swim.key_group(from.as_str()));
+            let is_newer = self.keyring.adopt(context.now, reporter, ring);
             context.admission.set_key_ids(self.key_ids());
-            if is_news {
+            if is_newer {
                 self.spread(context, connections);
             }
         }
     }
 
     /// Syncs with some members at once, so that they get a new key.
-    fn spread(&mut self, context: &mut Context<'_>, connections: &mut Connections) {
+    fn spread(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
         if context.now < self.spread_at {
             return;
         }
-        self.spread_at = context.now + KEY_NEWS_PAUSE;
-        for id in context.random_live(KEY_NEWS_FANOUT) {
-            self.push_pull(context, connections, &id);
+        self.spread_at = context.now + SPREAD_INTERVAL_MIN;
+        for id in context.random_live(NEW_KEY_FANOUT) {
+            self.sync_with(context, connections, &id);
         }
     }
 
@@ -344,54 +353,61 @@ impl Keys {
     /// asks that member for its keys.
     pub(super) fn handle_unknown(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         from: SocketAddr,
         sender: &str,
     ) {
         let member = context.swim.member(sender);
         if member.is_some_and(|member| member.record().addr == from) {
-            self.ask(context, connections, sender);
+            self.request_keys(context, connections, sender);
         }
     }
 
     /// Records the keys that a member has shown in its own datagram or frame. If this node lacks
     /// one, it asks the member for it.
-    pub(super) fn handle_shown(
+    pub(super) fn handle_advertised(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         sender: &str,
-        shown: ShownKeys,
+        advertised: AdvertisedKeys,
     ) {
         if !self.is_tls {
             return;
         }
-        if !self.keyring.holds(shown.newest) {
-            self.ask(context, connections, sender);
+        if !self.keyring.contains(advertised.newest) {
+            self.request_keys(context, connections, sender);
         }
         let member = context.swim.member(sender);
         let member = member.filter(|member| member.state().is_live());
-        let voice = context.swim.voice(sender);
-        if member.is_some_and(|member| self.keyring.note((member.id(), voice), shown))
-            && self.keyring.is_undecided(shown)
+        let key_group = context.swim.key_group(sender);
+        if member.is_some_and(|member| {
+            self.keyring
+                .record_advertised((member.id(), key_group), advertised)
+        }) && self.keyring.is_undecided(advertised)
         {
             self.advance(context, connections);
         }
     }
 
     /// Asks a live member for a key that this node lacks, but not too often.
-    fn ask(&mut self, context: &mut Context<'_>, connections: &mut Connections, of: &str) {
+    fn request_keys(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        of: &str,
+    ) {
         let member = context.swim.member(of);
         let Some(member) = member.filter(|member| member.state().is_live()) else {
             return;
         };
         let (now, id) = (context.now, member.id().clone());
-        self.asked
+        self.requested_at
             .retain(|_, at| now.saturating_since(*at) < UNKNOWN_KEY_INTERVAL);
-        if !self.asked.contains_key(&id) {
-            self.push_pull(context, connections, &id);
-            self.asked.insert(id, now);
+        if !self.requested_at.contains_key(&id) {
+            self.sync_with(context, connections, &id);
+            self.requested_at.insert(id, now);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::Arc;
 
 use super::Membership;
-use phalanx_gossip::member::{Generation, MemberId, Metadata, Participation};
+use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;
 
@@ -25,7 +25,7 @@ use phalanx_gossip::wire::hash::short_hash;
 /// This node is a member like any other, so it is in its own view too.
 ///
 /// Soon after a fault, the views of all members are equal again. For this reason, a view also
-/// contains an unstable member whenever it is alive. See [`LiveMember::is_unstable`].
+/// contains an unstable member whenever it is alive. See [`LiveMember::is_flapping`].
 ///
 /// A view never changes. Take a new one for each decision, and use one view for all parts of a
 /// decision.
@@ -69,7 +69,7 @@ pub struct LiveMember {
     id_hash: u64,
     generation: Generation,
     addr: SocketAddr,
-    is_unstable: bool,
+    is_flapping: bool,
     metadata: Arc<Metadata>,
 }
 
@@ -175,12 +175,12 @@ impl<'a> IntoIterator for &'a LiveView {
 impl LiveMember {
     fn new(membership: &Membership, member: &Member, none: &Arc<Metadata>) -> Option<Self> {
         let record = member.record();
-        if !member.state().is_live() || record.participation != Participation::Active {
+        if !member.state().is_live() || record.lifecycle != Lifecycle::Active {
             return None;
         }
         let metadata = match membership.metadata(&record.id) {
             Some(metadata) => &metadata.entries,
-            None if record.metadata.commitment.is_none() => none,
+            None if record.metadata.digest.is_none() => none,
             None => return None,
         };
         Some(Self {
@@ -188,7 +188,7 @@ impl LiveMember {
             id_hash: member.id_hash(),
             generation: record.generation,
             addr: record.addr,
-            is_unstable: member.is_unstable(),
+            is_flapping: member.is_flapping(),
             metadata: Arc::clone(metadata),
         })
     }
@@ -218,8 +218,8 @@ impl LiveMember {
     /// `live.filter(|member| !member.is_unstable())`. Each node decides this by itself, so do not
     /// choose the owners of keys from the remaining members.
     #[must_use]
-    pub const fn is_unstable(&self) -> bool {
-        self.is_unstable
+    pub const fn is_flapping(&self) -> bool {
+        self.is_flapping
     }
 
     /// Returns a value of its metadata, or `None` if there is none or it is not a text.
@@ -260,13 +260,13 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::membership::tests::{NOW, hold, node, record};
-    use phalanx_gossip::member::{MemberRecord, MetadataStamp, MetadataTag};
+    use crate::membership::tests::{NOW, add_member, node, record};
+    use phalanx_gossip::member::{MemberRecord, MetadataDigest, MetadataVersion};
 
     fn view(ids: impl IntoIterator<Item = String>) -> LiveView {
         let mut node = node(None);
         for id in ids {
-            hold(&mut node, &record(&id, 2, 1));
+            add_member(&mut node, &record(&id, 2, 1));
         }
         LiveView::new(&node)
     }
@@ -279,7 +279,7 @@ mod tests {
     /// Programs in other languages must get the same results. The rows come from such a program in
     /// Python.
     #[test]
-    fn no_release_changes_which_member_owns_a_key() {
+    fn rendezvous_hashing_matches_test_vectors() {
         let view = view(["2", "3"].map(String::from));
         let rows: [(&[u8], [u64; 3], [&str; 3]); 6] = [
             (
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_equal_weights_the_first_id_wins() {
+    fn rendezvous_tie_goes_to_lowest_id() {
         let mut view = view(["2", "3"].map(String::from));
         for member in &mut view.members {
             member.id_hash = 7;
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_shared_evenly_and_move_only_from_or_to_a_member_that_changes() {
+    fn rendezvous_hashing_is_balanced_and_stable() {
         const KEYS: u32 = 20_000;
         let name = |n| format!("node-{n}");
         // Member 1 is this node.
@@ -403,36 +403,36 @@ mod tests {
     }
 
     #[test]
-    fn only_members_that_can_be_given_work_are_in_the_view() {
-        let named = MetadataStamp {
+    fn live_view_excludes_unavailable_members() {
+        let with_digest = MetadataVersion {
             version: 1,
-            commitment: Some(MetadataTag([1; 16])),
+            digest: Some(MetadataDigest([1; 16])),
         };
         type Change = fn(&mut MemberRecord);
         let rows: [(&str, Change, bool); 4] = [
             ("it takes part", |_| {}, true),
             (
                 "it retires",
-                |record| record.participation = Participation::Retiring,
+                |record| record.lifecycle = Lifecycle::Draining,
                 false,
             ),
             ("its metadata is not here", |_| {}, false),
             (
                 "it has left",
-                |record| record.participation = Participation::Left,
+                |record| record.lifecycle = Lifecycle::Left,
                 false,
             ),
         ];
         for (what, change, is_live) in rows {
             let mut node = node(None);
             let mut record = record("2", 2, 1);
-            hold(&mut node, &record);
+            add_member(&mut node, &record);
             change(&mut record);
             if what == "its metadata is not here" {
-                record.metadata = named;
+                record.metadata = with_digest;
             }
             record.incarnation = record.incarnation.next().unwrap();
-            hold(&mut node, &record);
+            add_member(&mut node, &record);
             let view = LiveView::new(&node);
             assert_eq!(view.get(&record.id).is_some(), is_live, "{what}");
             assert_eq!(view.len(), 1 + usize::from(is_live), "{what}");
@@ -440,9 +440,9 @@ mod tests {
     }
 
     #[test]
-    fn members_are_found_by_id_and_by_metadata() {
+    fn live_view_finds_members_by_id_and_metadata() {
         let mut node = node(None);
-        hold(&mut node, &record("2", 2, 1));
+        add_member(&mut node, &record("2", 2, 1));
         for (key, value) in [("role", &b"api"[..]), ("raw", &[255])] {
             node.set_metadata(NOW, key, Some(value.to_vec())).unwrap();
         }
@@ -462,13 +462,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_retires_says_so_in_every_later_record() {
+    fn draining_persists_across_record_updates() {
         let mut node = node(None);
-        node.retire(NOW);
-        node.retire(NOW);
+        node.drain(NOW);
+        node.drain(NOW);
         assert_eq!(LiveView::new(&node), LiveView::default());
         node.set_metadata(NOW, "role", Some(b"api".to_vec()))
             .unwrap();
-        assert_eq!(node.local().record().participation, Participation::Retiring);
+        assert_eq!(node.local().record().lifecycle, Lifecycle::Draining);
     }
 }

@@ -1,4 +1,4 @@
-//! [`Local`] has the generation, the stage and the introduction of this node.
+//! [`LocalNode`] has the generation, the stage and the introduction of this node.
 //!
 //! ```text
 //! Signing ──> Running ──> Leaving ──> Stopped
@@ -11,44 +11,44 @@
 
 use std::net::SocketAddr;
 
-use super::context::Context;
-use super::options::Options;
+use super::context::MembershipContext;
+use super::options::MembershipOptions;
 use super::output::{Event, Output};
-use crate::admission::{self, GossipCredentials, Identity};
+use crate::admission::{self, GossipCredentials, NodeIdentity};
 use crate::seal::GossipKeyPair;
 use phalanx_gossip::member::{
-    Generation, Incarnation, IntroductionTag, MemberRecord, MetadataStamp, Participation,
+    Generation, IdentityDigest, Incarnation, Lifecycle, MemberRecord, MetadataVersion,
     ProtocolRange,
 };
-use phalanx_gossip::swim::Signer;
+use phalanx_gossip::swim::RecordSigner;
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::record_statement;
 use phalanx_time::Timestamp;
 
 /// This node. See the [module documentation](self).
 #[derive(Debug)]
-pub(super) struct Local {
-    stage: Stage,
+pub(super) struct LocalNode {
+    stage: NodeStage,
     generation: Generation,
     /// True if the node is retiring. This also applies to later generations.
-    is_retiring: bool,
+    is_draining: bool,
     /// When the node stops waiting for answers to its goodbye.
-    leave_by: Option<Timestamp>,
+    leave_deadline: Option<Timestamp>,
     /// The gossip key pair of this generation, with TLS.
-    gossip: Option<GossipKeyPair>,
+    key_pair: Option<GossipKeyPair>,
     /// The introduction that is being signed. The next field has the serial number of the latest
     /// introduction.
-    expected: Option<IntroductionFields>,
+    pending_claims: Option<IdentityClaims>,
     serial: u32,
     credentials: Option<GossipCredentials>,
     /// The version of this node's record that admission shows to contact points.
-    shown: Option<(Generation, Incarnation)>,
+    published: Option<(Generation, Incarnation)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum NodeStage {
     /// Its introduction is being signed. Without TLS, there is no introduction, and the node runs
     /// at once.
     Signing,
@@ -60,72 +60,76 @@ enum Stage {
     Stopped,
 }
 
-impl Local {
+impl LocalNode {
     pub(super) const fn new(generation: Generation) -> Self {
         Self {
-            stage: Stage::Signing,
+            stage: NodeStage::Signing,
             generation,
-            is_retiring: false,
-            leave_by: None,
-            gossip: None,
-            expected: None,
+            is_draining: false,
+            leave_deadline: None,
+            key_pair: None,
+            pending_claims: None,
             serial: 0,
             credentials: None,
-            shown: None,
+            published: None,
         }
     }
 
     /// Starts a generation. With TLS, its introduction must be signed before the node can take
     /// part.
-    pub(super) fn begin(&mut self, context: &mut Context<'_>, generation: Generation) {
+    pub(super) fn begin(&mut self, context: &mut MembershipContext<'_>, generation: Generation) {
         self.generation = generation;
-        self.stage = Stage::Signing;
+        self.stage = NodeStage::Signing;
         if context.is_tls() {
-            let gossip = context.secrets.gossip_key_pair();
-            self.gossip = Some(gossip.clone());
-            self.request_introduction(context, &gossip, 0);
+            let key_pair = context.secrets.gossip_key_pair();
+            self.key_pair = Some(key_pair.clone());
+            self.request_signature(context, &key_pair, 0);
         }
     }
 
     /// Starts to take part, if the generation is new and its introduction is signed. Returns
     /// whether this has happened now.
-    pub(super) fn run(&mut self, context: &mut Context<'_>, metadata: MetadataStamp) -> bool {
-        if self.stage != Stage::Signing || self.expected.is_some() {
+    pub(super) fn try_start(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        metadata: MetadataVersion,
+    ) -> bool {
+        if self.stage != NodeStage::Signing || self.pending_claims.is_some() {
             return false;
         }
-        let tag = self.introduction().map(|signed| signed.hash().tag());
-        let participation = match self.is_retiring {
-            true => Participation::Retiring,
-            false => Participation::Active,
+        let digest = self.signed_identity().map(|signed| signed.hash().digest());
+        let lifecycle = match self.is_draining {
+            true => Lifecycle::Draining,
+            false => Lifecycle::Active,
         };
         let record = MemberRecord {
             metadata,
-            participation,
-            ..local_record(context.options, self.generation, tag)
+            lifecycle,
+            ..local_record(context.options, self.generation, digest)
         };
         if let Some(credentials) = &self.credentials {
-            let gossip = credentials.gossip.clone();
+            let key_pair = credentials.key_pair.clone();
             let cluster = context.options.cluster.clone();
-            let sign = move |body: &[u8]| gossip.sign(&record_statement(&cluster, body));
-            context.swim.set_signer(Signer::new(sign));
+            let sign = move |body: &[u8]| key_pair.sign(&record_statement(&cluster, body));
+            context.swim.set_signer(RecordSigner::new(sign));
         }
         if *context.swim.local().record() != record {
             context.swim.set_local(context.now, record);
         }
-        self.stage = Stage::Running;
-        self.show_record(context);
+        self.stage = NodeStage::Running;
+        self.publish_record(context);
         true
     }
 
     /// Gives this node's newest record to admission, if it has changed.
-    pub(super) fn show_record(&mut self, context: &mut Context<'_>) {
+    pub(super) fn publish_record(&mut self, context: &mut MembershipContext<'_>) {
         let local = context.swim.local();
-        let shown = Some((local.record().generation, local.record().incarnation));
-        if self.shown == shown || self.stage != Stage::Running {
+        let version = Some((local.record().generation, local.record().incarnation));
+        if self.published == version || self.stage != NodeStage::Running {
             return;
         }
-        self.shown = shown;
-        let identity = Identity {
+        self.published = version;
+        let identity = NodeIdentity {
             generation: self.generation,
             record: local.encoded().to_vec(),
             credentials: self.credentials.clone(),
@@ -135,47 +139,54 @@ impl Local {
 
     /// Asks for an introduction with the next serial number, because the node has another
     /// certificate.
-    pub(super) fn renew(&mut self, context: &mut Context<'_>) {
-        let gossip = self.gossip.clone();
-        if let Some(gossip) = gossip.filter(|_| !self.is_over()) {
-            self.request_introduction(context, &gossip, self.serial.saturating_add(1));
+    pub(super) fn renew(&mut self, context: &mut MembershipContext<'_>) {
+        let key_pair = self.key_pair.clone();
+        if let Some(key_pair) = key_pair.filter(|_| !self.is_leaving_or_stopped()) {
+            self.request_signature(context, &key_pair, self.serial.saturating_add(1));
         }
     }
 
     /// Asks for a signature of the introduction with the key of the certificate.
-    fn request_introduction(
+    fn request_signature(
         &mut self,
-        context: &mut Context<'_>,
-        gossip: &GossipKeyPair,
+        context: &mut MembershipContext<'_>,
+        key_pair: &GossipKeyPair,
         serial: u32,
     ) {
-        let fields = introduction_fields(context.options, self.generation, gossip, serial);
-        if let Some(fields) = fields {
-            context.emit(Output::SignIntroduction(fields.encode()));
+        let claims = identity_claims(context.options, self.generation, key_pair, serial);
+        if let Some(claims) = claims {
+            context.emit(Output::SignIdentity(claims.encode()));
             self.serial = serial;
-            self.expected = Some(fields);
+            self.pending_claims = Some(claims);
         }
     }
 
     /// Takes a signed introduction if it is the latest requested one. If the node takes part
     /// already, it issues a new record that names the introduction.
-    pub(super) fn handle_signed(&mut self, context: &mut Context<'_>, introduction: Introduction) {
-        let signed = IntroductionFields::decode(&introduction.fields).ok();
+    pub(super) fn handle_signed(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        signed_identity: SignedIdentity,
+    ) {
+        let signed = IdentityClaims::decode(&signed_identity.claims).ok();
         let is_expected = self
-            .expected
-            .take_if(|fields| signed.as_ref() == Some(&*fields));
-        let (Some(_), Some(gossip), false) = (is_expected, self.gossip.clone(), self.is_over())
-        else {
+            .pending_claims
+            .take_if(|claims| signed.as_ref() == Some(&*claims));
+        let (Some(_), Some(key_pair), false) = (
+            is_expected,
+            self.key_pair.clone(),
+            self.is_leaving_or_stopped(),
+        ) else {
             return;
         };
-        let tag = introduction.hash().tag();
+        let digest = signed_identity.hash().digest();
         self.credentials = Some(GossipCredentials {
-            gossip,
-            introduction,
+            key_pair,
+            signed_identity,
         });
-        if self.stage == Stage::Running {
+        if self.stage == NodeStage::Running {
             let record = MemberRecord {
-                introduction: Some(tag),
+                identity: Some(digest),
                 ..context.swim.local().record().clone()
             };
             self.set_record(context, record);
@@ -183,16 +194,16 @@ impl Local {
     }
 
     /// Changes this node's record, and gives it to admission.
-    pub(super) fn set_record(&mut self, context: &mut Context<'_>, record: MemberRecord) {
+    pub(super) fn set_record(&mut self, context: &mut MembershipContext<'_>, record: MemberRecord) {
         context.swim.set_local(context.now, record);
-        self.show_record(context);
+        self.publish_record(context);
     }
 
     /// Tells the other members to give this node no more work.
-    pub(super) fn retire(&mut self, context: &mut Context<'_>) {
-        if !std::mem::replace(&mut self.is_retiring, true) && self.stage == Stage::Running {
+    pub(super) fn drain(&mut self, context: &mut MembershipContext<'_>) {
+        if !std::mem::replace(&mut self.is_draining, true) && self.stage == NodeStage::Running {
             let record = MemberRecord {
-                participation: Participation::Retiring,
+                lifecycle: Lifecycle::Draining,
                 ..context.swim.local().record().clone()
             };
             self.set_record(context, record);
@@ -200,31 +211,35 @@ impl Local {
     }
 
     /// Says goodbye. [`Event::LeaveFinished`] follows.
-    pub(super) fn leave(&mut self, context: &mut Context<'_>, deadline: Timestamp) {
+    pub(super) fn leave(&mut self, context: &mut MembershipContext<'_>, deadline: Timestamp) {
         match self.stage {
-            Stage::Running => {
-                self.stage = Stage::Leaving;
-                self.leave_by = Some(deadline);
+            NodeStage::Running => {
+                self.stage = NodeStage::Leaving;
+                self.leave_deadline = Some(deadline);
                 context.admission.set_leaving(context.now);
                 context.swim.leave(context.now);
             }
-            Stage::Signing => self.finish_leave(context, 0),
-            Stage::Leaving | Stage::Stopped => {}
+            NodeStage::Signing => self.finish_leave(context, 0),
+            NodeStage::Leaving | NodeStage::Stopped => {}
         }
     }
 
     /// Stops waiting for acknowledgements of this node's goodbye, if that is due.
-    pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
-        if self.leave_by.is_some_and(|at| at <= context.now) {
+    pub(super) fn handle_timeout(&mut self, context: &mut MembershipContext<'_>) {
+        if self.leave_deadline.is_some_and(|at| at <= context.now) {
             self.finish_leave(context, 0);
         }
     }
 
     /// Ends a graceful leave.
-    pub(super) fn finish_leave(&mut self, context: &mut Context<'_>, acknowledged: usize) {
-        if self.stage != Stage::Stopped {
-            self.stage = Stage::Stopped;
-            self.leave_by = None;
+    pub(super) fn finish_leave(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        acknowledged: usize,
+    ) {
+        if self.stage != NodeStage::Stopped {
+            self.stage = NodeStage::Stopped;
+            self.leave_deadline = None;
             context.report(Event::LeaveFinished { acknowledged });
         }
     }
@@ -232,12 +247,12 @@ impl Local {
     /// Ends the node, because it cannot go on.
     pub(super) fn stop(
         &mut self,
-        context: &mut Context<'_>,
-        code: Code,
+        context: &mut MembershipContext<'_>,
+        code: RefusalCode,
         addr: Option<SocketAddr>,
         correlation: Option<CorrelationId>,
     ) {
-        self.stage = Stage::Stopped;
+        self.stage = NodeStage::Stopped;
         context.report(Event::Stopped {
             code,
             addr,
@@ -247,48 +262,48 @@ impl Local {
 }
 
 // Views.
-impl Local {
+impl LocalNode {
     pub(super) const fn generation(&self) -> Generation {
         self.generation
     }
 
     /// Returns whether the node takes part and is not leaving.
     pub(super) fn is_running(&self) -> bool {
-        self.stage == Stage::Running
+        self.stage == NodeStage::Running
     }
 
     /// Returns whether the node exchanges datagrams, because it runs or says goodbye.
     pub(super) const fn is_active(&self) -> bool {
-        matches!(self.stage, Stage::Running | Stage::Leaving)
+        matches!(self.stage, NodeStage::Running | NodeStage::Leaving)
     }
 
     /// Returns whether the node is leaving or has ended.
-    pub(super) const fn is_over(&self) -> bool {
-        matches!(self.stage, Stage::Leaving | Stage::Stopped)
+    pub(super) const fn is_leaving_or_stopped(&self) -> bool {
+        matches!(self.stage, NodeStage::Leaving | NodeStage::Stopped)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.stage == Stage::Stopped
+        self.stage == NodeStage::Stopped
     }
 
     pub(super) const fn next_timeout(&self) -> Option<Timestamp> {
-        self.leave_by
+        self.leave_deadline
     }
 
     /// Returns the gossip key pair of this generation, with TLS.
-    pub(super) const fn gossip(&self) -> Option<&GossipKeyPair> {
-        self.gossip.as_ref()
+    pub(super) const fn key_pair(&self) -> Option<&GossipKeyPair> {
+        self.key_pair.as_ref()
     }
 
     /// Returns the introduction of this node, if it is signed.
-    pub(super) fn introduction(&self) -> Option<&Introduction> {
+    pub(super) fn signed_identity(&self) -> Option<&SignedIdentity> {
         let credentials = self.credentials.as_ref();
-        credentials.map(|credentials| &credentials.introduction)
+        credentials.map(|credentials| &credentials.signed_identity)
     }
 }
 
 /// Returns the settings of this node for admission.
-pub(super) fn admission_options(options: &Options) -> admission::AdmissionOptions {
+pub(super) fn admission_options(options: &MembershipOptions) -> admission::AdmissionOptions {
     admission::AdmissionOptions {
         cluster: options.cluster.clone(),
         cluster_id: options.cluster_id.clone(),
@@ -303,39 +318,39 @@ pub(super) fn admission_options(options: &Options) -> admission::AdmissionOption
 
 /// Returns the first record of a generation.
 pub(super) fn local_record(
-    options: &Options,
+    options: &MembershipOptions,
     generation: Generation,
-    introduction: Option<IntroductionTag>,
+    identity: Option<IdentityDigest>,
 ) -> MemberRecord {
     MemberRecord {
         id: options.local.id.clone(),
         generation,
         incarnation: Incarnation::FIRST,
-        participation: Participation::Active,
+        lifecycle: Lifecycle::Active,
         addr: options.local.advertised,
         udp: options.local.udp,
         role: options.local.role,
         protocols: ProtocolRange::CURRENT,
-        metadata: MetadataStamp::default(),
-        introduction,
+        metadata: MetadataVersion::default(),
+        identity,
     }
 }
 
 /// Returns the fields of the introduction. Without TLS, there are none.
-pub(super) fn introduction_fields(
-    options: &Options,
+pub(super) fn identity_claims(
+    options: &MembershipOptions,
     generation: Generation,
-    gossip: &GossipKeyPair,
+    key_pair: &GossipKeyPair,
     serial: u32,
-) -> Option<IntroductionFields> {
-    Some(IntroductionFields {
+) -> Option<IdentityClaims> {
+    Some(IdentityClaims {
         cluster: options.cluster.clone(),
         cluster_id: options.cluster_id.clone(),
         id: options.local.id.clone(),
         generation,
         serial,
-        gossip_key: gossip.public(),
-        agreement_key: gossip.agreement(),
+        gossip_key: key_pair.public(),
+        agreement_key: key_pair.agreement(),
         advertised: options.local.advertised_text(),
         leaf: options.certificate?.leaf,
         quic: options.local.quic,

@@ -22,30 +22,30 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::connections::{Connections, Content as Kind, Tag, paged};
-use super::context::Context;
-use super::fetcher::{Fetcher, Source};
-use super::introductions::Told;
+use super::connections::{ContentDigest, ContentKind as Kind, PeerConnections, paginate};
+use super::context::MembershipContext;
+use super::fetcher::{ContentFetcher, FetchPolicy};
+use super::introductions::RecordSource;
 use super::output::Event;
 use crate::admission::LinkId;
 use phalanx_gossip::member::{
-    Generation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataError, MetadataStamp,
-    MetadataTag,
+    Generation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataDigest, MetadataError,
+    MetadataVersion,
 };
 use phalanx_gossip::swim::{BROADCAST_MEMBERS_MAX, Member};
 use phalanx_gossip::wire::frame::{Frame, PAGE_LEN_MAX, WANTED_METADATA_MAX};
-use phalanx_gossip::wire::metadata::SealedMetadata;
+use phalanx_gossip::wire::metadata::SaltedMetadata;
 use phalanx_time::Timestamp;
 
 /// The pause before the second request for a content. It doubles with each further request.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The longest pause.
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The number of members that ask the same member for content, if the record was broadcast.
-const BRANCHES: usize = 4;
+const TREE_FANOUT: usize = 4;
 /// The most requests to the member that has sent the record. It may also still wait for the
 /// content.
-const RELAYER_ASKED_MAX: u32 = 5;
+const SENDER_ATTEMPTS_MAX: u32 = 5;
 
 /// The metadata of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,48 +62,52 @@ pub struct MemberMetadata {
 pub(super) struct MetadataStore {
     own_id: MemberId,
     /// The version and the hash for this node's record.
-    own: MetadataStamp,
+    own: MetadataVersion,
     local: MemberMetadata,
-    by_member: BTreeMap<MemberId, Copy>,
-    by_tag: BTreeMap<MetadataTag, Named>,
-    fetcher: Fetcher,
+    by_member: BTreeMap<MemberId, MetadataReplica>,
+    by_digest: BTreeMap<MetadataDigest, ContentSlot>,
+    fetcher: ContentFetcher,
 }
 
 /// The metadata of another member.
 #[derive(Debug)]
-struct Copy {
+struct MetadataReplica {
     generation: Generation,
     /// The version and the hash in its record.
-    stamp: MetadataStamp,
-    shown: Option<(MetadataTag, MemberMetadata)>,
+    stamp: MetadataVersion,
+    visible: Option<(MetadataDigest, MemberMetadata)>,
 }
 
 /// A content whose hash is in at least one record.
 #[derive(Debug, Default)]
-struct Named {
-    by: BTreeSet<MemberId>,
-    content: Option<Arc<Content>>,
+struct ContentSlot {
+    members: BTreeSet<MemberId>,
+    content: Option<Arc<MetadataContent>>,
 }
 
 /// A content that has arrived, in decoded and in encoded form.
 #[derive(Debug)]
-struct Content {
+struct MetadataContent {
     entries: Arc<Metadata>,
-    sealed: SealedMetadata,
+    sealed: SaltedMetadata,
 }
 
 impl MetadataStore {
     pub(super) fn new(own_id: MemberId) -> Self {
         Self {
             own_id,
-            own: MetadataStamp::default(),
+            own: MetadataVersion::default(),
             local: MemberMetadata {
                 version: 0,
                 entries: Arc::default(),
             },
             by_member: BTreeMap::new(),
-            by_tag: BTreeMap::new(),
-            fetcher: Fetcher::new(Kind::Metadata, WANTED_METADATA_MAX, Source::Teller),
+            by_digest: BTreeMap::new(),
+            fetcher: ContentFetcher::new(
+                Kind::Metadata,
+                WANTED_METADATA_MAX,
+                FetchPolicy::SenderOnly,
+            ),
         }
     }
 
@@ -113,12 +117,12 @@ impl MetadataStore {
         if *id == self.own_id {
             return Some(&self.local).filter(|local| local.version > 0);
         }
-        let copy = self.by_member.get(id)?;
-        copy.shown.as_ref().map(|(_, shown)| shown)
+        let replica = self.by_member.get(id)?;
+        replica.visible.as_ref().map(|(_, visible)| visible)
     }
 
     /// Returns the version and the hash for this node's record.
-    pub(super) const fn own(&self) -> MetadataStamp {
+    pub(super) const fn own(&self) -> MetadataVersion {
         self.own
     }
 
@@ -136,7 +140,7 @@ impl MetadataStore {
     /// Sets one value of this node's metadata, or removes it. Returns whether that is a change.
     pub(super) fn set(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         key: &str,
         value: Option<Vec<u8>>,
     ) -> Result<bool, MetadataError> {
@@ -153,12 +157,12 @@ impl MetadataStore {
     }
 
     /// Replaces the metadata of this node. The caller must issue a new record.
-    pub(super) fn replace(&mut self, context: &mut Context<'_>, entries: Metadata) {
-        let sealed = SealedMetadata::new(context.secrets.nonce(), &entries);
-        let tag = sealed.tag();
-        self.own = MetadataStamp {
+    pub(super) fn replace(&mut self, context: &mut MembershipContext<'_>, entries: Metadata) {
+        let sealed = SaltedMetadata::new(context.secrets.nonce(), &entries);
+        let digest = sealed.digest();
+        self.own = MetadataVersion {
             version: self.local.version + 1,
-            commitment: Some(tag),
+            digest: Some(digest),
         };
         self.local = MemberMetadata {
             version: self.own.version,
@@ -166,9 +170,9 @@ impl MetadataStore {
         };
         let entries = Arc::clone(&self.local.entries);
         let id = self.own_id.clone();
-        self.rename(&id, self.own);
-        let named = self.by_tag.entry(tag).or_default();
-        named.content = Some(Arc::new(Content { entries, sealed }));
+        self.set_version(&id, self.own);
+        let slot = self.by_digest.entry(digest).or_default();
+        slot.content = Some(Arc::new(MetadataContent { entries, sealed }));
     }
 }
 
@@ -176,95 +180,102 @@ impl MetadataStore {
 impl MetadataStore {
     /// Takes the newest record of a live member. `is_broadcast` is true if such records are
     /// broadcast, so that all members get them at the same moment.
-    pub(super) fn follow(
+    pub(super) fn update_from(
         &mut self,
-        context: &mut Context<'_>,
-        told: &Told,
+        context: &mut MembershipContext<'_>,
+        source: &RecordSource,
         record: &MemberRecord,
         is_broadcast: bool,
     ) {
-        let held = self.by_member.get(&record.id);
-        let stamp = held.map(|copy| copy.stamp).unwrap_or_default();
+        let existing = self.by_member.get(&record.id);
+        let stamp = existing.map(|replica| replica.stamp).unwrap_or_default();
         // The metadata of the earlier generation is still shown, but the new one has none.
-        let is_over =
-            record.metadata.commitment.is_none() && held.is_some_and(|copy| copy.shown.is_some());
-        if stamp == record.metadata && !is_over {
+        let is_cleared = record.metadata.digest.is_none()
+            && existing.is_some_and(|replica| replica.visible.is_some());
+        if stamp == record.metadata && !is_cleared {
             return;
         }
         let id = &record.id;
-        self.rename(id, record.metadata);
-        let Some(tag) = record.metadata.commitment else {
-            return self.show(context, id);
+        self.set_version(id, record.metadata);
+        let Some(digest) = record.metadata.digest else {
+            return self.publish(context, id);
         };
-        if let Some(copy) = self.by_member.get_mut(id)
-            && copy.generation != record.generation
+        if let Some(replica) = self.by_member.get_mut(id)
+            && replica.generation != record.generation
         {
             // After a restart, a process may have another role and other ports.
-            copy.generation = record.generation;
-            copy.shown.take_if(|(shown, _)| *shown != tag);
+            replica.generation = record.generation;
+            replica.visible.take_if(|(visible, _)| *visible != digest);
         }
-        if self.by_tag[&tag].content.is_some() {
-            return self.show(context, id);
+        if self.by_digest[&digest].content.is_some() {
+            return self.publish(context, id);
         }
-        let from = MemberId::new(&told.by).unwrap_or_else(|_| id.clone());
-        self.fetcher.want(tag.0, &from, None);
+        let from = MemberId::new(&source.sender).unwrap_or_else(|_| id.clone());
+        self.fetcher.want(digest.0, &from, None);
         let is_small = context.swim.view().live_len() <= BROADCAST_MEMBERS_MAX;
-        if is_broadcast && is_small && told.is_news {
-            let (peer, depth) = branch(context, id);
-            let at = context.now + RETRY_PAUSE * depth;
-            self.fetcher.retry(tag.0, peer, at);
+        if is_broadcast && is_small && source.is_gossip {
+            let (peer, depth) = tree_parent(context, id);
+            let at = context.now + RETRY_DELAY * depth;
+            self.fetcher.retry(digest.0, peer, at);
         }
     }
 
     /// Stops requesting the metadata of a member, because it is dead or has left.
-    pub(super) fn unfollow(&mut self, id: &MemberId) {
+    pub(super) fn stop_fetching(&mut self, id: &MemberId) {
         if self.by_member.contains_key(id) {
-            self.rename(id, MetadataStamp::default());
+            self.set_version(id, MetadataVersion::default());
         }
     }
 
     /// Drops the metadata of a forgotten member.
     pub(super) fn forget(&mut self, id: &MemberId) {
-        self.unfollow(id);
+        self.stop_fetching(id);
         self.by_member.remove(id);
     }
 
     /// Records the new version and hash in a member's record.
-    fn rename(&mut self, id: &MemberId, stamp: MetadataStamp) {
-        let held = self.by_member.get(id);
-        if let Some(tag) = held.and_then(|copy| copy.stamp.commitment)
-            && let Some(named) = self.by_tag.get_mut(&tag)
+    fn set_version(&mut self, id: &MemberId, stamp: MetadataVersion) {
+        let existing = self.by_member.get(id);
+        if let Some(digest) = existing.and_then(|replica| replica.stamp.digest)
+            && let Some(slot) = self.by_digest.get_mut(&digest)
         {
-            named.by.remove(id);
-            if named.by.is_empty() {
-                self.by_tag.remove(&tag);
-                self.fetcher.forget(&tag.0);
+            slot.members.remove(id);
+            if slot.members.is_empty() {
+                self.by_digest.remove(&digest);
+                self.fetcher.forget(&digest.0);
             }
         }
-        if let Some(tag) = stamp.commitment {
-            self.by_tag.entry(tag).or_default().by.insert(id.clone());
+        if let Some(digest) = stamp.digest {
+            self.by_digest
+                .entry(digest)
+                .or_default()
+                .members
+                .insert(id.clone());
         }
-        let copy = self.by_member.entry(id.clone()).or_insert_with(|| Copy {
-            generation: Generation::default(),
-            stamp,
-            shown: None,
-        });
-        copy.stamp = stamp;
+        let replica = self
+            .by_member
+            .entry(id.clone())
+            .or_insert_with(|| MetadataReplica {
+                generation: Generation::default(),
+                stamp,
+                visible: None,
+            });
+        replica.stamp = stamp;
     }
 
     /// Shows the newest metadata of a member to the application, if it has arrived.
-    fn show(&mut self, context: &mut Context<'_>, id: &MemberId) {
-        let Some(copy) = self.by_member.get_mut(id) else {
+    fn publish(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
+        let Some(replica) = self.by_member.get_mut(id) else {
             return;
         };
-        let version = copy.stamp.version;
-        let content = copy.stamp.commitment.and_then(|tag| {
-            let content = self.by_tag.get(&tag)?.content.as_ref()?;
+        let version = replica.stamp.version;
+        let content = replica.stamp.digest.and_then(|digest| {
+            let content = self.by_digest.get(&digest)?.content.as_ref()?;
             let entries = Arc::clone(&content.entries);
-            Some((tag, MemberMetadata { version, entries }))
+            Some((digest, MemberMetadata { version, entries }))
         });
-        if copy.shown != content {
-            copy.shown = content;
+        if replica.visible != content {
+            replica.visible = content;
             let id = id.clone();
             context.report(Event::MetadataChanged { id, version });
         }
@@ -276,8 +287,8 @@ impl MetadataStore {
     /// Returns the next member to ask, if a connection to it is needed.
     pub(super) fn next_peer(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &PeerConnections,
     ) -> Option<MemberId> {
         while let Some(peer) = self.fetcher.next_peer(context.now, connections) {
             if context.is_live(&peer) {
@@ -291,14 +302,14 @@ impl MetadataStore {
     /// Asks the other end of a connection for missing metadata.
     pub(super) fn request(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
     ) {
-        let tags = self.fetcher.request(context, connections, link);
-        if !tags.is_empty() {
-            let tags = tags.into_iter().map(MetadataTag).collect();
-            context.send(link, Frame::WantMetadata(tags));
+        let digests = self.fetcher.request(context, connections, link);
+        if !digests.is_empty() {
+            let digests = digests.into_iter().map(MetadataDigest).collect();
+            context.send(link, Frame::WantMetadata(digests));
         }
     }
 
@@ -306,88 +317,100 @@ impl MetadataStore {
     /// for it.
     pub(super) fn receive(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
         peer: &MemberId,
-        entries: Vec<SealedMetadata>,
+        entries: Vec<SaltedMetadata>,
         last: bool,
     ) -> Option<()> {
         let request = connections.request(link, Kind::Metadata)?;
         for sealed in entries {
-            let tag = sealed.tag();
-            if !request.tags.remove(&tag.0) {
+            let digest = sealed.digest();
+            if !request.digests.remove(&digest.0) {
                 return None;
             }
-            let entries = Arc::new(sealed.open().ok()?);
-            self.fetcher.forget(&tag.0);
-            let Some(named) = self.by_tag.get_mut(&tag) else {
+            let entries = Arc::new(sealed.decode().ok()?);
+            self.fetcher.forget(&digest.0);
+            let Some(slot) = self.by_digest.get_mut(&digest) else {
                 continue;
             };
-            named.content = Some(Arc::new(Content { entries, sealed }));
-            for id in named.by.clone() {
-                self.show(context, &id);
+            slot.content = Some(Arc::new(MetadataContent { entries, sealed }));
+            for id in slot.members.clone() {
+                self.publish(context, &id);
             }
         }
         request.deadline = context.deadline();
         if last {
-            let open = connections.finish_request(link, Kind::Metadata);
-            self.retry(context, Some(peer), open);
+            let missing = connections.finish_request(link, Kind::Metadata);
+            self.retry(context, Some(peer), missing);
         }
         Some(())
     }
 
     /// Asks another member, because this one cannot be reached.
-    pub(super) fn handle_unreachable(&mut self, context: &mut Context<'_>, peer: &MemberId) {
-        let open = self.fetcher.fail_dial(peer);
-        self.ask_again(context, None, open);
+    pub(super) fn handle_unreachable(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        peer: &MemberId,
+    ) {
+        let missing = self.fetcher.fail_dial(peer);
+        self.schedule_retries(context, None, missing);
     }
 
     /// Asks again for the metadata that a request did not get.
     pub(super) fn retry(
         &mut self,
-        context: &mut Context<'_>,
-        asked_last: Option<&MemberId>,
-        open: BTreeSet<Tag>,
+        context: &mut MembershipContext<'_>,
+        last_peer: Option<&MemberId>,
+        missing: BTreeSet<ContentDigest>,
     ) {
-        let open = self.fetcher.reopen(open);
-        self.ask_again(context, asked_last, open);
+        let missing = self.fetcher.record_miss(missing);
+        self.schedule_retries(context, last_peer, missing);
     }
 
-    fn ask_again(
+    fn schedule_retries(
         &mut self,
-        context: &mut Context<'_>,
-        asked_last: Option<&MemberId>,
-        open: Vec<(Tag, u32)>,
+        context: &mut MembershipContext<'_>,
+        last_peer: Option<&MemberId>,
+        missing: Vec<(ContentDigest, u32)>,
     ) {
-        for (tag, asked) in open {
-            let owner = self.by_tag[&MetadataTag(tag)].by.first().cloned();
-            let peer = match asked_last {
-                Some(relayer) if asked < RELAYER_ASKED_MAX => Some(relayer.clone()),
-                _ if asked.is_multiple_of(2) => owner,
+        for (digest, attempts) in missing {
+            let owner = self.by_digest[&MetadataDigest(digest)]
+                .members
+                .first()
+                .cloned();
+            let peer = match last_peer {
+                Some(sender) if attempts < SENDER_ATTEMPTS_MAX => Some(sender.clone()),
+                _ if attempts.is_multiple_of(2) => owner,
                 _ => context.random_live(1).pop().or(owner),
             };
-            let doubled = RETRY_PAUSE * (1 << (asked - 1).min(10));
+            let doubled = RETRY_DELAY * (1 << (attempts - 1).min(10));
             let percent = context.rng.random_range(50..=150);
-            let pause = doubled.min(RETRY_PAUSE_MAX) * percent / 100;
+            let delay = doubled.min(RETRY_DELAY_MAX) * percent / 100;
             match peer {
-                Some(peer) => self.fetcher.retry(tag, peer, context.now + pause),
-                None => self.fetcher.forget(&tag),
+                Some(peer) => self.fetcher.retry(digest, peer, context.now + delay),
+                None => self.fetcher.forget(&digest),
             }
         }
     }
 
     /// Sends the requested metadata that this node has, each content once.
-    pub(super) fn answer(&self, context: &mut Context<'_>, link: LinkId, tags: &[MetadataTag]) {
+    pub(super) fn handle_request(
+        &self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        digests: &[MetadataDigest],
+    ) {
         let mut seen = BTreeSet::new();
-        let tags = tags.iter().filter(|tag| seen.insert(**tag));
-        let contents = tags.filter_map(|tag| {
-            let content = self.by_tag.get(tag)?.content.as_ref()?;
+        let digests = digests.iter().filter(|digest| seen.insert(**digest));
+        let contents = digests.filter_map(|digest| {
+            let content = self.by_digest.get(digest)?.content.as_ref()?;
             Some(content.sealed.clone())
         });
         const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
         let frame = |entries, last| Frame::Metadata { entries, last };
-        for frame in paged(contents.collect(), SealedMetadata::encoded_len, frame) {
+        for frame in paginate(contents.collect(), SaltedMetadata::encoded_len, frame) {
             context.send(link, frame);
         }
     }
@@ -396,19 +419,19 @@ impl MetadataStore {
 /// Returns the member to ask for the metadata of `root`, if all members need it at the same time.
 /// All members build the same tree from their ids. Also returns the depth of that member in the
 /// tree.
-fn branch(context: &Context<'_>, root: &MemberId) -> (MemberId, u32) {
+fn tree_parent(context: &MembershipContext<'_>, root: &MemberId) -> (MemberId, u32) {
     let local = context.swim.local();
     let mut ids: Vec<_> = context.live().chain([local]).map(Member::id).collect();
     ids.sort_unstable_by_key(|id| (*id < root, *id));
-    let place = ids.iter().position(|id| *id == local.id());
-    let Some(below) = place.and_then(|place| place.checked_sub(1)) else {
+    let index = ids.iter().position(|id| *id == local.id());
+    let Some(below) = index.and_then(|index| index.checked_sub(1)) else {
         return (root.clone(), 0);
     };
-    let mut above = below / BRANCHES;
-    let peer = ids[above].clone();
+    let mut parent = below / TREE_FANOUT;
+    let peer = ids[parent].clone();
     let mut depth = 0;
-    while above > 0 {
-        above = (above - 1) / BRANCHES;
+    while parent > 0 {
+        parent = (parent - 1) / TREE_FANOUT;
         depth += 1;
     }
     (peer, depth)

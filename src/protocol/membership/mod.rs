@@ -76,60 +76,65 @@ use std::net::SocketAddr;
 use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
-pub use commands::Changed;
-pub use common::Common;
+pub use commands::EnvironmentChange;
+pub use common::Interned;
 pub use connections::{
-    ConnectError, Connections, ExchangeStats, FailedHandshake, MESSAGE_LINKS_MAX, Refusal,
+    ConnectError, FailedHandshake, MESSAGE_LINKS_MAX, PeerConnections, RefusalStats, SyncStats,
 };
-pub use datagrams::{DatagramError, DatagramStats, Traffic};
+pub use datagrams::{DatagramError, DatagramStats, TrafficStats};
 pub use fetcher::FETCHES_MAX;
 #[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
-pub use hostile::{Hostile, Invention, introduction_of, sign_introduction};
+pub use hostile::{ByzantineNode, SybilMember, sign_identity, signed_identity_of};
 #[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
-pub use introductions::IdClaim;
+pub use introductions::IdAvailability;
 pub use introductions::{
-    ASKED_MAX, CertificateOffer, Certificates, PARKED_FOR, PARKED_MAX, PARKED_PAGES_MAX,
-    RecordStats, SoonestExpiry, UNREACHED_MAX, UntrustedMember, WaitingCertificate,
+    CertificateOffer, FETCH_ATTEMPTS_MAX, MemberCertificates, PENDING_PAGE_RECORDS_MAX,
+    PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX, PendingCertificate, RecordStats, SoonestExpiry,
+    UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
-pub use joining::{ADDRESS_BOOK_LEN_MAX, Joining, RehearsedJoin};
-pub use keys::{KeyStatus, Keys, RotateError};
+pub use joining::{ADDRESS_BOOK_LEN_MAX, DryRunOutcome, JoinCoordinator};
+pub use keys::{KeyManager, KeyStatus, RotateError};
 pub use live::{LiveMember, LiveView};
 pub use metadata::MemberMetadata;
-pub use notice::{NOTICE_SUBJECT, Notice};
-pub use options::{ExpiredMember, LocalCertificate, LocalMember, Options};
-pub use output::{ChainId, Event, Examined, JudgedChain, Output, Over, Timer, Wakeup};
+pub use notice::{BARRIER_SUBJECT, PropagationBarrier};
+pub use options::{CertExpiryPolicy, LocalCertificate, LocalMember, MembershipOptions};
+pub use output::{
+    ChainId, ChainToVerify, Event, MembershipTimer, Output, PeerCheckReport, TransportChoice,
+    Wakeup,
+};
 pub use phalanx_gossip::member::ContactPoint;
-pub use standing::{Standing, Tally, VOTERS_MAX, Voters};
-pub use survey::ExamineError;
+pub use standing::{QuorumCount, QuorumStatus, QuorumTracker, VOTERS_MAX};
+pub use survey::ConnectivityCheckError;
 
 use crate::admission::Admission;
-pub use crate::admission::Introduced;
+pub use crate::admission::VerifiedIdentity;
 pub use crate::admission::{
-    DialBack, FrameError, LinkChange, LinkFacts, LinkId, LinkSecurity, OpenedLink, Peer,
+    DialBackPolicy, FrameError, LinkChange, LinkId, LinkInfo, LinkSecurity, OpenedLink, PeerInfo,
     VerificationId,
 };
-use crate::seal::{Secrets, Seed};
-use connections::Job;
+use crate::seal::{SecretGenerator, Seed};
+use connections::PeerJob;
 use phalanx_gossip::member::{Generation, MemberId};
 #[cfg(any(test, feature = "fault-injection"))]
-use phalanx_gossip::sabotage::Sabotage;
+use phalanx_gossip::sabotage::FaultSwitch;
 use phalanx_gossip::swim::{self, LinkEnd, PortState, Swim};
 pub use phalanx_gossip::swim::{
-    ForgetError, Member, PairHealth, Params, ParamsError, ROUND_TRIP_BOUNDS, RoundTrips,
+    ForgetError, Member, PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram, SwimConfig,
+    SwimConfigError,
 };
-use phalanx_gossip::wire::frame::{Fault, Frame};
-use phalanx_gossip::wire::hello::Introduction;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::wire::hello::SignedIdentity;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
-use phalanx_trust::VerifiedIntroduction;
+use phalanx_trust::VerifiedIdentitySignature;
 
 /// The membership protocol of one node. See the [module documentation](self).
 #[derive(Debug)]
 pub struct Membership {
-    options: Options,
-    secrets: Secrets,
+    options: MembershipOptions,
+    secrets: SecretGenerator,
     rng: Pcg64,
     swim: Swim,
     admission: Admission,
@@ -144,54 +149,54 @@ pub struct Membership {
 /// The parts of a node, which own its state. See the [module documentation](self).
 #[derive(Debug)]
 struct Parts {
-    connections: Connections,
-    datagrams: datagrams::Datagrams,
-    introductions: introductions::Introductions,
-    joining: Joining,
-    keys: Keys,
-    local: local::Local,
+    connections: PeerConnections,
+    datagrams: datagrams::DatagramCodec,
+    identities: introductions::Identities,
+    joining: JoinCoordinator,
+    keys: KeyManager,
+    local: local::LocalNode,
     metadata: metadata::MetadataStore,
-    stability: stability::Stability,
-    survey: survey::Survey,
-    voters: Voters,
+    flap_damper: stability::FlapDamper,
+    connectivity: survey::ConnectivityCheck,
+    quorum: QuorumTracker,
 }
 
 /// The parts that datagrams and joins use.
 #[derive(Debug)]
-struct Basis<'a> {
-    connections: &'a mut Connections,
-    introductions: &'a mut introductions::Introductions,
-    keys: &'a mut Keys,
+struct JoinDeps<'a> {
+    connections: &'a mut PeerConnections,
+    identities: &'a mut introductions::Identities,
+    keys: &'a mut KeyManager,
 }
 
 impl Parts {
     /// Borrows the joins, and the parts that they use.
-    const fn for_joining(&mut self) -> (&mut Joining, Basis<'_>) {
-        let basis = Basis {
+    const fn for_joining(&mut self) -> (&mut JoinCoordinator, JoinDeps<'_>) {
+        let deps = JoinDeps {
             connections: &mut self.connections,
-            introductions: &mut self.introductions,
+            identities: &mut self.identities,
             keys: &mut self.keys,
         };
-        (&mut self.joining, basis)
+        (&mut self.joining, deps)
     }
 
     /// Returns the next deadline of all parts, of [`Swim`] and of [`Admission`].
     fn next_wakeup(
         &self,
-        options: &Options,
-        swim: Option<(Timestamp, swim::Timer)>,
+        options: &MembershipOptions,
+        swim: Option<(Timestamp, swim::SwimTimer)>,
         admission: Option<Timestamp>,
     ) -> Option<Wakeup> {
         let Self {
             connections,
-            introductions,
+            identities,
             joining,
             keys,
             local,
             metadata,
-            stability,
-            survey,
-            voters,
+            flap_damper,
+            connectivity,
+            quorum,
             datagrams: _,
         } = self;
         if local.is_stopped() {
@@ -202,25 +207,25 @@ impl Parts {
         let swim = swim.filter(|_| local.is_active());
         let links = [
             connections.next_timeout(),
-            survey.next_timeout(),
-            introductions.parking.next_timeout(),
+            connectivity.next_timeout(),
+            identities.pending.next_timeout(),
             metadata.next_timeout(),
             keys.next_timeout(),
             keys.next_rotation(options).filter(|_| is_running),
-            voters.next_timeout().filter(|_| is_running),
+            quorum.next_timeout().filter(|_| is_running),
         ];
-        let trust = introductions.next_timeout(options);
+        let trust = identities.next_timeout(options);
         let timers = [
-            (admission, Timer::Admission),
-            (contacts.filter(|_| is_running), Timer::Contacts),
-            (is_running.then_some(healing), Timer::Healing),
-            (local.next_timeout(), Timer::Leave),
-            (links.into_iter().flatten().min(), Timer::Links),
-            (stability.next_timeout(), Timer::Stability),
-            (trust.filter(|_| is_running), Timer::Trust),
+            (admission, MembershipTimer::Admission),
+            (contacts.filter(|_| is_running), MembershipTimer::Bootstrap),
+            (is_running.then_some(healing), MembershipTimer::Healing),
+            (local.next_timeout(), MembershipTimer::Leave),
+            (links.into_iter().flatten().min(), MembershipTimer::Links),
+            (flap_damper.next_timeout(), MembershipTimer::Flapping),
+            (trust.filter(|_| is_running), MembershipTimer::Trust),
             (
                 swim.map(|(at, _)| at),
-                Timer::Swim(swim.map_or(swim::Timer::Gossip, |(_, timer)| timer)),
+                MembershipTimer::Swim(swim.map_or(swim::SwimTimer::Gossip, |(_, timer)| timer)),
             ),
         ];
         // References, because copies of the pairs would cost more than the rest.
@@ -233,20 +238,20 @@ impl Parts {
 }
 
 /// The number of outputs for which memory is always kept.
-const OUTPUTS_SPARE: usize = 8;
+const OUTBOX_CAPACITY_MIN: usize = 8;
 
 /// Counters since the start, and current values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Stats {
+pub struct MembershipStats {
     /// The counters of failure detection and gossip.
-    pub swim: swim::Stats,
+    pub swim: swim::SwimStats,
     /// The counters of datagrams.
     pub datagrams: DatagramStats,
     /// The counters of records and their signatures. All are 0 without TLS.
     pub records: RecordStats,
     /// The counters of syncs.
-    pub exchanges: ExchangeStats,
+    pub syncs: SyncStats,
     /// The number of proven connections with members.
     pub links: usize,
     /// The number of updates that wait to be sent.
@@ -260,8 +265,8 @@ impl Membership {
     /// Creates a node. Its generation comes from `now`. With TLS, the first output asks for a
     /// signature of its introduction.
     #[must_use]
-    pub fn new(now: Timestamp, options: Options, seed: Seed) -> Self {
-        let mut secrets = Secrets::new(seed);
+    pub fn new(now: Timestamp, options: MembershipOptions, seed: Seed) -> Self {
+        let mut secrets = SecretGenerator::new(seed);
         let generation = Generation::new(now.as_millis());
         let record = local::local_record(&options, generation, None);
         let rng = Pcg64::seed_from_u64(secrets.random_seed("membership"));
@@ -275,16 +280,16 @@ impl Membership {
         let admission = Admission::new(admission_options, secrets.fork("admission"));
         let random = secrets.random_seed("cluster").to_be_bytes();
         let parts = Parts {
-            connections: Connections::default(),
-            datagrams: datagrams::Datagrams::new(&options.cluster, generation),
-            introductions: introductions::Introductions::new(now),
-            joining: Joining::new(now, &options, random),
-            keys: Keys::new(now, &options, secrets.gossip_key()),
-            local: local::Local::new(generation),
+            connections: PeerConnections::default(),
+            datagrams: datagrams::DatagramCodec::new(&options.cluster, generation),
+            identities: introductions::Identities::new(now),
+            joining: JoinCoordinator::new(now, &options, random),
+            keys: KeyManager::new(now, &options, secrets.gossip_key()),
+            local: local::LocalNode::new(generation),
             metadata: metadata::MetadataStore::new(options.local.id.clone()),
-            stability: stability::Stability::default(),
-            survey: survey::Survey::default(),
-            voters: Voters::new(now, &options.voters, &options.local.id),
+            flap_damper: stability::FlapDamper::default(),
+            connectivity: survey::ConnectivityCheck::default(),
+            quorum: QuorumTracker::new(now, &options.voters, &options.local.id),
         };
         let mut membership = Self {
             options,
@@ -303,7 +308,7 @@ impl Membership {
             parts.metadata.replace(&mut context, metadata.clone());
         }
         parts.local.begin(&mut context, generation);
-        membership.settle();
+        membership.run_to_quiescence();
         membership
     }
 
@@ -321,14 +326,14 @@ impl Membership {
     ) -> Result<(), DatagramError> {
         self.now = now;
         let (mut context, parts) = self.split();
-        let basis = Basis {
+        let deps = JoinDeps {
             connections: &mut parts.connections,
-            introductions: &mut parts.introductions,
+            identities: &mut parts.identities,
             keys: &mut parts.keys,
         };
         let datagrams = &mut parts.datagrams;
-        let result = datagrams.receive(&mut context, &parts.local, basis, from, payload);
-        self.settle();
+        let result = datagrams.receive(&mut context, &parts.local, deps, from, payload);
+        self.run_to_quiescence();
         result
     }
 
@@ -346,18 +351,18 @@ impl Membership {
     ) -> Result<(), FrameError> {
         self.now = now;
         #[cfg(any(test, feature = "fault-injection"))]
-        if self.swim.does(Sabotage::GarbageBelieved)
+        if self.swim.has_fault(FaultSwitch::RejectedUpdatesApplied)
             && let Frame::Body(body) = &frame
         {
-            self.split().0.believe(body);
+            self.split().0.apply_unchecked(body);
         }
         let admitted = self.admission.handle_frame(now, link, frame);
-        self.settle();
+        self.run_to_quiescence();
         let result = match admitted? {
             Some(frame) => self.dispatch_frame(link, frame),
             None => Ok(()),
         };
-        self.settle();
+        self.run_to_quiescence();
         result
     }
 
@@ -373,44 +378,44 @@ impl Membership {
         if end.is_some() {
             self.parts.connections.remove(link, end);
         }
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Reports that one end refused the other during the TLS handshake.
     pub fn handle_refused(&mut self, now: Timestamp, refused: FailedHandshake) {
         self.now = now;
         let (mut context, parts) = self.split();
-        let tell = parts.joining.judge_refusal(&mut context, &refused);
+        let to_output = parts.joining.refusal_output(&mut context, &refused);
         let connections = &mut parts.connections;
-        connections.record_refusal(&mut context, refused, None, tell);
-        self.settle();
+        connections.record_refusal(&mut context, refused, None, to_output);
+        self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::SignIntroduction`].
-    pub fn handle_signed(&mut self, now: Timestamp, introduction: Introduction) {
+    /// Takes the result of [`Output::SignIdentity`].
+    pub fn handle_signed(&mut self, now: Timestamp, signed_identity: SignedIdentity) {
         self.now = now;
         let (mut context, parts) = self.split();
-        parts.local.handle_signed(&mut context, introduction);
-        self.settle();
+        parts.local.handle_signed(&mut context, signed_identity);
+        self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::VerifyIntroduction`].
+    /// Takes the result of [`Output::VerifyIdentity`].
     pub fn handle_verified(
         &mut self,
         now: Timestamp,
         id: VerificationId,
-        outcome: Result<VerifiedIntroduction, Code>,
+        outcome: Result<VerifiedIdentitySignature, RefusalCode>,
     ) {
         self.now = now;
         self.admission.handle_verified(now, id, outcome);
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Takes the result of [`Output::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
         self.now = now;
         self.swim.handle_port(now, check, state);
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Takes the result of [`Output::Resolve`]. Pass no addresses if the name could not be
@@ -425,17 +430,22 @@ impl Membership {
         let (mut context, parts) = self.split();
         let joining = &mut parts.joining;
         joining.handle_resolved(&mut context, contact, addrs);
-        self.settle();
+        self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::JudgeChain`]. `fault` is `None` if this node would accept the
+    /// Takes the result of [`Output::VerifyChain`]. `fault` is `None` if this node would accept the
     /// certificates.
-    pub fn handle_chain_judged(&mut self, now: Timestamp, id: ChainId, fault: Option<Fault>) {
+    pub fn handle_chain_verified(
+        &mut self,
+        now: Timestamp,
+        id: ChainId,
+        fault: Option<PeerCheckFailure>,
+    ) {
         self.now = now;
         let (mut context, parts) = self.split();
-        let (survey, connections) = (&mut parts.survey, &parts.connections);
-        survey.handle_chain_judged(&mut context, connections, id, fault);
-        self.settle();
+        let (connectivity, connections) = (&mut parts.connectivity, &parts.connections);
+        connectivity.handle_chain_verified(&mut context, connections, id, fault);
+        self.run_to_quiescence();
     }
 
     /// Does everything that is due. If the process stood still and you call this late, pass in all
@@ -443,7 +453,7 @@ impl Membership {
     /// as missing.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         self.now = now;
-        self.notice_lateness();
+        self.report_late_wakeup();
         self.admission.handle_timeout(now);
         let (mut context, parts) = self.split();
         let (context, connections) = (&mut context, &mut parts.connections);
@@ -451,7 +461,7 @@ impl Membership {
             .keys
             .handle_timeout(context, connections, parts.local.is_running());
         if parts.local.is_running() {
-            parts.introductions.handle_timeout(context, connections);
+            parts.identities.handle_timeout(context, connections);
         }
         if parts.local.is_active() {
             context.swim.handle_timeout(now);
@@ -460,17 +470,17 @@ impl Membership {
             connections.close(context, link, None);
         }
         parts.joining.heal(context, &parts.local);
-        parts.stability.handle_timeout(context);
+        parts.flap_damper.handle_timeout(context);
         parts.local.handle_timeout(context);
         if parts.local.is_running()
-            && let Some((number, mut voters)) = parts.voters.ask(now, &context.options.local.id)
+            && let Some((seq, mut voters)) = parts.quorum.poll_probe(now, &context.options.local.id)
         {
             voters.retain(|id| context.is_live(id));
             for voter in voters {
-                self.reach(&voter, Job::Probe(number));
+                self.with_connection(&voter, PeerJob::Probe(seq));
             }
         }
-        self.settle();
+        self.run_to_quiescence();
     }
 
     /// Reports that sends block from now on, or that they no longer do. Timers go on meanwhile.
@@ -479,7 +489,7 @@ impl Membership {
     pub fn handle_blocked(&mut self, now: Timestamp, blocked: bool) {
         self.now = now;
         self.swim.handle_blocked(now, blocked);
-        self.settle();
+        self.run_to_quiescence();
     }
 }
 
@@ -492,7 +502,7 @@ impl Membership {
         }
         if self.swim.queue().is_empty() {
             // This frees the memory that many updates took.
-            self.outbox.shrink_to(OUTPUTS_SPARE);
+            self.outbox.shrink_to(OUTBOX_CAPACITY_MIN);
         }
         let swim = self.swim.next_timeout();
         let admission = self.admission.next_timeout();
@@ -528,15 +538,15 @@ impl Membership {
 
     /// Returns counters and current values.
     #[must_use]
-    pub fn stats(&self) -> Stats {
-        Stats {
+    pub fn stats(&self) -> MembershipStats {
+        MembershipStats {
             swim: *self.swim.stats(),
             datagrams: self.parts.datagrams.stats(),
-            records: self.parts.introductions.stats(),
-            exchanges: self.parts.connections.exchanges(),
+            records: self.parts.identities.stats(),
+            syncs: self.parts.connections.sync_stats(),
             links: self.parts.connections.members().count(),
             updates_queued: self.swim.queue().len(),
-            awareness: self.swim.probing().awareness(),
+            awareness: self.swim.prober().awareness(),
         }
     }
 
@@ -553,41 +563,41 @@ impl Membership {
     }
 
     /// Returns the proven connections.
-    pub const fn connections(&self) -> &Connections {
+    pub const fn connections(&self) -> &PeerConnections {
         &self.parts.connections
     }
 
     /// Returns the state of joins, and the cluster of this node.
-    pub const fn joining(&self) -> &Joining {
+    pub const fn joining(&self) -> &JoinCoordinator {
         &self.parts.joining
     }
 
     /// Returns the gossip keys.
-    pub const fn keys(&self) -> &Keys {
+    pub const fn keys(&self) -> &KeyManager {
         &self.parts.keys
     }
 
     /// Returns what this node knows about the certificates of other members.
-    pub const fn certificates(&self) -> Certificates<'_> {
-        Certificates {
+    pub const fn certificates(&self) -> MemberCertificates<'_> {
+        MemberCertificates {
             now: self.now,
             options: &self.options,
             swim: &self.swim,
             admission: &self.admission,
-            introductions: &self.parts.introductions,
+            identities: &self.parts.identities,
         }
     }
 
     /// Returns facts about a connection for the log. There are none after it has ended.
     #[must_use]
-    pub fn link_facts(&self, link: LinkId) -> LinkFacts {
-        self.admission.facts(link)
+    pub fn link_info(&self, link: LinkId) -> LinkInfo {
+        self.admission.link_info(link)
     }
 
     /// Breaks this node in one way, for tests.
     #[cfg(any(test, feature = "fault-injection"))]
     #[doc(hidden)]
-    pub fn sabotage(&mut self, sabotage: Sabotage) {
-        self.swim.sabotage(sabotage);
+    pub fn inject_fault(&mut self, fault: FaultSwitch) {
+        self.swim.inject_fault(fault);
     }
 }

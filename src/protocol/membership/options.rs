@@ -1,18 +1,18 @@
-//! [`Options`] has the settings of the application for membership.
+//! [`MembershipOptions`] has the settings of the application for membership.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::admission::DialBack;
+use crate::admission::DialBackPolicy;
 use crate::seal::JoinToken;
 use phalanx_gossip::member::{ContactPoint, MemberId, Metadata, Role};
-use phalanx_gossip::swim::Params;
+use phalanx_gossip::swim::SwimConfig;
 use phalanx_time::Timestamp;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// The properties of a node, and its rules for others.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct MembershipOptions {
     /// The properties of this node.
     pub local: LocalMember,
     /// The name of the cluster. Nodes with another cluster name are refused.
@@ -22,11 +22,11 @@ pub struct Options {
     /// The certificate of this node, or `None` for a cluster without TLS.
     pub certificate: Option<LocalCertificate>,
     /// The settings of failure detection, gossip and syncs.
-    pub params: Params,
+    pub params: SwimConfig,
     /// The longest time for an unproven connection, and for a pause in a sync.
     pub handshake_timeout: Duration,
     /// The addresses at which this node connects back to joining nodes.
-    pub dial_back: DialBack,
+    pub dial_back: DialBackPolicy,
     /// The time after which the member with the lowest id makes a new gossip key, from the moment
     /// at which it got the last one. With `None`, there is no rotation by schedule. It has no
     /// effect without TLS.
@@ -38,12 +38,12 @@ pub struct Options {
     /// that only one of the two ends has TLS. A rolling update from one mode to the other needs
     /// this, because the next node is updated only after this one is ready. During the update, the
     /// nodes of each mode are a separate cluster.
-    pub ready_apart: bool,
+    pub ready_on_tls_mismatch: bool,
     /// The number of live members, including this node, that it must have reached before it is
     /// ready for the first time.
     pub ready_members: usize,
     /// The reaction to a member whose certificate has expired.
-    pub expired_member: ExpiredMember,
+    pub expired_member: CertExpiryPolicy,
     /// The time after which the certificates of members are verified again. Without it, this
     /// happens only when new certificates are loaded. Members with an expired certificate are
     /// handled in any case.
@@ -66,8 +66,8 @@ pub struct LocalCertificate {
     pub not_after: Timestamp,
 }
 
-impl From<&Trust> for LocalCertificate {
-    fn from(trust: &Trust) -> Self {
+impl From<&TlsContext> for LocalCertificate {
+    fn from(trust: &TlsContext) -> Self {
         Self {
             leaf: *trust.leaf_sha256().as_bytes(),
             key: *trust.key_sha256().as_bytes(),
@@ -79,7 +79,7 @@ impl From<&Trust> for LocalCertificate {
 /// The reaction to a member whose certificate expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum ExpiredMember {
+pub enum CertExpiryPolicy {
     /// This node removes it from the view until it has a valid certificate.
     Evict,
     /// It stays in the view and still gets gossip. It gets no gossip key and no connection.

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use super::joining::RehearsedJoin;
-use crate::admission::{Introduced, LinkId, Peer, VerificationId};
+use super::joining::DryRunOutcome;
+use crate::admission::{LinkId, PeerInfo, VerificationId, VerifiedIdentity};
 use phalanx_gossip::member::{ContactPoint, MemberId};
-use phalanx_gossip::wire::frame::{Fault, Frame};
-use phalanx_gossip::wire::hello::{Introduction, Side};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::wire::hello::{Side, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 pub use phalanx_gossip::event::Event;
@@ -33,12 +33,12 @@ pub enum Output {
         /// The connection.
         link: LinkId,
         /// The reason.
-        code: Code,
+        code: RefusalCode,
     },
     /// Pass the event to the application.
     Event(Event),
-    /// Pass the result to the caller of [`super::Membership::examine`].
-    Examined(Vec<Examined>),
+    /// Pass the result to the caller of [`super::Membership::check_connectivity`].
+    ConnectivityChecked(Vec<PeerCheckReport>),
     /// Use a connection for messages from now on. Both ends are proven, and the other end is a live
     /// member. It carries no more frames. When it has ended, call
     /// [`super::Membership::disconnect`], or report [`super::LinkChange::Closed`] if it was lost.
@@ -47,19 +47,19 @@ pub enum Output {
         /// The connection.
         link: LinkId,
         /// The member at the other end.
-        peer: Peer,
+        peer: PeerInfo,
         /// The side of this node.
         side: Side,
         /// The last frame of the dialer's handshake. Send it before anything else.
         first: Option<Frame>,
     },
     /// Verify certificates as in a handshake, both as a client and as a server, and pass the result
-    /// to [`super::Membership::handle_chain_judged`].
-    JudgeChain {
+    /// to [`super::Membership::handle_chain_verified`].
+    VerifyChain {
         /// The id for the answer.
         id: ChainId,
         /// The certificates.
-        judged: JudgedChain,
+        chain: ChainToVerify,
     },
     /// Dial a peer, and pass the result to [`super::Membership::handle_link`].
     Open {
@@ -68,10 +68,10 @@ pub enum Output {
         /// The address.
         addr: SocketAddr,
         /// The possible transports.
-        over: Over,
+        transport: TransportChoice,
     },
-    /// Pass the result of one join to the caller of [`super::Membership::rehearse`].
-    Rehearsed(RehearsedJoin),
+    /// Pass the result of one join to the caller of [`super::Membership::dry_run`].
+    DryRunFinished(DryRunOutcome),
     /// Resolve a contact point, and pass all its addresses to
     /// [`super::Membership::handle_resolved`].
     Resolve(ContactPoint),
@@ -79,7 +79,7 @@ pub enum Output {
     Send(LinkId, Frame),
     /// Sign these fields of an introduction with the key of the certificate, and pass the
     /// introduction to [`super::Membership::handle_signed`].
-    SignIntroduction(Vec<u8>),
+    SignIdentity(Vec<u8>),
     /// Send one datagram. It is not longer than the configured limit.
     Transmit {
         /// The address in the record of a member.
@@ -89,13 +89,13 @@ pub enum Output {
     },
     /// An event that the application need not know. It is about an unstable member, or
     /// [`Event::JoinRefused`] reports the same refusal. You can log it for developers.
-    Unheard(Event),
+    SuppressedEvent(Event),
     /// Verify an introduction, and pass the result to [`super::Membership::handle_verified`].
-    VerifyIntroduction {
+    VerifyIdentity {
         /// The id for the answer.
         id: VerificationId,
         /// The introduction.
-        introduction: Introduction,
+        signed_identity: SignedIdentity,
     },
     /// There is nothing more to do. Call [`super::Membership::handle_timeout`] at this time, if
     /// there is one.
@@ -104,7 +104,7 @@ pub enum Output {
 
 /// The possible transports of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Over {
+pub enum TransportChoice {
     /// QUIC or TCP, for a dial by [`super::Membership::connect`]. This is the UDP port for QUIC on
     /// the host of the address. If there is none, or the driver does not support QUIC, use TCP.
     QuicOrTcp(Option<u16>),
@@ -118,17 +118,17 @@ pub struct Wakeup {
     /// The time.
     pub at: Timestamp,
     /// The reason, for logs and tests.
-    pub timer: Timer,
+    pub timer: MembershipTimer,
 }
 
 /// The reason for a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Timer {
+pub enum MembershipTimer {
     /// A handshake, a pending join or a dial.
     Admission,
     /// The next round over the contact points.
-    Contacts,
+    Bootstrap,
     /// The next attempt to find members on the other side of a partition.
     Healing,
     /// The end of the wait for answers to the goodbye.
@@ -136,31 +136,31 @@ pub enum Timer {
     /// A sync or a request without progress, a gossip key, or a question to voters.
     Links,
     /// The next check whether an unstable member is steady again or dead.
-    Stability,
+    Flapping,
     /// Failure detection, gossip or a tombstone.
-    Swim(phalanx_gossip::swim::Timer),
+    Swim(phalanx_gossip::swim::SwimTimer),
     /// A certificate that expires or must be verified again.
     Trust,
 }
 
 /// The test of a connection between two members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Examined {
+pub struct PeerCheckReport {
     /// The member that connects.
     pub from: MemberId,
     /// The member to which it connects.
     pub to: MemberId,
     /// The problem, or `None` if it reaches and trusts the other member.
-    pub fault: Option<Fault>,
+    pub fault: Option<PeerCheckFailure>,
 }
 
-/// The id of one [`Output::JudgeChain`].
+/// The id of one [`Output::VerifyChain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainId(pub(super) u64);
 
 /// Certificates of a member that must be verified as in a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JudgedChain {
+pub struct ChainToVerify {
     /// The member that would present them.
     pub id: MemberId,
     /// Its advertised address, as `host:port`.
@@ -169,11 +169,11 @@ pub struct JudgedChain {
     pub chain: Vec<Vec<u8>>,
 }
 
-impl JudgedChain {
-    pub(super) fn new(introduced: &Introduced, chain: Vec<Vec<u8>>) -> Self {
+impl ChainToVerify {
+    pub(super) fn new(verified: &VerifiedIdentity, chain: Vec<Vec<u8>>) -> Self {
         Self {
-            id: introduced.fields().id.clone(),
-            advertised: introduced.fields().advertised.clone(),
+            id: verified.claims().id.clone(),
+            advertised: verified.claims().advertised.clone(),
             chain,
         }
     }

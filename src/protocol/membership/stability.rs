@@ -1,4 +1,4 @@
-//! [`Stability`] reports a member that dies and returns repeatedly only once to the application.
+//! [`FlapDamper`] reports a member that dies and returns repeatedly only once to the application.
 //!
 //! Failure detection reports every death and every return. If a network fails every minute, that
 //! would be an alarm every minute. For this reason, the application hears of only one death and one
@@ -17,13 +17,13 @@
 //! | any | a goodbye | `MemberLeft`, at once |
 //!
 //! This affects only events. The state of a member is always that of failure detection, and
-//! [`Member::is_unstable`] is an additional mark. A later generation of a member starts without the
+//! [`Member::is_flapping`] is an additional mark. A later generation of a member starts without the
 //! mark, because a restarted process is not unstable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::context::Context;
+use super::context::MembershipContext;
 use super::output::{Event, Output};
 use phalanx_gossip::member::{Generation, MemberId, MemberRecord};
 use phalanx_gossip::swim::Member;
@@ -31,31 +31,31 @@ use phalanx_time::Timestamp;
 
 /// If a member dies again within this time, it is unstable. If an unstable member stays alive or
 /// dead for this time, it is no longer unstable.
-const CALM: Duration = Duration::from_secs(600);
+const FLAP_WINDOW: Duration = Duration::from_secs(600);
 
 /// Each member that died in the last ten minutes or is unstable.
 #[derive(Debug, Default)]
-pub(super) struct Stability {
-    entries: BTreeMap<MemberId, Entry>,
+pub(super) struct FlapDamper {
+    entries: BTreeMap<MemberId, FlapHistory>,
     /// The earliest time at which an entry can expire.
     next_at: Option<Timestamp>,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct FlapHistory {
     generation: Generation,
     /// The last time at which the member died or, if it is unstable, came back.
     changed_at: Timestamp,
     /// The last death, if it was not reported to the application.
-    untold: Option<Event>,
+    suppressed_death: Option<Event>,
 }
 
-impl Stability {
+impl FlapDamper {
     /// Takes an event of failure detection, and reports it to the application if necessary.
     /// `has_ended` is true if the member is dead and its process is known to have ended.
     pub(super) fn handle_event(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         event: Event,
         has_ended: bool,
     ) {
@@ -68,7 +68,7 @@ impl Stability {
                 return self.handle_death(context, record, event, has_ended);
             }
             Event::MemberJoined(record) if self.handle_return(context, record) => {
-                return context.emit(Output::Unheard(event));
+                return context.emit(Output::SuppressedEvent(event));
             }
             Event::MemberLeft(record) => {
                 self.remove(context, &record.id);
@@ -81,9 +81,9 @@ impl Stability {
             | Event::MemberUpdated(MemberRecord { id, .. })
             | Event::UdpReachable(id)
             | Event::UdpUnreachable(id)
-                if is_unstable(context, id) =>
+                if is_flapping(context, id) =>
             {
-                return context.emit(Output::Unheard(event));
+                return context.emit(Output::SuppressedEvent(event));
             }
             _ => {}
         }
@@ -91,7 +91,7 @@ impl Stability {
     }
 
     /// Reports that a member is forgotten. If its death was not reported yet, reports that first.
-    pub(super) fn forget(&mut self, context: &mut Context<'_>, id: &MemberId) {
+    pub(super) fn forget(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         if let Some(death) = self.remove(context, id) {
             context.report(death);
         }
@@ -99,23 +99,23 @@ impl Stability {
     }
 
     /// Reports the members that have been alive or dead for long enough.
-    pub(super) fn handle_timeout(&mut self, context: &mut Context<'_>) {
+    pub(super) fn handle_timeout(&mut self, context: &mut MembershipContext<'_>) {
         let now = context.now;
         if self.next_at.is_none_or(|at| at > now) {
             return;
         }
         self.entries.retain(|id, entry| {
-            if entry.changed_at + CALM > now {
+            if entry.changed_at + FLAP_WINDOW > now {
                 return true;
             }
-            let was_unstable = context.swim.set_unstable(id, false);
-            if let Some(death) = entry.untold.take() {
+            let was_flapping = context.swim.set_flapping(id, false);
+            if let Some(death) = entry.suppressed_death.take() {
                 context.report(death);
                 entry.changed_at = now;
                 return true;
             }
             let member = context.swim.member(id.as_str());
-            if let Some(member) = member.filter(|_| was_unstable) {
+            if let Some(member) = member.filter(|_| was_flapping) {
                 let (record, has_udp) = (member.record().clone(), !member.is_udp_unreachable());
                 context.report(Event::MemberSteady(record));
                 if !has_udp {
@@ -124,45 +124,56 @@ impl Stability {
             }
             false
         });
-        let changes = self.entries.values().map(|entry| entry.changed_at + CALM);
+        let changes = self
+            .entries
+            .values()
+            .map(|entry| entry.changed_at + FLAP_WINDOW);
         self.next_at = changes.min();
     }
 
-    /// Returns when to call [`Stability::handle_timeout`].
+    /// Returns when to call [`FlapDamper::handle_timeout`].
     pub(super) const fn next_timeout(&self) -> Option<Timestamp> {
         self.next_at
     }
 
     fn handle_death(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         record: MemberRecord,
         death: Event,
         has_ended: bool,
     ) {
         self.handle_timeout(context);
         let (now, generation) = (context.now, record.generation);
-        let former = self.entries.get(&record.id);
-        let is_again = former.is_some_and(|former| former.generation == generation) && !has_ended;
-        let is_change = context.swim.set_unstable(&record.id, is_again);
-        let entry = Entry {
+        let previous = self.entries.get(&record.id);
+        let is_repeated =
+            previous.is_some_and(|previous| previous.generation == generation) && !has_ended;
+        let is_change = context.swim.set_flapping(&record.id, is_repeated);
+        let entry = FlapHistory {
             generation,
             changed_at: now,
-            untold: is_again.then(|| death.clone()),
+            suppressed_death: is_repeated.then(|| death.clone()),
         };
         self.entries.insert(record.id.clone(), entry);
-        self.next_at = Some(self.next_at.map_or(now + CALM, |at| at.min(now + CALM)));
-        if !is_again {
+        self.next_at = Some(
+            self.next_at
+                .map_or(now + FLAP_WINDOW, |at| at.min(now + FLAP_WINDOW)),
+        );
+        if !is_repeated {
             return context.report(death);
         }
-        context.emit(Output::Unheard(death));
+        context.emit(Output::SuppressedEvent(death));
         if is_change {
             context.report(Event::MemberUnstable(record));
         }
     }
 
     /// Returns whether the return of a member must not be reported.
-    fn handle_return(&mut self, context: &mut Context<'_>, record: &MemberRecord) -> bool {
+    fn handle_return(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        record: &MemberRecord,
+    ) -> bool {
         match self.entries.get_mut(&record.id) {
             Some(entry) if entry.generation != record.generation => {
                 if let Some(death) = self.remove(context, &record.id) {
@@ -170,9 +181,9 @@ impl Stability {
                 }
                 false
             }
-            Some(entry) if is_unstable(context, &record.id) => {
+            Some(entry) if is_flapping(context, &record.id) => {
                 entry.changed_at = context.now;
-                entry.untold = None;
+                entry.suppressed_death = None;
                 true
             }
             _ => false,
@@ -180,25 +191,25 @@ impl Stability {
     }
 
     /// Forgets the history of a member. Returns its death, if this was not reported yet.
-    fn remove(&mut self, context: &mut Context<'_>, id: &MemberId) -> Option<Event> {
-        context.swim.set_unstable(id, false);
-        self.entries.remove(id)?.untold
+    fn remove(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) -> Option<Event> {
+        context.swim.set_flapping(id, false);
+        self.entries.remove(id)?.suppressed_death
     }
 }
 
-fn is_unstable(context: &Context<'_>, id: &MemberId) -> bool {
+fn is_flapping(context: &MembershipContext<'_>, id: &MemberId) -> bool {
     let member = context.swim.member(id.as_str());
-    member.is_some_and(Member::is_unstable)
+    member.is_some_and(Member::is_flapping)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::tests::{NOW, hold, node, record};
+    use crate::membership::tests::{NOW, add_member, node, record};
 
     /// A report of failure detection about member 2.
     #[derive(Clone, Copy, Debug, PartialEq)]
-    enum Report {
+    enum SwimReport {
         /// Its process is known to have ended.
         Ended,
         Died,
@@ -211,12 +222,12 @@ mod tests {
         Returned(u64),
         Suspected,
     }
-    use Report::{Died, Ended, Left, Nothing, Refuted, Replaced, Returned, Suspected};
+    use SwimReport::{Died, Ended, Left, Nothing, Refuted, Replaced, Returned, Suspected};
 
     /// The time in seconds, the report at that time, and the events for the application.
-    type Row = (u64, Report, &'static [&'static str]);
+    type Row = (u64, SwimReport, &'static [&'static str]);
 
-    fn event(report: Report) -> Option<Event> {
+    fn event(report: SwimReport) -> Option<Event> {
         let by = |id| MemberId::new(id).unwrap();
         let record = |generation| record("2", 2, generation);
         Some(match report {
@@ -239,39 +250,41 @@ mod tests {
         })
     }
 
-    fn assert_told(rows: &[Row]) {
+    fn assert_events(rows: &[Row]) {
         let mut node = node(None);
-        hold(&mut node, &record("2", 2, 1));
+        add_member(&mut node, &record("2", 2, 1));
         node.outbox.clear();
-        let mut is_unstable = false;
+        let mut is_flapping = false;
         for (second, report, expected) in rows {
             node.now = NOW + Duration::from_secs(*second);
             let (mut context, parts) = node.split();
-            parts.stability.handle_timeout(&mut context);
+            parts.flap_damper.handle_timeout(&mut context);
             if let Some(event) = event(*report) {
                 let has_ended = *report == Ended;
-                parts.stability.handle_event(&mut context, event, has_ended);
+                parts
+                    .flap_damper
+                    .handle_event(&mut context, event, has_ended);
             }
-            let told = node.outbox.drain(..).filter_map(|output| match output {
+            let events = node.outbox.drain(..).filter_map(|output| match output {
                 Output::Event(event) => Some(event.name()),
                 _ => None,
             });
-            let told: Vec<_> = told.collect();
-            assert_eq!(told, *expected, "at {second} s of {rows:?}");
-            is_unstable = told
+            let events: Vec<_> = events.collect();
+            assert_eq!(events, *expected, "at {second} s of {rows:?}");
+            is_flapping = events
                 .last()
-                .map_or(is_unstable, |last| *last == "MemberUnstable");
+                .map_or(is_flapping, |last| *last == "MemberUnstable");
             let member = node.member(&MemberId::new("2").unwrap()).unwrap();
-            assert_eq!(member.is_unstable(), is_unstable, "at {second} s");
+            assert_eq!(member.is_flapping(), is_flapping, "at {second} s");
         }
-        let entries = &node.parts.stability.entries;
+        let entries = &node.parts.flap_damper.entries;
         assert_eq!(entries.len(), 0, "nothing is left after {rows:?}");
-        assert_eq!(node.parts.stability.next_timeout(), None);
+        assert_eq!(node.parts.flap_damper.next_timeout(), None);
     }
 
     /// This covers every row of the table in the module documentation.
     #[test]
-    fn an_application_is_told_once_that_a_member_comes_and_goes() {
+    fn flapping_member_is_reported_once() {
         const DIED: &[&str] = &["MemberDied"];
         const JOINED: &[&str] = &["MemberJoined"];
         const LEFT: &[&str] = &["MemberLeft"];
@@ -333,10 +346,10 @@ mod tests {
             ],
         ];
         for ending in endings {
-            assert_told(&[&BEGINNING, ending].concat());
+            assert_events(&[&BEGINNING, ending].concat());
         }
         // If more time passes between two deaths, the member is not unstable.
-        assert_told(&[
+        assert_events(&[
             (0, Died, DIED),
             (20, Returned(1), JOINED),
             (600, Died, DIED),
@@ -344,7 +357,7 @@ mod tests {
             (1_200, Nothing, &[]),
         ]);
         // A process that is killed repeatedly is never unstable.
-        assert_told(&[
+        assert_events(&[
             (0, Died, DIED),
             (20, Returned(2), JOINED),
             (40, Ended, DIED),
@@ -354,18 +367,18 @@ mod tests {
     }
 
     #[test]
-    fn an_unstable_member_that_an_operator_forgets_has_died_before() {
+    fn forgetting_flapping_member_reports_its_death() {
         let mut node = node(None);
-        hold(&mut node, &record("2", 2, 1));
+        add_member(&mut node, &record("2", 2, 1));
         node.outbox.clear();
         let (mut context, parts) = node.split();
         for report in [Died, Returned(1), Died] {
             let event = event(report).unwrap();
-            parts.stability.handle_event(&mut context, event, false);
+            parts.flap_damper.handle_event(&mut context, event, false);
         }
         let id = MemberId::new("2").unwrap();
-        parts.stability.forget(&mut context, &id);
-        let told = node.outbox.iter().filter_map(|output| match output {
+        parts.flap_damper.forget(&mut context, &id);
+        let events = node.outbox.iter().filter_map(|output| match output {
             Output::Event(event) => Some(event.name()),
             _ => None,
         });
@@ -376,6 +389,6 @@ mod tests {
             "MemberDied",
             "MemberForgotten",
         ];
-        assert!(told.eq(expected));
+        assert!(events.eq(expected));
     }
 }

@@ -1,4 +1,4 @@
-//! [`Voters`] finds out whether this node is with the majority of its cluster.
+//! [`QuorumTracker`] finds out whether this node is with the majority of its cluster.
 //!
 //! The voters are a fixed list of member ids. Members that die stay on it, because a cluster that
 //! shrinks the list by itself can split into two majorities. The node asks all voters at once, with
@@ -10,10 +10,10 @@
 //!   |<-- ProbeAck, number 7 ------------------|   counts from the time of the question
 //! ```
 //!
-//! | the newest question that a majority has answered | [`Standing`] |
+//! | the newest question that a majority has answered | [`QuorumStatus`] |
 //! |---|---|
-//! | is younger than [`ANSWER_AGE_MAX`] | `Majority` |
-//! | is older, and [`QUESTIONS_MAX`] questions were asked since, including this one | `Minority` |
+//! | is younger than [`ACK_AGE_MAX`] | `Majority` |
+//! | is older, and [`PROBES_MAX`] questions were asked since, including this one | `Minority` |
 //! | is older, and fewer questions were asked since, because the process has just started or stood still | `Unsure` |
 //!
 //! A process that stood still needs no special treatment. Its answers are too old, and it had no
@@ -31,20 +31,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Membership;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::Voice;
+use phalanx_gossip::swim::KeyGroup;
 use phalanx_time::Timestamp;
 
 /// The most voters, because every voter asks every other one.
 pub const VOTERS_MAX: usize = 7;
 /// The time between two questions.
-const ASK_INTERVAL: Duration = Duration::from_millis(900);
+const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 /// The time for which an answer counts, from the time of its question.
-const ANSWER_AGE_MAX: Duration = Duration::from_millis(4_500);
+const ACK_AGE_MAX: Duration = Duration::from_millis(4_500);
 /// The number of questions within that time, including the first and the last one.
-const QUESTIONS_MAX: usize = 6;
+const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
-    ASK_INTERVAL.as_millis() * (QUESTIONS_MAX as u128 - 1) == ANSWER_AGE_MAX.as_millis(),
+    PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) == ACK_AGE_MAX.as_millis(),
     "the last question is asked when the answers to the first one expire"
 );
 
@@ -55,7 +55,7 @@ const _: () = assert!(
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
-pub enum Standing {
+pub enum QuorumStatus {
     /// A majority of the voters answers.
     Majority,
     /// No majority answers, although the node had time to ask.
@@ -66,7 +66,7 @@ pub enum Standing {
     Unsure,
 }
 
-impl Standing {
+impl QuorumStatus {
     /// Returns the name in JSON and scenarios.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -78,7 +78,7 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for QuorumStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -86,76 +86,76 @@ impl fmt::Display for Standing {
 
 /// The number of voters that answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tally {
+pub struct QuorumCount {
     /// The standing that follows.
-    pub standing: Standing,
+    pub status: QuorumStatus,
     /// The number of voters that answer, including this node if it is a voter.
-    pub answering: usize,
+    pub responding: usize,
     /// The number of all voters, including those that do not run.
     pub voters: usize,
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for QuorumCount {
     /// Writes a text such as `with the majority: 3 of 3 voters answer`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let standing = match self.standing {
-            Standing::Majority => "with the majority",
-            Standing::Minority => "cut off",
-            Standing::Unsure => "not sure yet",
+        let status = match self.status {
+            QuorumStatus::Majority => "with the majority",
+            QuorumStatus::Minority => "cut off",
+            QuorumStatus::Unsure => "not sure yet",
         };
         let Self {
-            answering, voters, ..
+            responding, voters, ..
         } = self;
-        write!(f, "{standing}: {answering} of {voters} voters answer")
+        write!(f, "{status}: {responding} of {voters} voters answer")
     }
 }
 
 /// The voters and their answers.
 #[derive(Debug)]
-pub struct Voters {
-    list: Vec<Voter>,
+pub struct QuorumTracker {
+    voters: Vec<Voter>,
     /// The time of the next question. `None` if this node does not need the standing.
     next_at: Option<Timestamp>,
     /// The number of the next question. It counts down, because the probes of failure detection
     /// count up.
-    next_number: u64,
-    /// The latest questions, up to [`QUESTIONS_MAX`]. The newest one is last.
-    questions: VecDeque<Question>,
+    next_seq: u64,
+    /// The latest questions, up to [`PROBES_MAX`]. The newest one is last.
+    probes: VecDeque<QuorumProbe>,
     /// The time of the newest question that a majority has answered.
-    agreed_at: Option<Timestamp>,
+    quorum_at: Option<Timestamp>,
 }
 
 #[derive(Debug)]
 struct Voter {
     id: MemberId,
-    answer: Option<Answer>,
+    ack: Option<VoterAck>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Question {
-    number: u64,
-    asked_at: Timestamp,
+struct QuorumProbe {
+    seq: u64,
+    sent_at: Timestamp,
 }
 
 /// The answer of a voter to the newest question that it has answered.
 #[derive(Clone, Copy, Debug)]
-struct Answer {
-    asked_at: Timestamp,
+struct VoterAck {
+    sent_at: Timestamp,
     /// `None` for this node itself.
-    voice: Option<Voice>,
+    key_group: Option<KeyGroup>,
 }
 
-impl Voters {
+impl QuorumTracker {
     /// Creates the list of voters. If this node is a voter, it asks the others from the start.
     pub(super) fn new(now: Timestamp, ids: &[MemberId], own: &MemberId) -> Self {
         let distinct: BTreeSet<_> = ids.iter().cloned().collect();
-        let voter = |id| Voter { id, answer: None };
+        let voter = |id| Voter { id, ack: None };
         Self {
-            list: distinct.into_iter().map(voter).collect(),
+            voters: distinct.into_iter().map(voter).collect(),
             next_at: ids.contains(own).then_some(now),
-            next_number: u64::MAX,
-            questions: VecDeque::new(),
-            agreed_at: None,
+            next_seq: u64::MAX,
+            probes: VecDeque::new(),
+            quorum_at: None,
         }
     }
 
@@ -167,156 +167,164 @@ impl Voters {
 
     /// Starts to ask the voters, if there are any.
     pub(super) fn begin(&mut self, now: Timestamp) {
-        if !self.list.is_empty() {
+        if !self.voters.is_empty() {
             self.next_at.get_or_insert(now);
         }
     }
 
     /// If the next question is due, returns its number and all voters. This node's own answer
     /// counts at once.
-    pub(super) fn ask(&mut self, now: Timestamp, own: &MemberId) -> Option<(u64, Vec<MemberId>)> {
+    pub(super) fn poll_probe(
+        &mut self,
+        now: Timestamp,
+        own: &MemberId,
+    ) -> Option<(u64, Vec<MemberId>)> {
         self.next_at.take_if(|at| *at <= now)?;
-        self.next_at = Some(now + ASK_INTERVAL);
-        let (number, asked_at) = (self.next_number, now);
-        self.next_number -= 1;
-        if self.questions.len() == QUESTIONS_MAX {
-            self.questions.pop_front();
+        self.next_at = Some(now + PROBE_INTERVAL);
+        let (seq, sent_at) = (self.next_seq, now);
+        self.next_seq -= 1;
+        if self.probes.len() == PROBES_MAX {
+            self.probes.pop_front();
         }
-        self.questions.push_back(Question { number, asked_at });
-        self.receive(own, None, number);
-        let ids = self.list.iter().map(|voter| voter.id.clone());
-        Some((number, ids.collect()))
+        self.probes.push_back(QuorumProbe { seq, sent_at });
+        self.handle_ack(own, None, seq);
+        let ids = self.voters.iter().map(|voter| voter.id.clone());
+        Some((seq, ids.collect()))
     }
 
     /// Takes an answer. It has no effect if the sender is not a voter, or if the question is too
     /// old or was never asked.
-    pub(super) fn receive(&mut self, from: &MemberId, voice: Option<Voice>, number: u64) {
-        let mut questions = self.questions.iter();
-        let question = questions.find(|question| question.number == number);
-        let voter = self.list.iter_mut().find(|voter| voter.id == *from);
-        let (Some(Question { asked_at, .. }), Some(voter)) = (question.copied(), voter) else {
+    pub(super) fn handle_ack(&mut self, from: &MemberId, key_group: Option<KeyGroup>, seq: u64) {
+        let mut probes = self.probes.iter();
+        let probe = probes.find(|probe| probe.seq == seq);
+        let voter = self.voters.iter_mut().find(|voter| voter.id == *from);
+        let (Some(QuorumProbe { sent_at, .. }), Some(voter)) = (probe.copied(), voter) else {
             return;
         };
-        if voter.answer.is_none_or(|answer| answer.asked_at < asked_at) {
-            voter.answer = Some(Answer { asked_at, voice });
+        if voter.ack.is_none_or(|ack| ack.sent_at < sent_at) {
+            voter.ack = Some(VoterAck { sent_at, key_group });
         }
         // The answers are sorted, so this is the newest question that a majority has answered.
-        self.agreed_at = self.answers().get(self.list.len() / 2).copied();
+        self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
     }
 
     /// Forgets all answers, because an unknown time may have passed since.
-    pub(super) fn forget_answers(&mut self) {
-        self.agreed_at = None;
-        self.questions.clear();
-        for voter in &mut self.list {
-            voter.answer = None;
+    pub(super) fn clear_acks(&mut self) {
+        self.quorum_at = None;
+        self.probes.clear();
+        for voter in &mut self.voters {
+            voter.ack = None;
         }
     }
 
     /// Returns the time of the newest question that each voice has answered, in descending order.
-    fn answers(&self) -> Vec<Timestamp> {
-        let answers = self.list.iter().filter_map(|voter| voter.answer);
-        let mut answers: Vec<_> = answers.collect();
-        answers.sort_by_key(|answer| Reverse(answer.asked_at));
-        let mut voices = BTreeSet::new();
-        answers.retain(|answer| voices.insert(answer.voice));
-        answers.iter().map(|answer| answer.asked_at).collect()
+    fn ack_times(&self) -> Vec<Timestamp> {
+        let acks = self.voters.iter().filter_map(|voter| voter.ack);
+        let mut acks: Vec<_> = acks.collect();
+        acks.sort_by_key(|ack| Reverse(ack.sent_at));
+        let mut groups = BTreeSet::new();
+        acks.retain(|ack| groups.insert(ack.key_group));
+        acks.iter().map(|ack| ack.sent_at).collect()
     }
 }
 
 // Views.
-impl Voters {
+impl QuorumTracker {
     /// Returns whether the node is with the majority.
     #[must_use]
-    pub fn standing(&self, now: Timestamp) -> Standing {
-        if self.agreed_at.is_some_and(|at| is_recent(now, at)) {
-            return Standing::Majority;
+    pub fn status(&self, now: Timestamp) -> QuorumStatus {
+        if self.quorum_at.is_some_and(|at| is_recent(now, at)) {
+            return QuorumStatus::Majority;
         }
-        let since = self.agreed_at.unwrap_or(Timestamp::ZERO);
-        let unanswered = self.questions.iter();
-        let unanswered = unanswered.filter(|question| question.asked_at >= since);
+        let since = self.quorum_at.unwrap_or(Timestamp::ZERO);
+        let unanswered = self.probes.iter();
+        let unanswered = unanswered.filter(|probe| probe.sent_at >= since);
         match unanswered.count() {
-            QUESTIONS_MAX => Standing::Minority,
-            _ => Standing::Unsure,
+            PROBES_MAX => QuorumStatus::Minority,
+            _ => QuorumStatus::Unsure,
         }
     }
 
     /// Returns the number of voters that answer. Returns `None` if the node does not ask them,
     /// because it is not a voter and its application does not need the standing.
     #[must_use]
-    pub fn tally(&self, now: Timestamp) -> Option<Tally> {
+    pub fn count(&self, now: Timestamp) -> Option<QuorumCount> {
         self.next_at?;
-        let answers = self.answers().into_iter();
-        Some(Tally {
-            standing: self.standing(now),
-            answering: answers.filter(|at| is_recent(now, *at)).count(),
-            voters: self.list.len(),
+        let acks = self.ack_times().into_iter();
+        Some(QuorumCount {
+            status: self.status(now),
+            responding: acks.filter(|at| is_recent(now, *at)).count(),
+            voters: self.voters.len(),
         })
     }
 }
 
-fn is_recent(now: Timestamp, asked_at: Timestamp) -> bool {
-    now < asked_at + ANSWER_AGE_MAX
+fn is_recent(now: Timestamp, sent_at: Timestamp) -> bool {
+    now < sent_at + ACK_AGE_MAX
 }
 
 impl Membership {
     /// Returns the voters and their answers.
     #[must_use]
-    pub const fn voters(&self) -> &Voters {
-        &self.parts.voters
+    pub const fn quorum(&self) -> &QuorumTracker {
+        &self.parts.quorum
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Standing::{Majority, Minority, Unsure};
+    use super::QuorumStatus::{Majority, Minority, Unsure};
     use super::*;
     use std::ops::Range;
 
     const START: Timestamp = Timestamp::from_secs(1_000);
 
     fn ids(count: usize) -> Vec<MemberId> {
-        let id = |number: usize| MemberId::new(&number.to_string()).unwrap();
+        let id = |index: usize| MemberId::new(&index.to_string()).unwrap();
         (0..count).map(id).collect()
     }
 
-    fn voice(row: usize) -> Option<Voice> {
-        Some(Voice::Member(u32::try_from(row).unwrap()))
+    fn key_group(row: usize) -> Option<KeyGroup> {
+        Some(KeyGroup::Member(u32::try_from(row).unwrap()))
     }
 
     /// Times in milliseconds, each with the numbers of the voters that answer member 0 then.
-    type Answering = &'static [(Range<u64>, &'static [usize])];
+    type AckSchedule = &'static [(Range<u64>, &'static [usize])];
 
     /// Returns each new standing of voter 0 and its time. The process stands still during `pause`.
-    fn play(count: usize, answering: Answering, pause: Range<u64>) -> Vec<(u64, Standing)> {
+    fn status_changes(
+        count: usize,
+        responding: AckSchedule,
+        pause: Range<u64>,
+    ) -> Vec<(u64, QuorumStatus)> {
         let ids = ids(count);
-        let mut voters = Voters::new(START, &ids, &ids[0]);
+        let mut voters = QuorumTracker::new(START, &ids, &ids[0]);
         let mut changes = vec![(0, Unsure)];
         for millis in (0..30_000).filter(|millis| !pause.contains(millis)) {
             let now = START + Duration::from_millis(millis);
-            let mut note = |voters: &Voters| {
-                let standing = voters.standing(now);
-                if changes.last().is_none_or(|(_, last)| *last != standing) {
-                    changes.push((millis, standing));
+            let mut record = |voters: &QuorumTracker| {
+                let status = voters.status(now);
+                if changes.last().is_none_or(|(_, last)| *last != status) {
+                    changes.push((millis, status));
                 }
             };
-            note(&voters);
-            if let Some((number, _)) = voters.ask(now, &ids[0]) {
-                note(&voters);
-                let those = answering.iter().filter(|(when, _)| when.contains(&millis));
-                for row in those.flat_map(|(_, those)| *those) {
-                    voters.receive(&ids[*row], voice(*row), number);
+            record(&voters);
+            if let Some((seq, _)) = voters.poll_probe(now, &ids[0]) {
+                record(&voters);
+                let responders = responding.iter().filter(|(when, _)| when.contains(&millis));
+                for row in responders.flat_map(|(_, responders)| *responders) {
+                    voters.handle_ack(&ids[*row], key_group(*row), seq);
                 }
-                note(&voters);
+                record(&voters);
             }
         }
         changes
     }
 
     #[test]
-    fn the_standing_follows_the_answers() {
+    fn quorum_status_follows_voter_acks() {
         const NO_PAUSE: Range<u64> = 0..0;
-        let rows: [(&str, usize, Answering, _, &[_]); 9] = [
+        let rows: [(&str, usize, AckSchedule, _, &[_]); 9] = [
             ("alone", 3, &[], NO_PAUSE, &[(0, Unsure), (4_500, Minority)]),
             (
                 "alone at first",
@@ -404,48 +412,48 @@ mod tests {
                 &[(0, Unsure), (0, Majority)],
             ),
         ];
-        for (story, count, answering, pause, expected) in rows {
-            assert_eq!(play(count, answering, pause), expected, "{story}");
+        for (case, count, responding, pause, expected) in rows {
+            assert_eq!(status_changes(count, responding, pause), expected, "{case}");
         }
     }
 
     #[test]
-    fn one_key_counts_once_and_only_voters_count() {
+    fn quorum_counts_only_voters_with_distinct_keys() {
         let ids = ids(6);
-        let (liar, honest) = (Some(Voice::Key([7; 32])), voice(3));
+        let (shared_key, honest) = (Some(KeyGroup::Key([7; 32])), key_group(3));
         // The voter, its voice, and the difference between the current question and the answered
         // one.
-        type Answer = (usize, Option<Voice>, u64);
-        let rows: [(&[Answer], usize); 6] = [
+        type Ack = (usize, Option<KeyGroup>, u64);
+        let rows: [(&[Ack], usize); 6] = [
             (&[], 1),
-            (&[(1, liar, 0), (2, liar, 0)], 2),
-            (&[(1, liar, 0), (3, honest, 0)], 3),
-            (&[(1, liar, 0), (1, honest, 0)], 2),
+            (&[(1, shared_key, 0), (2, shared_key, 0)], 2),
+            (&[(1, shared_key, 0), (3, honest, 0)], 3),
+            (&[(1, shared_key, 0), (1, honest, 0)], 2),
             // The sender is not a voter, or the question was never asked.
             (&[(5, honest, 0)], 1),
             (&[(3, honest, 1)], 1),
         ];
-        for (answers, answering) in rows {
-            let mut voters = Voters::new(START, &ids[..5], &ids[0]);
-            let (number, _) = voters.ask(START, &ids[0]).unwrap();
-            for (row, voice, later) in answers {
-                voters.receive(&ids[*row], *voice, number - later);
+        for (acks, responding) in rows {
+            let mut voters = QuorumTracker::new(START, &ids[..5], &ids[0]);
+            let (seq, _) = voters.poll_probe(START, &ids[0]).unwrap();
+            for (row, voice, later) in acks {
+                voters.handle_ack(&ids[*row], *voice, seq - later);
             }
-            let standing = if answering > 2 { Majority } else { Unsure };
-            let expected = Tally {
-                standing,
-                answering,
+            let status = if responding > 2 { Majority } else { Unsure };
+            let expected = QuorumCount {
+                status,
+                responding,
                 voters: 5,
             };
-            assert_eq!(voters.tally(START), Some(expected), "{answers:?}");
+            assert_eq!(voters.count(START), Some(expected), "{acks:?}");
         }
     }
 
     #[test]
-    fn a_node_that_is_no_voter_asks_only_when_it_is_told_to() {
+    fn non_voter_sends_no_quorum_probes_by_default() {
         let ids = ids(4);
-        let voters = Voters::new(START, &ids[..3], &ids[3]);
-        assert_eq!((voters.next_timeout(), voters.tally(START)), (None, None));
-        assert_eq!(voters.standing(START), Unsure);
+        let voters = QuorumTracker::new(START, &ids[..3], &ids[3]);
+        assert_eq!((voters.next_timeout(), voters.count(START)), (None, None));
+        assert_eq!(voters.status(START), Unsure);
     }
 }

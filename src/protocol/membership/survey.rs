@@ -1,4 +1,4 @@
-//! [`Survey`] makes all members connect to each other, to test whether they reach and trust each
+//! [`ConnectivityCheck`] makes all members connect to each other, to test whether they reach and trust each
 //! other.
 //!
 //! ```text
@@ -11,49 +11,49 @@
 //! A dials the others too. Each connection tests both directions, because both ends verify each
 //! other.
 //!
-//! With `JudgeChain`, A asks the members in the same way whether they would accept other
+//! With `VerifyChain`, A asks the members in the same way whether they would accept other
 //! certificates of A. This is for operators, and A also does it before it presents a new
 //! certificate.
 //!
 //! Only members may ask, and only one question at a time. A node does surveys for up to
-//! [`SERVED_MAX`] members at the same time, and verifies certificates for up to [`JUDGED_MAX`].
+//! [`INBOUND_CHECKS_MAX`] members at the same time, and verifies certificates for up to [`CHAIN_VERIFICATIONS_MAX`].
 //! Every survey has a deadline.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::connections::{Connections, Work};
-use super::context::Context;
-use super::introductions::{Introductions, Opinion};
-use super::output::{ChainId, Examined, JudgedChain, Output};
+use super::connections::{ConnectionWork, PeerConnections};
+use super::context::MembershipContext;
+use super::introductions::{ChainVerdict, Identities};
+use super::output::{ChainId, ChainToVerify, Output, PeerCheckReport};
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::{FINDINGS_MAX, Fault, Finding, Frame};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{Frame, PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The most members for which this node does surveys at the same time.
-pub(super) const SERVED_MAX: usize = 4;
+pub(super) const INBOUND_CHECKS_MAX: usize = 4;
 /// The most members for which this node verifies certificates at the same time. The limit is high,
 /// because all members may get new certificates at the same time.
-const JUDGED_MAX: usize = 128;
+const CHAIN_VERIFICATIONS_MAX: usize = 128;
 /// The most simultaneous dials for one survey. The limit is low, because all members dial at the
 /// same time, and many of them may be on one machine.
-const CHECKS_MAX: usize = 4;
+const DIALS_MAX: usize = 4;
 /// The longest time in which a member connects to all others.
-const SERVED_FOR: Duration = Duration::from_secs(15);
+const INBOUND_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest wait for all answers.
-const EXAMINED_WITHIN: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The longest wait for answers about the next certificate of this node. It is short, because a
 /// caller waits for the first answers.
-const OPINION_WITHIN: Duration = Duration::from_secs(3);
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reason why there is no test.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum ExamineError {
+pub enum ConnectivityCheckError {
     /// Another test already runs.
     #[error("another test of the connections is running. Try again when it is over")]
     Busy,
@@ -70,21 +70,21 @@ pub enum ExamineError {
     },
 }
 
-phalanx_time::debug_as_text! { ExamineError; }
+phalanx_time::debug_as_text! { ConnectivityCheckError; }
 
 /// The results of a member for all others, or the reason why it has none.
-type Answer = Result<Vec<Finding>, Fault>;
+type CheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
 
 /// The survey that this node has asked for, and those that it does for others. See the [module
 /// documentation](self).
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct ConnectivityCheck {
     /// The last number for questions, checks and chains.
-    number: u64,
-    asked: Option<Asked>,
+    last_id: u64,
+    outbound: Option<OutboundCheck>,
     /// The question to members about the next certificate of this node.
-    offered: Option<Asked>,
-    served: BTreeMap<MemberId, Served>,
+    chain_poll: Option<OutboundCheck>,
+    inbound: BTreeMap<MemberId, InboundCheck>,
     /// The certificates that the driver verifies. Each has the connection for the answer, and the
     /// number of the question.
     chains: BTreeMap<ChainId, (LinkId, u64)>,
@@ -92,412 +92,442 @@ pub(super) struct Survey {
 
 /// The survey that this node has asked for.
 #[derive(Debug)]
-struct Asked {
-    question: u64,
+struct OutboundCheck {
+    request: u64,
     /// The certificates to check, or `None` to test the connections.
     chain: Option<Vec<Vec<u8>>>,
-    whom: BTreeSet<MemberId>,
-    answers: BTreeMap<MemberId, Answer>,
+    members: BTreeSet<MemberId>,
+    replies: BTreeMap<MemberId, CheckReply>,
     /// The reasons why members did not answer.
-    silent: BTreeMap<MemberId, Code>,
-    until: Timestamp,
+    no_reply: BTreeMap<MemberId, RefusalCode>,
+    deadline: Timestamp,
 }
 
 /// The part of a survey that this node does for a member or for itself.
 #[derive(Debug)]
-struct Served {
+struct InboundCheck {
     /// The connection for the answer, and the number of the question. `None` if this node has
     /// asked.
-    to: Option<(LinkId, u64)>,
+    reply_to: Option<(LinkId, u64)>,
     todo: VecDeque<(MemberId, SocketAddr)>,
-    under_way: BTreeMap<u64, MemberId>,
-    findings: Vec<Finding>,
-    until: Timestamp,
+    in_flight: BTreeMap<u64, MemberId>,
+    results: Vec<PeerCheck>,
+    deadline: Timestamp,
 }
 
 // Asking.
-impl Survey {
+impl ConnectivityCheck {
     /// Begins a survey of all live members. Returns the number of the question and the members to
     /// ask.
     pub(super) fn start(
         &mut self,
-        context: &Context<'_>,
+        context: &MembershipContext<'_>,
         chain: Option<Vec<Vec<u8>>>,
-    ) -> Result<(u64, Vec<MemberId>), ExamineError> {
+    ) -> Result<(u64, Vec<MemberId>), ConnectivityCheckError> {
         let others = live_others(context);
         let count = others.len() + 1;
-        if count > FINDINGS_MAX {
-            let max = FINDINGS_MAX;
-            return Err(ExamineError::TooMany { count, max });
+        if count > PEER_CHECKS_MAX {
+            let max = PEER_CHECKS_MAX;
+            return Err(ConnectivityCheckError::TooMany { count, max });
         }
-        if self.asked.is_some() {
-            return Err(ExamineError::Busy);
+        if self.outbound.is_some() {
+            return Err(ConnectivityCheckError::Busy);
         }
-        let question = self.next_number();
+        let request = self.next_id();
         let own = &context.options.local.id;
         if chain.is_none() {
             self.serve(context, own, None);
         }
         let others: Vec<_> = others.into_iter().map(|(id, _)| id).collect();
         let own = chain.is_none().then(|| own.clone());
-        self.asked = Some(Asked {
-            question,
+        self.outbound = Some(OutboundCheck {
+            request,
             chain,
-            whom: others.iter().cloned().chain(own).collect(),
-            answers: BTreeMap::new(),
-            silent: BTreeMap::new(),
-            until: context.now + EXAMINED_WITHIN,
+            members: others.iter().cloned().chain(own).collect(),
+            replies: BTreeMap::new(),
+            no_reply: BTreeMap::new(),
+            deadline: context.now + CHECK_TIMEOUT,
         });
-        Ok((question, others))
+        Ok((request, others))
     }
 
     /// Begins to ask members about the next certificate of this node. Returns the number of the
     /// question.
-    pub(super) fn ask_about(
+    pub(super) fn start_chain_poll(
         &mut self,
-        context: &Context<'_>,
+        context: &MembershipContext<'_>,
         chain: Vec<Vec<u8>>,
         members: &[MemberId],
     ) -> u64 {
-        let question = self.next_number();
-        self.offered = Some(Asked {
-            question,
+        let request = self.next_id();
+        self.chain_poll = Some(OutboundCheck {
+            request,
             chain: Some(chain),
-            whom: members.iter().cloned().collect(),
-            answers: BTreeMap::new(),
-            silent: BTreeMap::new(),
-            until: context.now + OPINION_WITHIN,
+            members: members.iter().cloned().collect(),
+            replies: BTreeMap::new(),
+            no_reply: BTreeMap::new(),
+            deadline: context.now + VERDICT_TIMEOUT,
         });
-        question
+        request
     }
 
     /// Returns the answers about the next certificate, if all members have answered or the time is
     /// over.
-    pub(super) fn take_opinions(&mut self, now: Timestamp) -> Option<BTreeMap<MemberId, Opinion>> {
-        let is_over = |asked: &mut Asked| asked.is_complete() || asked.until <= now;
-        let asked = self.offered.take_if(is_over)?;
-        let opinion = |id: &MemberId| match (asked.silent.get(id), asked.answers.get(id)) {
-            (Some(code), _) => Opinion::Silent(*code),
-            (None, None) => Opinion::Silent(Code::HandshakeTimeout),
-            (None, Some(Err(fault))) if fault.code == Code::Busy => Opinion::Silent(Code::Busy),
-            (None, Some(Err(fault))) => Opinion::Doubts(fault.clone()),
-            (None, Some(Ok(_))) => Opinion::Trusts,
+    pub(super) fn take_verdicts(
+        &mut self,
+        now: Timestamp,
+    ) -> Option<BTreeMap<MemberId, ChainVerdict>> {
+        let is_finished =
+            |outbound: &mut OutboundCheck| outbound.is_complete() || outbound.deadline <= now;
+        let outbound = self.chain_poll.take_if(is_finished)?;
+        let verdict = |id: &MemberId| match (outbound.no_reply.get(id), outbound.replies.get(id)) {
+            (Some(code), _) => ChainVerdict::NoReply(*code),
+            (None, None) => ChainVerdict::NoReply(RefusalCode::HandshakeTimeout),
+            (None, Some(Err(fault))) if fault.code == RefusalCode::Busy => {
+                ChainVerdict::NoReply(RefusalCode::Busy)
+            }
+            (None, Some(Err(fault))) => ChainVerdict::Rejected(fault.clone()),
+            (None, Some(Ok(_))) => ChainVerdict::Trusted,
         };
         Some(
-            asked
-                .whom
+            outbound
+                .members
                 .iter()
-                .map(|id| (id.clone(), opinion(id)))
+                .map(|id| (id.clone(), verdict(id)))
                 .collect(),
         )
     }
 
-    fn asked(&mut self, question: u64) -> Option<&mut Asked> {
-        let asked = self.asked.iter_mut().chain(&mut self.offered);
-        asked.into_iter().find(|asked| asked.question == question)
+    fn find_outbound(&mut self, request: u64) -> Option<&mut OutboundCheck> {
+        let outbound = self.outbound.iter_mut().chain(&mut self.chain_poll);
+        outbound
+            .into_iter()
+            .find(|outbound| outbound.request == request)
     }
 
     /// Sends a question to the member at the other end of a connection, if the question still needs
     /// answers.
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
         question: u64,
     ) {
-        let Some(asked) = self.asked(question) else {
+        let Some(outbound) = self.find_outbound(question) else {
             return;
         };
-        connections.begin(link, Work::Question(question));
+        connections.begin(link, ConnectionWork::PeerCheck(question));
         let request = question;
-        let frame = match asked.chain.clone() {
-            Some(chain) => Frame::JudgeChain { request, chain },
-            None => Frame::Examine { request },
+        let frame = match outbound.chain.clone() {
+            Some(chain) => Frame::VerifyChain { request, chain },
+            None => Frame::CheckPeers { request },
         };
         context.send(link, frame);
     }
 
     /// Takes a member's answer to a question.
-    pub(super) fn receive(&mut self, from: &MemberId, question: u64, answer: Answer) {
-        if let Some(asked) = self.asked(question)
-            && asked.whom.contains(from)
+    pub(super) fn receive(&mut self, from: &MemberId, request: u64, reply: CheckReply) {
+        if let Some(outbound) = self.find_outbound(request)
+            && outbound.members.contains(from)
         {
-            asked.answers.entry(from.clone()).or_insert(answer);
+            outbound.replies.entry(from.clone()).or_insert(reply);
         }
     }
 
     /// Records the reason why a member will not answer a question.
-    pub(super) fn handle_silence(&mut self, from: &MemberId, question: u64, fault: Fault) {
-        if let Some(asked) = self.asked(question)
-            && !asked.answers.contains_key(from)
+    pub(super) fn handle_no_reply(
+        &mut self,
+        from: &MemberId,
+        request: u64,
+        fault: PeerCheckFailure,
+    ) {
+        if let Some(outbound) = self.find_outbound(request)
+            && !outbound.replies.contains_key(from)
         {
-            asked.silent.insert(from.clone(), fault.code);
-            self.receive(from, question, Err(fault));
+            outbound.no_reply.insert(from.clone(), fault.code);
+            self.receive(from, request, Err(fault));
         }
     }
 
     /// Reports the result if all members have answered or the time is over.
-    fn conclude(&mut self, context: &mut Context<'_>) {
-        let is_over = |asked: &mut Asked| asked.is_complete() || asked.until <= context.now;
-        let Some(mut asked) = self.asked.take_if(is_over) else {
+    fn finish(&mut self, context: &mut MembershipContext<'_>) {
+        let is_finished = |outbound: &mut OutboundCheck| {
+            outbound.is_complete() || outbound.deadline <= context.now
+        };
+        let Some(mut outbound) = self.outbound.take_if(is_finished) else {
             return;
         };
-        let answers: BTreeMap<MemberId, Answer> = asked
-            .whom
+        let replies: BTreeMap<MemberId, CheckReply> = outbound
+            .members
             .into_iter()
             .map(|id| {
-                let answer = asked.answers.remove(&id).unwrap_or_else(|| {
+                let reply = outbound.replies.remove(&id).unwrap_or_else(|| {
                     let detail = "it did not answer";
-                    Err(Fault::new(Code::HandshakeTimeout, detail))
+                    Err(PeerCheckFailure::new(RefusalCode::HandshakeTimeout, detail))
                 });
-                (id, answer)
+                (id, reply)
             })
             .collect();
-        let examined = match asked.chain {
-            Some(_) => verdicts(&context.options.local.id, answers),
-            None => matrix(&answers),
+        let reports = match outbound.chain {
+            Some(_) => verdicts(&context.options.local.id, replies),
+            None => matrix(&replies),
         };
-        context.emit(Output::Examined(examined));
+        context.emit(Output::ConnectivityChecked(reports));
     }
 }
 
 // Being asked.
-impl Survey {
+impl ConnectivityCheck {
     /// Starts to dial all members, because a member has asked for that.
-    pub(super) fn handle_examine(
+    pub(super) fn handle_check_peers(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         (link, from): (LinkId, &MemberId),
-        question: u64,
+        request: u64,
     ) {
-        if self.served.contains_key(from) || self.served.len() >= SERVED_MAX {
-            let fault = Fault::new(Code::Busy, "another test is running there");
-            return answer(context, connections, (link, question), Err(fault));
+        if self.inbound.contains_key(from) || self.inbound.len() >= INBOUND_CHECKS_MAX {
+            let fault = PeerCheckFailure::new(RefusalCode::Busy, "another test is running there");
+            return send_reply(context, connections, (link, request), Err(fault));
         }
-        connections.begin(link, Work::Survey);
-        self.serve(context, from, Some((link, question)));
+        connections.begin(link, ConnectionWork::InboundCheck);
+        self.serve(context, from, Some((link, request)));
     }
 
-    fn serve(&mut self, context: &Context<'_>, asker: &MemberId, to: Option<(LinkId, u64)>) {
+    fn serve(
+        &mut self,
+        context: &MembershipContext<'_>,
+        requester: &MemberId,
+        reply_to: Option<(LinkId, u64)>,
+    ) {
         let mut todo = live_others(context);
-        todo.truncate(FINDINGS_MAX);
+        todo.truncate(PEER_CHECKS_MAX);
         // Each member begins with the one after itself, so that they do not all dial the same
         // member at the same time.
         let own = &context.options.local.id;
         let behind = todo.partition_point(|(id, _)| id < own);
         todo.rotate_left(behind);
-        let served = Served {
-            to,
+        let inbound = InboundCheck {
+            reply_to,
             todo: todo.into(),
-            under_way: BTreeMap::new(),
-            findings: Vec::new(),
-            until: context.now + SERVED_FOR,
+            in_flight: BTreeMap::new(),
+            results: Vec::new(),
+            deadline: context.now + INBOUND_CHECK_TIMEOUT,
         };
-        self.served.insert(asker.clone(), served);
+        self.inbound.insert(requester.clone(), inbound);
     }
 
     /// Gives up a survey, because the member that has asked for it is gone.
-    pub(super) fn abandon(&mut self, asker: &MemberId) {
-        self.served.remove(asker);
+    pub(super) fn abandon(&mut self, requester: &MemberId) {
+        self.inbound.remove(requester);
     }
 
     /// Takes the result of dialling a member.
-    pub(super) fn handle_checked(&mut self, check: u64, fault: Option<Fault>) {
-        for served in self.served.values_mut() {
-            if let Some(id) = served.under_way.remove(&check) {
+    pub(super) fn handle_checked(&mut self, check: u64, failure: Option<PeerCheckFailure>) {
+        for inbound in self.inbound.values_mut() {
+            if let Some(id) = inbound.in_flight.remove(&check) {
                 let id = id.to_string();
-                served.findings.push(Finding { id, fault });
+                inbound.results.push(PeerCheck { id, failure });
                 return;
             }
         }
     }
 
     /// Asks the driver to verify certificates that a member wants to present.
-    pub(super) fn handle_judge_chain(
+    pub(super) fn handle_verify_chain(
         &mut self,
-        context: &mut Context<'_>,
-        (connections, introductions): (&Connections, &Introductions),
+        context: &mut MembershipContext<'_>,
+        (connections, identities): (&PeerConnections, &Identities),
         (link, from): (LinkId, &MemberId),
-        (question, chain): (u64, Vec<Vec<u8>>),
+        (request, chain): (u64, Vec<Vec<u8>>),
     ) {
-        let is_asked = self.chains.values().any(|(on, _)| *on == link);
-        let is_busy = is_asked || self.chains.len() >= JUDGED_MAX;
-        let Some(introduced) = introductions.of(from).filter(|_| !is_busy) else {
-            let fault = Fault::new(Code::Busy, "it is checking other certificates");
-            return answer(context, connections, (link, question), Err(fault));
+        let is_duplicate = self.chains.values().any(|(on, _)| *on == link);
+        let is_busy = is_duplicate || self.chains.len() >= CHAIN_VERIFICATIONS_MAX;
+        let Some(verified) = identities.of(from).filter(|_| !is_busy) else {
+            let fault =
+                PeerCheckFailure::new(RefusalCode::Busy, "it is checking other certificates");
+            return send_reply(context, connections, (link, request), Err(fault));
         };
-        let judged = JudgedChain::new(introduced, chain);
-        let id = ChainId(self.next_number());
-        self.chains.insert(id, (link, question));
-        context.emit(Output::JudgeChain { id, judged });
+        let to_verify = ChainToVerify::new(verified, chain);
+        let id = ChainId(self.next_id());
+        self.chains.insert(id, (link, request));
+        context.emit(Output::VerifyChain {
+            id,
+            chain: to_verify,
+        });
     }
 
     /// Sends the result of the driver to the member that has asked.
-    pub(super) fn handle_chain_judged(
+    pub(super) fn handle_chain_verified(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &PeerConnections,
         id: ChainId,
-        fault: Option<Fault>,
+        fault: Option<PeerCheckFailure>,
     ) {
         if let Some(to) = self.chains.remove(&id) {
-            answer(context, connections, to, fault.map_or(Ok(Vec::new()), Err));
+            send_reply(context, connections, to, fault.map_or(Ok(Vec::new()), Err));
         }
     }
 }
 
 // Progress.
-impl Survey {
+impl ConnectivityCheck {
     /// Dials further members up to the limit, and sends or reports complete results.
-    pub(super) fn advance(&mut self, context: &mut Context<'_>, connections: &mut Connections) {
-        if self.served.is_empty() && self.asked.is_none() {
+    pub(super) fn advance(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+    ) {
+        if self.inbound.is_empty() && self.outbound.is_none() {
             return;
         }
-        let askers: Vec<MemberId> = self.served.keys().cloned().collect();
-        for asker in askers {
-            self.advance_for(context, connections, &asker);
+        let requesters: Vec<MemberId> = self.inbound.keys().cloned().collect();
+        for requester in requesters {
+            self.advance_for(context, connections, &requester);
         }
-        self.conclude(context);
+        self.finish(context);
     }
 
     fn advance_for(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
-        asker: &MemberId,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        requester: &MemberId,
     ) {
-        let Some(served) = self.served.get_mut(asker) else {
+        let Some(inbound) = self.inbound.get_mut(requester) else {
             return;
         };
         let now = context.now;
-        while served.under_way.len() < CHECKS_MAX && now < served.until {
-            let Some((id, _)) = served.todo.pop_front() else {
+        while inbound.in_flight.len() < DIALS_MAX && now < inbound.deadline {
+            let Some((id, _)) = inbound.todo.pop_front() else {
                 break;
             };
-            let Some(addr) = connections.dials.address(context, &id) else {
-                let fault = Fault::new(
-                    Code::Unreachable,
+            let Some(addr) = connections.dials.reserve_dial(context, &id) else {
+                let fault = PeerCheckFailure::new(
+                    RefusalCode::Unreachable,
                     "nothing has answered at its address so far",
                 );
-                served.findings.push(Finding {
+                inbound.results.push(PeerCheck {
                     id: id.to_string(),
-                    fault: Some(fault),
+                    failure: Some(fault),
                 });
                 continue;
             };
-            self.number += 1;
-            context.admission.check_member(now, self.number, &id, addr);
-            served.under_way.insert(self.number, id);
+            self.last_id += 1;
+            context.admission.check_member(now, self.last_id, &id, addr);
+            inbound.in_flight.insert(self.last_id, id);
         }
-        let is_done = served.todo.is_empty() && served.under_way.is_empty();
-        if now < served.until && !is_done {
+        let is_done = inbound.todo.is_empty() && inbound.in_flight.is_empty();
+        if now < inbound.deadline && !is_done {
             return;
         }
-        let served = self.served.remove(asker).expect("just seen");
-        let to = served.to;
-        let findings = served.conclude();
-        match (to, &self.asked) {
+        let inbound = self.inbound.remove(requester).expect("just seen");
+        let to = inbound.reply_to;
+        let results = inbound.finish();
+        match (to, &self.outbound) {
             (Some(to), _) => {
-                connections.finish(to.0, |work| matches!(work, Work::Survey));
-                answer(context, connections, to, Ok(findings));
+                connections.finish(to.0, |work| matches!(work, ConnectionWork::InboundCheck));
+                send_reply(context, connections, to, Ok(results));
             }
-            (None, Some(asked)) => self.receive(asker, asked.question, Ok(findings)),
+            (None, Some(outbound)) => self.receive(requester, outbound.request, Ok(results)),
             (None, None) => {}
         }
     }
 
-    fn next_number(&mut self) -> u64 {
-        self.number += 1;
-        self.number
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let served = self.served.values().map(|served| served.until);
-        let asked = self.asked.iter().chain(&self.offered);
-        served.chain(asked.map(|asked| asked.until)).min()
+        let inbound = self.inbound.values().map(|inbound| inbound.deadline);
+        let outbound = self.outbound.iter().chain(&self.chain_poll);
+        inbound
+            .chain(outbound.map(|outbound| outbound.deadline))
+            .min()
     }
 }
 
-impl Asked {
+impl OutboundCheck {
     fn is_complete(&self) -> bool {
-        self.answers.len() == self.whom.len()
+        self.replies.len() == self.members.len()
     }
 }
 
-impl Served {
+impl InboundCheck {
     /// Returns the findings, and a fault for each member that was not tested in time.
-    fn conclude(self) -> Vec<Finding> {
-        let late = |id: MemberId, code| Finding {
+    fn finish(self) -> Vec<PeerCheck> {
+        let late = |id: MemberId, code| PeerCheck {
             id: id.to_string(),
-            fault: Some(Fault::new(code, "there was no time left")),
+            failure: Some(PeerCheckFailure::new(code, "there was no time left")),
         };
-        let mut findings = self.findings;
-        let under_way = self.under_way.into_values();
-        findings.extend(under_way.map(|id| late(id, Code::HandshakeTimeout)));
+        let mut results = self.results;
+        let in_flight = self.in_flight.into_values();
+        results.extend(in_flight.map(|id| late(id, RefusalCode::HandshakeTimeout)));
         let todo = self.todo.into_iter();
-        findings.extend(todo.map(|(id, _)| late(id, Code::Busy)));
-        findings
+        results.extend(todo.map(|(id, _)| late(id, RefusalCode::Busy)));
+        results
     }
 }
 
 /// Returns the other live members in the order of their ids, so that the results have a fixed
 /// order.
-fn live_others(context: &Context<'_>) -> Vec<(MemberId, SocketAddr)> {
+fn live_others(context: &MembershipContext<'_>) -> Vec<(MemberId, SocketAddr)> {
     let members = context.swim.members();
-    let live = members.filter(|held| held.state().is_live());
+    let live = members.filter(|member| member.state().is_live());
     let mut others: Vec<_> = live
-        .map(|held| (held.id().clone(), held.record().addr))
+        .map(|member| (member.id().clone(), member.record().addr))
         .collect();
     others.sort_unstable();
     others
 }
 
 /// Answers a question on the connection on which it arrived, if that is still open.
-fn answer(
-    context: &mut Context<'_>,
-    connections: &Connections,
+fn send_reply(
+    context: &mut MembershipContext<'_>,
+    connections: &PeerConnections,
     (link, request): (LinkId, u64),
-    answer: Answer,
+    reply: CheckReply,
 ) {
     if connections.peer(link).is_some() {
-        let (fault, findings) = match answer {
-            Ok(findings) => (None, findings),
-            Err(fault) => (Some(fault), Vec::new()),
+        let (failure, results) = match reply {
+            Ok(results) => (None, results),
+            Err(failure) => (Some(failure), Vec::new()),
         };
-        let frame = Frame::Examined {
+        let frame = Frame::PeerCheckReport {
             request,
-            fault,
-            findings,
+            failure,
+            checks: results,
         };
         context.send(link, frame);
     }
 }
 
 /// Returns the answers of the members about certificates of `own`.
-fn verdicts(own: &MemberId, answers: BTreeMap<MemberId, Answer>) -> Vec<Examined> {
-    let answers = answers.into_iter();
-    answers
-        .map(|(from, answer)| Examined {
+fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
+    let replies = replies.into_iter();
+    replies
+        .map(|(from, reply)| PeerCheckReport {
             from,
             to: own.clone(),
-            fault: answer.err(),
+            fault: reply.err(),
         })
         .collect()
 }
 
 /// Returns the result for each pair of members.
-fn matrix(answers: &BTreeMap<MemberId, Answer>) -> Vec<Examined> {
-    let pairs = answers.keys().flat_map(|from| {
-        let others = answers.keys().filter(move |to| *to != from);
+fn matrix(replies: &BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
+    let pairs = replies.keys().flat_map(|from| {
+        let others = replies.keys().filter(move |to| *to != from);
         others.map(move |to| (from, to))
     });
     pairs
-        .map(|(from, to)| Examined {
+        .map(|(from, to)| PeerCheckReport {
             from: from.clone(),
             to: to.clone(),
-            fault: cell(answers, from, to),
+            fault: pair_failure(replies, from, to),
         })
         .collect()
 }
@@ -506,25 +536,29 @@ fn matrix(answers: &BTreeMap<MemberId, Answer>) -> Vec<Examined> {
 /// refused a connection from `to`, that is the answer. Otherwise, it is the result of `from` when
 /// it connected to `to`. If `to` refused that connection, `from` trusts `to`, because it had
 /// verified `to` before.
-fn cell(answers: &BTreeMap<MemberId, Answer>, from: &MemberId, to: &MemberId) -> Option<Fault> {
-    let dialled = |who: &MemberId, whom: &MemberId| match &answers[who] {
-        Ok(findings) => findings.iter().find(|finding| finding.id == whom.as_str()),
+fn pair_failure(
+    replies: &BTreeMap<MemberId, CheckReply>,
+    from: &MemberId,
+    to: &MemberId,
+) -> Option<PeerCheckFailure> {
+    let dialed = |dialer: &MemberId, target: &MemberId| match &replies[dialer] {
+        Ok(results) => results.iter().find(|result| result.id == target.as_str()),
         Err(_) => None,
     };
-    let refused = dialled(to, from).and_then(|finding| finding.fault.as_ref());
+    let refused = dialed(to, from).and_then(|result| result.failure.as_ref());
     if let Some(fault) = refused.filter(|fault| fault.by_peer) {
-        return Some(Fault::new(
+        return Some(PeerCheckFailure::new(
             fault.code,
             format!("{from} refused a connection from {to}"),
         ));
     }
-    match (&answers[from], dialled(from, to)) {
+    match (&replies[from], dialed(from, to)) {
         (Err(fault), _) => Some(fault.clone()),
-        (Ok(_), None) => Some(Fault::new(
-            Code::JoinFirst,
+        (Ok(_), None) => Some(PeerCheckFailure::new(
+            RefusalCode::JoinFirst,
             format!("{to} is not a member for {from}"),
         )),
-        (Ok(_), Some(finding)) => finding.fault.clone().filter(|fault| !fault.by_peer),
+        (Ok(_), Some(result)) => result.failure.clone().filter(|fault| !fault.by_peer),
     }
 }
 
@@ -536,69 +570,69 @@ mod tests {
         MemberId::new(text).unwrap()
     }
 
-    fn fault(code: Code, by_peer: bool) -> Option<Fault> {
-        Some(Fault {
+    fn fault(code: RefusalCode, by_peer: bool) -> Option<PeerCheckFailure> {
+        Some(PeerCheckFailure {
             by_peer,
-            ..Fault::new(code, "")
+            ..PeerCheckFailure::new(code, "")
         })
     }
 
-    fn finding(id: &str, fault: Option<Fault>) -> Finding {
-        Finding {
+    fn peer_check(id: &str, failure: Option<PeerCheckFailure>) -> PeerCheck {
+        PeerCheck {
             id: id.to_owned(),
-            fault,
+            failure,
         }
     }
 
-    fn bad(matrix: &[Examined]) -> Vec<(&str, &str, Code)> {
-        let bad = matrix.iter().filter_map(|one| {
+    fn failures(matrix: &[PeerCheckReport]) -> Vec<(&str, &str, RefusalCode)> {
+        let failed = matrix.iter().filter_map(|one| {
             let fault = one.fault.as_ref()?;
             Some((one.from.as_str(), one.to.as_str(), fault.code))
         });
-        bad.collect()
+        failed.collect()
     }
 
     /// Member c trusts no other member, so it answers no question. The others know that it refuses
     /// them, which gives the row of c.
     #[test]
-    fn one_who_believes_nobody_shows_as_a_row_of_its_own() {
-        use Code::UnknownIssuer;
+    fn distrustful_member_fails_only_its_matrix_row() {
+        use RefusalCode::UnknownIssuer;
         let refused = || fault(UnknownIssuer, true);
-        let answers = BTreeMap::from([
+        let replies = BTreeMap::from([
             (
                 id("a"),
-                Ok(vec![finding("b", None), finding("c", refused())]),
+                Ok(vec![peer_check("b", None), peer_check("c", refused())]),
             ),
             (
                 id("b"),
-                Ok(vec![finding("a", None), finding("c", refused())]),
+                Ok(vec![peer_check("a", None), peer_check("c", refused())]),
             ),
-            (id("c"), Err(Fault::new(UnknownIssuer, ""))),
+            (id("c"), Err(PeerCheckFailure::new(UnknownIssuer, ""))),
         ]);
-        let matrix = matrix(&answers);
+        let matrix = matrix(&replies);
         assert_eq!(matrix.len(), 6);
         let expected = [("c", "a", UnknownIssuer), ("c", "b", UnknownIssuer)];
-        assert_eq!(bad(&matrix), expected);
+        assert_eq!(failures(&matrix), expected);
     }
 
     /// Member b stands still, so it answers no question, and no other member reaches it.
     #[test]
-    fn one_who_stands_still_shows_as_row_and_column() {
-        use Code::HandshakeTimeout;
+    fn paused_member_fails_matrix_row_and_column() {
+        use RefusalCode::HandshakeTimeout;
         let silent = || fault(HandshakeTimeout, false);
-        let answers = BTreeMap::from([
+        let replies = BTreeMap::from([
             (
                 id("a"),
-                Ok(vec![finding("b", silent()), finding("c", None)]),
+                Ok(vec![peer_check("b", silent()), peer_check("c", None)]),
             ),
-            (id("b"), Err(Fault::new(HandshakeTimeout, ""))),
+            (id("b"), Err(PeerCheckFailure::new(HandshakeTimeout, ""))),
             (
                 id("c"),
-                Ok(vec![finding("a", None), finding("b", silent())]),
+                Ok(vec![peer_check("a", None), peer_check("b", silent())]),
             ),
         ]);
         let expected = [("a", "b"), ("b", "a"), ("b", "c"), ("c", "b")];
         let expected = expected.map(|(from, to)| (from, to, HandshakeTimeout));
-        assert_eq!(bad(&matrix(&answers)), expected);
+        assert_eq!(failures(&matrix(&replies)), expected);
     }
 }

@@ -9,11 +9,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::*;
-use crate::admission::{ASK_LIVE_TIMEOUT, JoinOutcome, JoinVerdict, OldAddress, Peer};
+use crate::admission::{
+    JoinOutcome, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, OldAddressCheck, PeerInfo,
+};
 use crate::seal::Seed;
-use phalanx_gossip::member::{Incarnation, MemberRecord, Metadata, Participation, Role};
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, encode_header};
-use phalanx_gossip::wire::hello::IntroductionHash;
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberRecord, Metadata, Role};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
+use phalanx_gossip::wire::hello::IdentityHash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{decode_record, encode_record};
 
@@ -27,7 +29,7 @@ fn addr(host: u8) -> SocketAddr {
 }
 
 /// Returns a certificate that never expires.
-const fn lasting(leaf: [u8; 32]) -> LocalCertificate {
+const fn non_expiring(leaf: [u8; 32]) -> LocalCertificate {
     LocalCertificate {
         leaf,
         key: leaf,
@@ -36,7 +38,7 @@ const fn lasting(leaf: [u8; 32]) -> LocalCertificate {
 }
 
 pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
-    let options = Options {
+    let options = MembershipOptions {
         local: LocalMember {
             id: MemberId::new("1").unwrap(),
             role: Role::Broker,
@@ -48,19 +50,19 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
         },
         cluster: "blue".to_owned(),
         cluster_id: None,
-        certificate: certificate.map(lasting),
-        params: Params {
+        certificate: certificate.map(non_expiring),
+        params: SwimConfig {
             tagged: certificate.is_some(),
-            ..Params::lan()
+            ..SwimConfig::lan()
         },
         handshake_timeout: Duration::from_secs(15),
-        dial_back: DialBack::Any,
+        dial_back: DialBackPolicy::Any,
         key_rotation: None,
         join_retry_refused: false,
-        ready_apart: false,
+        ready_on_tls_mismatch: false,
         ready_members: 1,
         token: None,
-        expired_member: ExpiredMember::Keep,
+        expired_member: CertExpiryPolicy::Keep,
         trust_age_max: None,
         voters: Vec::new(),
     };
@@ -70,16 +72,16 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
 /// Returns a node with TLS whose introduction is signed.
 fn tls_node() -> Membership {
     let mut node = node(Some([9; 32]));
-    let Output::SignIntroduction(fields) = node.poll_output() else {
+    let Output::SignIdentity(claims) = node.poll_output() else {
         panic!("a TLS node first has its introduction signed");
     };
-    let introduction = Introduction {
-        fields,
+    let signed_identity = SignedIdentity {
+        claims,
         chain: vec![vec![1]],
         scheme: 0x0807,
         signature: vec![2],
     };
-    node.handle_signed(NOW, introduction);
+    node.handle_signed(NOW, signed_identity);
     node
 }
 
@@ -92,30 +94,30 @@ pub(super) fn record(id: &str, host: u8, generation: u64) -> MemberRecord {
 }
 
 /// Adds a member to the view of `node`.
-pub(super) fn hold(node: &mut Membership, record: &MemberRecord) {
+pub(super) fn add_member(node: &mut Membership, record: &MemberRecord) {
     let bytes = encode_record(record, &[]);
     node.swim.admit(NOW, &decode_record(&bytes).unwrap());
-    node.settle();
+    node.run_to_quiescence();
 }
 
-/// Returns a datagram from member 2 to member 1 of the cluster "blue". `spoil` can change its
+/// Returns a datagram from member 2 to member 1 of the cluster "blue". `mutate` can change its
 /// header.
-fn datagram(group: DatagramGroup, spoil: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
+fn datagram(scope: DatagramScope, mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
     let mut header = DatagramHeader {
-        group,
+        scope,
         sender: "2",
         generation: Generation::new(5),
         recipient: "1",
         sequence: 1,
     };
-    spoil(&mut header);
+    mutate(&mut header);
     let mut bytes = Vec::new();
     encode_header(&header, &mut bytes);
     encode_message(
         &GossipMessage::Ping {
             probe: 3,
             view: 4,
-            asked: None,
+            origin: None,
         },
         &mut bytes,
     );
@@ -131,17 +133,17 @@ fn outputs(node: &mut Membership) -> Vec<Output> {
 }
 
 #[test]
-fn a_plain_node_drops_what_does_not_concern_it_counts_it_and_answers_nothing() {
-    let blue = DatagramGroup::Plain(phalanx_gossip::wire::hash::cluster_hash("blue"));
-    let other = DatagramGroup::Plain(phalanx_gossip::wire::hash::cluster_hash("red"));
-    let tagged = DatagramGroup::Tagged {
+fn invalid_datagrams_are_counted_and_dropped() {
+    let blue = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("blue"));
+    let other = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("red"));
+    let tagged = DatagramScope::Tagged {
         key: phalanx_gossip::wire::datagram::KeyId(1),
         newest: phalanx_gossip::wire::datagram::KeyId(1),
     };
     let mut with_tag = datagram(tagged, |_| {});
     with_tag.extend([0; 16]);
     let mut node = node(None);
-    hold(&mut node, &record("2", 2, 5));
+    add_member(&mut node, &record("2", 2, 5));
     outputs(&mut node);
     let rows: [(Vec<u8>, Counter); 6] = [
         (vec![1, 0, 0], |stats| stats.malformed),
@@ -173,12 +175,12 @@ fn a_plain_node_drops_what_does_not_concern_it_counts_it_and_answers_nothing() {
 }
 
 #[test]
-fn a_datagram_under_an_unknown_key_from_a_members_address_leads_to_one_push_pull_in_five_seconds() {
+fn unknown_gossip_key_triggers_rate_limited_sync() {
     let mut node = tls_node();
-    hold(&mut node, &record("2", 2, 5));
+    add_member(&mut node, &record("2", 2, 5));
     outputs(&mut node);
     let key = phalanx_gossip::wire::datagram::KeyId(42);
-    let mut bytes = datagram(DatagramGroup::Tagged { key, newest: key }, |_| {});
+    let mut bytes = datagram(DatagramScope::Tagged { key, newest: key }, |_| {});
     bytes.extend([0; 16]);
     let dials = |node: &mut Membership, now: Timestamp, from: SocketAddr| {
         node.handle_datagram(now, from, &bytes).unwrap_err();
@@ -197,39 +199,39 @@ fn a_datagram_under_an_unknown_key_from_a_members_address_leads_to_one_push_pull
 }
 
 /// Returns the decision of a node about a joining node.
-fn judge(node: &mut Membership, peer: &Peer, record: &MemberRecord) -> JoinVerdict {
+fn authorize(node: &mut Membership, peer: &PeerInfo, record: &MemberRecord) -> JoinVerdict {
     let (context, parts) = node.split();
-    joining::judge_joiner(&context, &parts.introductions, peer, record)
+    joining::authorize_joiner(&context, &parts.identities, peer, record)
 }
 
 #[test]
-fn whose_id_it_is_depends_on_what_is_held_of_it() {
-    use JoinVerdict::{AskOldAddress, GoOn, Refuse, Retry};
+fn join_verdict_depends_on_existing_record() {
+    use JoinVerdict::{CheckOldAddress, Proceed, Refuse, Retry};
     let joiner = record("2", 2, 100);
-    let peer = Peer {
+    let peer = PeerInfo {
         addr: addr(2),
         id: joiner.id.clone(),
         generation: joiner.generation,
-        introduction: None,
+        identity: None,
         leaf: None,
         key_ids: Vec::new(),
-        lineage: None,
+        origin: None,
     };
     let rows: [(&str, Option<MemberRecord>, JoinVerdict); 6] = [
-        ("nothing is held", None, GoOn),
-        ("the same life heals", Some(record("2", 2, 100)), GoOn),
+        ("nothing is held", None, Proceed),
+        ("the same life heals", Some(record("2", 2, 100)), Proceed),
         (
             "an older life at the same address restarted",
             Some(record("2", 2, 99)),
-            GoOn,
+            Proceed,
         ),
         (
             "an older life elsewhere is asked first",
             Some(record("2", 3, 99)),
-            AskOldAddress(OldAddress {
+            CheckOldAddress(OldAddressCheck {
                 addr: addr(3),
-                within: ASK_LIVE_TIMEOUT,
-                pause: None,
+                timeout: LIVE_OLD_ADDRESS_TIMEOUT,
+                retry_delay: None,
             }),
         ),
         (
@@ -243,44 +245,46 @@ fn whose_id_it_is_depends_on_what_is_held_of_it() {
             Retry(Generation::new(101)),
         ),
     ];
-    for (what, held, verdict) in rows {
+    for (what, existing, verdict) in rows {
         let mut node = node(None);
-        held.iter().for_each(|held| hold(&mut node, held));
-        assert_eq!(judge(&mut node, &peer, &joiner), verdict, "{what}");
+        existing
+            .iter()
+            .for_each(|existing| add_member(&mut node, existing));
+        assert_eq!(authorize(&mut node, &peer, &joiner), verdict, "{what}");
     }
     let ahead = record("2", 2, NOW.as_millis() + 2 * 86_400_000);
-    assert_eq!(judge(&mut node(None), &peer, &ahead), GoOn);
+    assert_eq!(authorize(&mut node(None), &peer, &ahead), Proceed);
     let last = record("2", 2, Generation::MAX.get());
-    let refusal = Refuse(Code::GenerationTooFar);
-    assert_eq!(judge(&mut node(None), &peer, &last), refusal);
+    let refusal = Refuse(RefusalCode::GenerationTooFar);
+    assert_eq!(authorize(&mut node(None), &peer, &last), refusal);
     let own = record("1", 2, 100);
     assert_eq!(
-        judge(&mut node(None), &peer, &own),
-        Refuse(Code::MemberIdInUse)
+        authorize(&mut node(None), &peer, &own),
+        Refuse(RefusalCode::MemberIdInUse)
     );
 }
 
 #[test]
-fn a_life_that_has_left_must_begin_anew_and_a_later_one_may_join_from_anywhere() {
+fn rejoin_after_leave_needs_new_generation() {
     let mut node = node(None);
-    hold(&mut node, &record("2", 2, 100));
+    add_member(&mut node, &record("2", 2, 100));
     let mut left = record("2", 2, 100);
-    left.participation = Participation::Left;
+    left.lifecycle = Lifecycle::Left;
     left.incarnation = Incarnation::new(1);
-    hold(&mut node, &left);
-    let peer = |generation| Peer {
+    add_member(&mut node, &left);
+    let peer = |generation| PeerInfo {
         addr: addr(2),
         id: left.id.clone(),
         generation: Generation::new(generation),
-        introduction: None,
+        identity: None,
         leaf: None,
         key_ids: Vec::new(),
-        lineage: None,
+        origin: None,
     };
-    let verdict = judge(&mut node, &peer(100), &record("2", 2, 100));
+    let verdict = authorize(&mut node, &peer(100), &record("2", 2, 100));
     assert_eq!(verdict, JoinVerdict::Retry(Generation::new(101)));
-    let verdict = judge(&mut node, &peer(101), &record("2", 9, 101));
-    assert_eq!(verdict, JoinVerdict::GoOn);
+    let verdict = authorize(&mut node, &peer(101), &record("2", 9, 101));
+    assert_eq!(verdict, JoinVerdict::Proceed);
     assert!(
         !node.certificates().is_member(&peer(100)),
         "who has left joins first"
@@ -288,47 +292,47 @@ fn a_life_that_has_left_must_begin_anew_and_a_later_one_may_join_from_anywhere()
 }
 
 #[test]
-fn a_connection_between_members_takes_the_very_introduction_that_the_record_names() {
+fn member_connection_requires_identity_from_record() {
     let mut node = tls_node();
-    let hash = IntroductionHash([3; 32]);
-    let mut held = record("2", 2, 100);
-    held.introduction = Some(hash.tag());
-    hold(&mut node, &held);
-    let peer = |generation, introduction| Peer {
+    let hash = IdentityHash([3; 32]);
+    let mut existing = record("2", 2, 100);
+    existing.identity = Some(hash.digest());
+    add_member(&mut node, &existing);
+    let peer = |generation, signed_identity| PeerInfo {
         addr: addr(2),
-        id: held.id.clone(),
+        id: existing.id.clone(),
         generation: Generation::new(generation),
-        introduction,
+        identity: signed_identity,
         leaf: None,
         key_ids: Vec::new(),
-        lineage: None,
+        origin: None,
     };
     assert!(node.certificates().is_member(&peer(100, Some(hash))));
     assert!(!node.certificates().is_member(&peer(101, Some(hash))));
     assert!(
         !node
             .certificates()
-            .is_member(&peer(100, Some(IntroductionHash([4; 32]))))
+            .is_member(&peer(100, Some(IdentityHash([4; 32]))))
     );
     assert!(!node.certificates().is_member(&peer(100, None)));
 }
 
 #[test]
-fn the_lower_of_two_lives_under_one_id_stops() {
+fn node_stops_when_id_has_higher_generation() {
     let mut node = node(None);
-    hold(&mut node, &record("2", 2, 5));
+    add_member(&mut node, &record("2", 2, 5));
     outputs(&mut node);
     let mut other = node.local().record().clone();
     other.generation = other.generation.next();
     other.addr = addr(9);
-    hold(&mut node, &other);
+    add_member(&mut node, &other);
     let stopped = outputs(&mut node)
         .into_iter()
         .find_map(|output| match output {
             Output::Event(Event::Stopped { code, .. }) => Some(code),
             _ => None,
         });
-    assert_eq!(stopped, Some(Code::MemberIdInUse));
+    assert_eq!(stopped, Some(RefusalCode::MemberIdInUse));
     let Output::Wait(wakeup) = node.poll_output() else {
         panic!("drained");
     };
@@ -336,10 +340,10 @@ fn the_lower_of_two_lives_under_one_id_stops() {
 }
 
 #[test]
-fn the_same_seed_and_inputs_give_the_same_outputs() {
+fn membership_outputs_are_deterministic() {
     let run = || {
         let mut node = tls_node();
-        hold(&mut node, &record("2", 2, 5));
+        add_member(&mut node, &record("2", 2, 5));
         let mut transcript = String::new();
         let mut now = NOW;
         for _ in 0..50 {
@@ -358,7 +362,7 @@ fn the_same_seed_and_inputs_give_the_same_outputs() {
 }
 
 #[test]
-fn without_tls_or_before_it_runs_a_node_makes_no_key() {
+fn key_rotation_requires_running_tls_node() {
     let mut plain = node(None);
     assert_eq!(plain.rotate_keys(NOW), Err(RotateError::Plaintext));
     assert_eq!(plain.keys().status(), None);
@@ -367,53 +371,53 @@ fn without_tls_or_before_it_runs_a_node_makes_no_key() {
 }
 
 #[test]
-fn only_the_introduction_that_was_asked_for_is_taken() {
+fn unrequested_signed_identity_is_ignored() {
     let mut node = tls_node();
     let before = node.local().record().clone();
     let offer = CertificateOffer {
-        certificate: lasting([8; 32]),
+        certificate: non_expiring([8; 32]),
         chain: vec![vec![1]],
         due: NOW,
         latest: NOW,
-        pause: Duration::ZERO,
+        retry_interval: Duration::ZERO,
     };
     node.offer_certificate(NOW, offer);
-    let asked = outputs(&mut node);
-    let fields = |output: &Output| match output {
-        Output::SignIntroduction(fields) => Some(fields.clone()),
+    let requested = outputs(&mut node);
+    let claims = |output: &Output| match output {
+        Output::SignIdentity(claims) => Some(claims.clone()),
         _ => None,
     };
-    let fields = asked.iter().find_map(fields).unwrap();
-    let introduction = |fields: Vec<u8>| Introduction {
-        fields,
+    let claims = requested.iter().find_map(claims).unwrap();
+    let signed_identity = |claims: Vec<u8>| SignedIdentity {
+        claims,
         chain: vec![vec![1]],
         scheme: 0x0807,
         signature: vec![3],
     };
-    let mut other = phalanx_gossip::wire::hello::IntroductionFields::decode(&fields).unwrap();
+    let mut other = phalanx_gossip::wire::hello::IdentityClaims::decode(&claims).unwrap();
     assert_eq!((other.serial, other.leaf), (1, [8; 32]));
     other.serial = 7;
-    node.handle_signed(NOW, introduction(other.encode()));
+    node.handle_signed(NOW, signed_identity(other.encode()));
     assert_eq!(*node.local().record(), before);
-    node.handle_signed(NOW, introduction(fields.clone()));
+    node.handle_signed(NOW, signed_identity(claims.clone()));
     let renewed = node.local().record().clone();
     assert_eq!(renewed.generation, before.generation);
     assert_eq!(Some(renewed.incarnation), before.incarnation.next());
     assert_eq!(
-        renewed.introduction,
-        Some(introduction(fields).hash().tag())
+        renewed.identity,
+        Some(signed_identity(claims).hash().digest())
     );
 }
 
 #[test]
-fn refusals_that_two_nodes_settle_themselves_are_counted_and_not_reported() {
+fn routine_refusals_are_counted_but_not_reported() {
     let mut node = node(None);
     outputs(&mut node);
     for (code, is_reported) in [
-        (Code::ConnectionClosed, false),
-        (Code::JoinFirst, false),
-        (Code::Leaving, false),
-        (Code::UnknownIssuer, true),
+        (RefusalCode::ConnectionClosed, false),
+        (RefusalCode::JoinFirst, false),
+        (RefusalCode::Leaving, false),
+        (RefusalCode::UnknownIssuer, true),
     ] {
         let refused = FailedHandshake {
             peer: addr(2),
@@ -432,23 +436,23 @@ fn refusals_that_two_nodes_settle_themselves_are_counted_and_not_reported() {
 }
 
 #[test]
-fn a_node_that_waits_for_its_id_says_how_long_and_asks_again_then() {
+fn joiner_reports_and_honors_retry_delay() {
     let mut node = node(None);
     node.join(NOW, &[addr(3).into()]);
     outputs(&mut node);
-    let (code, after) = (Code::IdNotFreeYet, Duration::from_secs(17));
+    let (code, after) = (RefusalCode::IdNotFreeYet, Duration::from_secs(17));
     let (mut context, parts) = node.split();
     let (joining, local) = (&mut parts.joining, &mut parts.local);
     let busy = JoinOutcome::Busy { code, after };
     joining.handle_join_ended(&mut context, local, addr(3), None, busy);
-    node.settle();
-    let told = outputs(&mut node)
+    node.run_to_quiescence();
+    let reported = outputs(&mut node)
         .into_iter()
         .find_map(|output| match output {
             Output::Event(Event::JoinRefused { code, after, .. }) => Some((code, after)),
             _ => None,
         });
-    assert_eq!(told, Some((code, Some(after))));
+    assert_eq!(reported, Some((code, Some(after))));
     let (next, _) = node.parts.joining.next_timeouts();
     let next = next.unwrap().saturating_since(NOW);
     assert!(
@@ -458,16 +462,16 @@ fn a_node_that_waits_for_its_id_says_how_long_and_asks_again_then() {
 }
 
 #[test]
-fn a_contact_point_that_leaves_matters_only_to_a_node_without_a_cluster() {
+fn leaving_contact_is_reported_only_before_joining() {
     for has_cluster in [false, true] {
         let mut node = node(None);
         if has_cluster {
-            hold(&mut node, &record("2", 2, 5));
+            add_member(&mut node, &record("2", 2, 5));
         }
         node.join(NOW, &[addr(3).into()]);
         outputs(&mut node);
         let refused = JoinOutcome::Refused {
-            code: Code::Leaving,
+            code: RefusalCode::Leaving,
             cause: None,
             dialed_back: None,
             is_permanent: false,

@@ -21,9 +21,9 @@ use phalanx_gossip::wire::update::SIGNATURE_LEN;
 /// is cheap. When the last clone is dropped, aws-lc overwrites the private keys with zeros.
 #[derive(Clone)]
 pub struct GossipKeyPair {
-    pair: Arc<Ed25519KeyPair>,
+    signing_key: Arc<Ed25519KeyPair>,
     public: [u8; 32],
-    exchange: Arc<PrivateKey>,
+    agreement_key: Arc<PrivateKey>,
     agreement: [u8; 32],
 }
 
@@ -35,21 +35,21 @@ impl GossipKeyPair {
         let pair =
             Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are an Ed25519 key");
         let public = pair.public_key().as_ref();
-        let exchange = hash(b"Phalanx agreement key v1", &[seed]);
-        let exchange = PrivateKey::from_private_key(&X25519, &*exchange);
-        let exchange = exchange.expect("any 32 bytes are an X25519 key");
-        let agreement = exchange.compute_public_key();
+        let agreement_key = hash(b"Phalanx agreement key v1", &[seed]);
+        let agreement_key = PrivateKey::from_private_key(&X25519, &*agreement_key);
+        let agreement_key = agreement_key.expect("any 32 bytes are an X25519 key");
+        let agreement = agreement_key.compute_public_key();
         let agreement = agreement.expect("every X25519 key has a public half");
         Self {
             public: public
                 .try_into()
                 .expect("an Ed25519 public key has 32 bytes"),
-            pair: Arc::new(pair),
+            signing_key: Arc::new(pair),
             agreement: agreement
                 .as_ref()
                 .try_into()
                 .expect("an X25519 public key has 32 bytes"),
-            exchange: Arc::new(exchange),
+            agreement_key: Arc::new(agreement_key),
         }
     }
 
@@ -76,14 +76,14 @@ impl GossipKeyPair {
             false => (theirs, &self.agreement),
         };
         let derive = |shared: &[u8]| Ok(hash(b"Phalanx pair v1", &[shared, low, high]));
-        let secret = agreement::agree(&self.exchange, peer, (), derive).ok()?;
+        let secret = agreement::agree(&self.agreement_key, peer, (), derive).ok()?;
         Some(PairSecret::new(secret))
     }
 
     /// Signs a statement.
     #[must_use]
     pub fn sign(&self, statement: &[u8]) -> [u8; SIGNATURE_LEN] {
-        let signature = self.pair.sign(statement);
+        let signature = self.signing_key.sign(statement);
         signature
             .as_ref()
             .try_into()
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signs_as_the_test_vectors_of_rfc_8032_say() {
+    fn signature_matches_rfc_8032_vector() {
         // This is TEST 1 of RFC 8032, section 7.1, with an empty message.
         let seed = hex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60");
         let public = hex("d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn another_statement_key_or_signature_does_not_verify() {
+    fn verify_rejects_wrong_message_key_or_signature() {
         let pair = GossipKeyPair::from_seed(&[1; 32]);
         let signature = pair.sign(b"statement");
         assert!(verify(&pair.public(), b"statement", &signature));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn two_members_agree_on_a_secret_that_no_third_one_knows() {
+    fn key_agreement_yields_secret_unique_to_pair() {
         let [one, two, three] = [1, 2, 3].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let secret = one.agree(&two.agreement()).unwrap();
         assert_eq!(two.agree(&one.agreement()).unwrap(), secret);

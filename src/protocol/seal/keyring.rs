@@ -22,7 +22,7 @@
 //! key is older than its own. So two clusters that merge, or many nodes that start at the same
 //! time, soon use one key, even if their epochs are very different.
 //!
-//! This counts voices ([`Voice`]) instead of members, because the holder of one certificate can
+//! This counts voices ([`KeyGroup`]) instead of members, because the holder of one certificate can
 //! invent many members. Each voice can replace the newest key only once until another key becomes
 //! active. Otherwise, a member that shows newer and newer keys could delay a rotation for ever.
 //!
@@ -37,7 +37,7 @@ use aws_lc_rs::hmac;
 use zeroize::Zeroizing;
 
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::Voice;
+use phalanx_gossip::swim::KeyGroup;
 use phalanx_gossip::wire::datagram::KeyId;
 use phalanx_gossip::wire::frame::{WireKey, WireKeyring};
 use phalanx_gossip::wire::hash::sha256;
@@ -70,10 +70,10 @@ impl GossipKey {
     /// Creates a key. Its id depends on the epoch too. Otherwise, a member could send others the
     /// same key with different epochs.
     fn new(epoch: u64, secret: Zeroizing<[u8; 32]>) -> Self {
-        let mut named = Zeroizing::new([0; 40]);
-        named[..8].copy_from_slice(&epoch.to_be_bytes());
-        named[8..].copy_from_slice(&*secret);
-        let hash = sha256(&*named);
+        let mut input = Zeroizing::new([0; 40]);
+        input[..8].copy_from_slice(&epoch.to_be_bytes());
+        input[8..].copy_from_slice(&*secret);
+        let hash = sha256(&*input);
         let id = u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
         Self {
             epoch,
@@ -123,71 +123,71 @@ impl fmt::Debug for GossipKey {
 
 /// The keys that a member says it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShownKeys {
+pub struct AdvertisedKeys {
     /// The key that it uses.
     pub active: KeyId,
     /// The newest key that it has.
     pub newest: KeyId,
 }
 
-impl ShownKeys {
+impl AdvertisedKeys {
     /// Reads the keys from the ids in a frame. The first id is the active key, the last one is the
     /// newest.
     #[must_use]
-    pub fn of(ids: &[u64]) -> Option<Self> {
+    pub fn from_ids(ids: &[u64]) -> Option<Self> {
         Some(Self {
             active: KeyId(*ids.first()?),
             newest: KeyId(*ids.last()?),
         })
     }
 
-    fn holds(&self, key: KeyId) -> bool {
+    fn contains(&self, key: KeyId) -> bool {
         self.active == key || self.newest == key
     }
 }
 
 /// A member that shows its keys, and its voice if that is known. All members with an unknown voice
 /// count as one.
-pub(super) type Speaker<'a> = (&'a MemberId, Option<Voice>);
+pub(super) type KeyReporter<'a> = (&'a MemberId, Option<KeyGroup>);
 
 /// The gossip keys of a cluster. There is always at least one.
 #[derive(Clone, Debug)]
 pub struct Keyring {
     /// The keys in the order in which they were received.
-    held: Vec<GossipKey>,
+    keys: Vec<GossipKey>,
     active: KeyId,
     newest: KeyId,
     /// When this node received the first key that is newer than the active one.
     newest_since: Timestamp,
     /// The voices that have replaced the newest key since the current one became active.
-    replaced_by: BTreeSet<Option<Voice>>,
+    replaced_by: BTreeSet<Option<KeyGroup>>,
     /// The keys that each live member has shown most recently.
-    shown: BTreeMap<MemberId, (Option<Voice>, ShownKeys)>,
+    advertised: BTreeMap<MemberId, (Option<KeyGroup>, AdvertisedKeys)>,
     /// The time in which every member must receive a new key. After the same time again, every
     /// member must use it.
-    spread: Duration,
+    propagation_time: Duration,
     /// When the newest key may become active, or other keys may be dropped.
-    review_at: Option<Timestamp>,
+    cleanup_at: Option<Timestamp>,
     shared: bool,
 }
 
 // Changes of keys.
 impl Keyring {
-    /// Creates a ring with one key, which is active at once. `spread` is the time in which every
+    /// Creates a ring with one key, which is active at once. `propagation_time` is the time in which every
     /// member must receive a new key, such as a few sync intervals. After this time, a new key
     /// becomes active if half of the members have shown it. After the same time again, the keys
     /// that it supersedes are dropped.
     #[must_use]
-    pub fn new(now: Timestamp, key: GossipKey, spread: Duration) -> Self {
+    pub fn new(now: Timestamp, key: GossipKey, propagation_time: Duration) -> Self {
         Self {
             active: key.id,
             newest: key.id,
             newest_since: now,
             replaced_by: BTreeSet::new(),
-            held: vec![key],
-            shown: BTreeMap::new(),
-            spread,
-            review_at: None,
+            keys: vec![key],
+            advertised: BTreeMap::new(),
+            propagation_time,
+            cleanup_at: None,
             shared: false,
         }
     }
@@ -210,70 +210,79 @@ impl Keyring {
     pub fn install(
         &mut self,
         now: Timestamp,
-        (from, voice): Speaker<'_>,
+        (from, key_group): KeyReporter<'_>,
         ring: &WireKeyring,
     ) -> bool {
         let keys = ring.keys.iter().take(KEY_IDS_MAX).map(GossipKey::from);
         let keys: Vec<_> = keys.collect();
         let ids: Vec<_> = keys.iter().map(|key| key.id.0).collect();
-        let Some(shown) = ShownKeys::of(&ids) else {
+        let Some(advertised) = AdvertisedKeys::from_ids(&ids) else {
             return false;
         };
         let newest = keys.iter().max_by_key(|key| self.lead_of(key));
         let newer = newest.filter(|key| self.lead_of(key) > self.lead_of(self.newest_key()));
-        let is_news = newer.is_some() && self.replaced_by.insert(voice);
-        if let Some(key) = newer.filter(|_| is_news) {
+        let is_newer = newer.is_some() && self.replaced_by.insert(key_group);
+        if let Some(key) = newer.filter(|_| is_newer) {
             self.replace_newest(now, key.clone());
         }
-        let used = keys.into_iter().find(|key| key.id == shown.active);
-        used.into_iter().for_each(|key| self.hold(key));
-        self.shown.insert(from.clone(), (voice, shown));
-        self.review(now);
-        is_news
+        let used = keys.into_iter().find(|key| key.id == advertised.active);
+        used.into_iter().for_each(|key| self.insert(key));
+        self.advertised
+            .insert(from.clone(), (key_group, advertised));
+        self.prune(now);
+        is_newer
     }
 
     /// Takes over the keys of a cluster that this node joins while it is alone. It drops the node's
     /// own key, because no other node has it. If another node does have it, because two nodes join
     /// each other at the same time, this does the same as [`Keyring::install`]. The returned value
     /// has the same meaning.
-    pub fn adopt(&mut self, now: Timestamp, from: Speaker<'_>, ring: &WireKeyring) -> bool {
+    pub fn adopt(&mut self, now: Timestamp, from: KeyReporter<'_>, ring: &WireKeyring) -> bool {
         let Some(first) = ring.keys.first().filter(|_| !self.shared) else {
             return self.install(now, from, ring);
         };
         let first = GossipKey::from(first);
-        let is_news = !self.holds(first.id);
+        let is_newer = !self.contains(first.id);
         *self = Self {
             shared: true,
-            ..Self::new(now, first, self.spread)
+            ..Self::new(now, first, self.propagation_time)
         };
-        self.install(now, from, ring) || is_news
+        self.install(now, from, ring) || is_newer
     }
 
     /// Records the keys that a live member shows. Returns whether they have changed.
-    pub fn note(&mut self, (member, voice): Speaker<'_>, shown: ShownKeys) -> bool {
-        let is_known = self.shown.get(member) == Some(&(voice, shown));
+    pub fn record_advertised(
+        &mut self,
+        (member, key_group): KeyReporter<'_>,
+        advertised: AdvertisedKeys,
+    ) -> bool {
+        let is_known = self.advertised.get(member) == Some(&(key_group, advertised));
         if !is_known {
-            self.shown.insert(member.clone(), (voice, shown));
+            self.advertised
+                .insert(member.clone(), (key_group, advertised));
         }
         !is_known
     }
 
     /// Removes a member that is no longer live.
     pub fn forget(&mut self, member: &MemberId) {
-        self.shown.remove(member);
+        self.advertised.remove(member);
     }
 
     /// Makes another key active if enough members have it. `live` is the number of live members,
     /// including this node. Returns whether the active key has changed.
     pub fn advance(&mut self, now: Timestamp, live: usize) -> bool {
         let before = self.active;
-        self.follow_others(now);
+        self.adopt_majority_key(now);
         let newest = self.newest;
         if newest != self.active {
-            let has = |shown: &ShownKeys| shown.holds(newest);
-            let members = self.shown.values().filter(|(_, shown)| has(shown));
-            let is_late = self.newest_since + self.spread <= now;
-            let is_enough = || 2 * self.voices(has) >= self.voices(|_| true);
+            let has = |advertised: &AdvertisedKeys| advertised.contains(newest);
+            let members = self
+                .advertised
+                .values()
+                .filter(|(_, advertised)| has(advertised));
+            let is_late = self.newest_since + self.propagation_time <= now;
+            let is_enough = || 2 * self.count_key_groups(has) >= self.count_key_groups(|_| true);
             if 1 + members.count() >= live || is_late && is_enough() {
                 self.activate(now, newest);
             }
@@ -283,18 +292,18 @@ impl Keyring {
 
     /// Drops the keys that no member needs any more, if that is due. Returns whether it was due.
     pub fn handle_timeout(&mut self, now: Timestamp) -> bool {
-        let is_due = self.review_at.take_if(|at| *at <= now).is_some();
+        let is_due = self.cleanup_at.take_if(|at| *at <= now).is_some();
         if is_due {
             let needed = self.needed();
-            self.held.retain(|key| needed.contains(&key.id));
-            self.review(now);
+            self.keys.retain(|key| needed.contains(&key.id));
+            self.prune(now);
         }
         is_due
     }
 
     /// Returns the keys for a frame. Send them only over a proven connection.
     #[must_use]
-    pub fn hand_out(&mut self) -> WireKeyring {
+    pub fn export(&mut self) -> WireKeyring {
         self.shared = true;
         let mut keys = vec![self.active_key().to_wire()];
         if self.newest != self.active {
@@ -307,12 +316,12 @@ impl Keyring {
     /// node's. If two keys have equally many users, it takes the one that more members have. If
     /// these numbers are equal too, it takes the one with the higher epoch and id. So all nodes
     /// choose the same key.
-    fn follow_others(&mut self, now: Timestamp) {
+    fn adopt_majority_key(&mut self, now: Timestamp) {
         let active = self.active_key();
-        let used = self.held.iter().filter_map(|key| {
+        let used = self.keys.iter().filter_map(|key| {
             let is_older = key.id != active.id && active.lead(key).is_some();
-            let users = self.voices(|shown| shown.active == key.id);
-            let holders = self.voices(|shown| shown.holds(key.id));
+            let users = self.count_key_groups(|advertised| advertised.active == key.id);
+            let holders = self.count_key_groups(|advertised| advertised.contains(key.id));
             (users > 0 && !is_older).then_some((users, holders, key.epoch, key.id))
         });
         if let Some((_, _, _, id)) = used.max()
@@ -325,48 +334,48 @@ impl Keyring {
     /// Makes a known key the active one.
     fn activate(&mut self, now: Timestamp, id: KeyId) {
         self.active = id;
-        let newest = self.held.iter().max_by_key(|key| self.lead_of(key));
+        let newest = self.keys.iter().max_by_key(|key| self.lead_of(key));
         let newest = newest.map_or(id, |key| key.id);
         if newest != self.newest {
             self.newest = newest;
             self.newest_since = now;
         }
         self.replaced_by.clear();
-        self.review_at = Some(now + self.spread);
+        self.cleanup_at = Some(now + self.propagation_time);
     }
 
     /// Makes this key the newest one.
     fn replace_newest(&mut self, now: Timestamp, key: GossipKey) {
         if self.newest == self.active {
             self.newest_since = now;
-            self.review_at = Some(now + self.spread);
+            self.cleanup_at = Some(now + self.propagation_time);
         }
         self.newest = key.id;
-        self.hold(key);
+        self.insert(key);
     }
 
     /// Adds a key, unless the ring has it already.
-    fn hold(&mut self, key: GossipKey) {
-        if !self.holds(key.id) {
-            self.held.push(key);
+    fn insert(&mut self, key: GossipKey) {
+        if !self.contains(key.id) {
+            self.keys.push(key);
         }
     }
 
     /// If there are too many keys that no member needs, drops the oldest of them. Also schedules
     /// the next removal.
-    fn review(&mut self, now: Timestamp) {
-        if self.held.len() > SUPERSEDED_MAX {
+    fn prune(&mut self, now: Timestamp) {
+        if self.keys.len() > SUPERSEDED_MAX {
             let needed = self.needed();
             let idle = |key: &GossipKey| !needed.contains(&key.id);
-            let mut surplus = self.held.iter().filter(|key| idle(key)).count();
-            self.held.retain(|key| {
+            let mut surplus = self.keys.iter().filter(|key| idle(key)).count();
+            self.keys.retain(|key| {
                 let is_surplus = surplus > SUPERSEDED_MAX && idle(key);
                 surplus -= usize::from(is_surplus);
                 !is_surplus
             });
         }
-        if self.held.len() > 1 && self.review_at.is_none() {
-            self.review_at = Some(now + self.spread);
+        if self.keys.len() > 1 && self.cleanup_at.is_none() {
+            self.cleanup_at = Some(now + self.propagation_time);
         }
     }
 
@@ -374,9 +383,9 @@ impl Keyring {
     /// that have not shown the active one as their newest. The other members will soon use the
     /// active one.
     fn needed(&self) -> Vec<KeyId> {
-        let others = self.shown.values().map(|(_, shown)| shown);
-        let behind = others.filter(|shown| shown.newest != self.active);
-        let mut needed: Vec<_> = behind.map(|shown| shown.active).collect();
+        let others = self.advertised.values().map(|(_, advertised)| advertised);
+        let behind = others.filter(|advertised| advertised.newest != self.active);
+        let mut needed: Vec<_> = behind.map(|advertised| advertised.active).collect();
         needed.extend([self.active, self.newest]);
         needed.sort_unstable();
         needed.dedup();
@@ -387,11 +396,14 @@ impl Keyring {
 // Views.
 impl Keyring {
     /// Returns the number of voices with such keys, including this node.
-    fn voices(&self, has: impl Fn(&ShownKeys) -> bool) -> usize {
+    fn count_key_groups(&self, has: impl Fn(&AdvertisedKeys) -> bool) -> usize {
         let (active, newest) = (self.active, self.newest);
-        let others = self.shown.values().filter(|(_, shown)| has(shown));
-        let others: BTreeSet<_> = others.map(|(voice, _)| voice).collect();
-        others.len() + usize::from(has(&ShownKeys { active, newest }))
+        let others = self
+            .advertised
+            .values()
+            .filter(|(_, advertised)| has(advertised));
+        let others: BTreeSet<_> = others.map(|(key_group, _)| key_group).collect();
+        others.len() + usize::from(has(&AdvertisedKeys { active, newest }))
     }
 
     /// Returns whether another node has this node's keys, because this node has sent or received
@@ -401,7 +413,7 @@ impl Keyring {
         self.shared
     }
 
-    /// Returns whether `other` lacks a key that [`Keyring::hand_out`] returns.
+    /// Returns whether `other` lacks a key that [`Keyring::export`] returns.
     #[must_use]
     pub fn has_more_than(&self, other: &WireKeyring) -> bool {
         let theirs: Vec<_> = other
@@ -415,14 +427,14 @@ impl Keyring {
     /// Returns when a key may become active or be dropped.
     #[must_use]
     pub const fn next_timeout(&self) -> Option<Timestamp> {
-        self.review_at
+        self.cleanup_at
     }
 
     /// Returns whether another key may become active after a member has shown these keys. If so,
     /// call [`Keyring::advance`].
     #[must_use]
-    pub fn is_undecided(&self, said: ShownKeys) -> bool {
-        said.active != self.active || self.newest != self.active
+    pub fn is_undecided(&self, advertised: AdvertisedKeys) -> bool {
+        advertised.active != self.active || self.newest != self.active
     }
 
     /// Returns the key for the tags of sent datagrams.
@@ -451,26 +463,26 @@ impl Keyring {
 
     /// Returns whether the ring has this key.
     #[must_use]
-    pub fn holds(&self, id: KeyId) -> bool {
+    pub fn contains(&self, id: KeyId) -> bool {
         self.key(id).is_some()
     }
 
-    /// Returns the ids of the keys that [`Keyring::hand_out`] returns, in the same order. If two
+    /// Returns the ids of the keys that [`Keyring::export`] returns, in the same order. If two
     /// nodes have equal lists, they need not exchange keys.
     #[must_use]
-    pub fn shown(&self) -> Vec<u64> {
+    pub fn advertised_ids(&self) -> Vec<u64> {
         let mut ids = vec![self.active.0, self.newest.0];
         ids.dedup();
         ids
     }
 
     /// Returns the ids of all keys.
-    pub fn held(&self) -> impl Iterator<Item = KeyId> {
-        self.held.iter().map(|key| key.id)
+    pub fn key_ids(&self) -> impl Iterator<Item = KeyId> {
+        self.keys.iter().map(|key| key.id)
     }
 
     pub(super) fn key(&self, id: KeyId) -> Option<&GossipKey> {
-        self.held.iter().find(|key| key.id == id)
+        self.keys.iter().find(|key| key.id == id)
     }
 
     pub(super) fn active_key(&self) -> &GossipKey {

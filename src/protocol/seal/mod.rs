@@ -2,12 +2,12 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `secrets` | [`Seed`] and [`Secrets`], which derive all secrets and random seeds from 32 bytes |
+//! | `secrets` | [`Seed`] and [`SecretGenerator`], which derive all secrets and random seeds from 32 bytes |
 //! | `identity` | [`GossipKeyPair`], which proves the identity of a member for one generation |
 //! | `pair` | [`PairSecret`], a secret that only two members share |
 //! | `keyring` | [`Keyring`], the gossip keys of the cluster |
-//! | `tag` | the tag of one datagram, and [`Sequence`] |
-//! | `replay` | [`Replay`], which drops datagrams that arrive again |
+//! | `tag` | the tag of one datagram, and [`SequenceCounter`] |
+//! | `replay` | [`ReplayWindows`], which drops datagrams that arrive again |
 //! | `token` | [`JoinToken`], the second factor of a join |
 //!
 //! `wire` owns the layout of datagrams. `admission` decides which node gets the keys, and
@@ -26,9 +26,9 @@ mod token;
 mod vectors;
 
 pub use identity::{GossipKeyPair, verify};
-pub use keyring::{EPOCH_JUMP_MAX, GossipKey, Keyring, SUPERSEDED_MAX, ShownKeys};
+pub use keyring::{AdvertisedKeys, EPOCH_JUMP_MAX, GossipKey, Keyring, SUPERSEDED_MAX};
 pub use pair::PairSecret;
-pub use replay::{REPLAY_WINDOW_LEN, Replay};
-pub use secrets::{Secrets, Seed};
-pub use tag::{Sequence, TagError};
+pub use replay::{REPLAY_WINDOW_LEN, ReplayWindows};
+pub use secrets::{SecretGenerator, Seed};
+pub use tag::{MacError, SequenceCounter};
 pub use token::{JoinToken, TOKEN_LEN_MAX, TOKEN_LEN_MIN, TokenError};

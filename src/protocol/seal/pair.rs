@@ -7,7 +7,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use zeroize::Zeroizing;
 
-use phalanx_gossip::wire::message::{PROOF_LEN, Proof};
+use phalanx_gossip::wire::message::{ACK_MAC_LEN, AckMac};
 
 /// The secret of a pair. See [`GossipKeyPair::agree`](super::GossipKeyPair::agree).
 #[derive(Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl PairSecret {
     /// bytes, big endian) and the id of `by`. The id is necessary, because otherwise a proof by one
     /// member would also be valid as a proof by the other.
     #[must_use]
-    pub fn prove(&self, by: &str, probe: u64) -> Proof {
+    pub fn ack_mac(&self, by: &str, probe: u64) -> AckMac {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.bytes());
         let mut context = hmac::Context::with_key(&key);
         context.update(b"Phalanx answer v1");
@@ -35,14 +35,14 @@ impl PairSecret {
         context.update(by.as_bytes());
         let tag = context.sign();
         *tag.as_ref()
-            .first_chunk::<PROOF_LEN>()
+            .first_chunk::<ACK_MAC_LEN>()
             .expect("HMAC-SHA-256 has 32 bytes")
     }
 
     /// Returns whether this proves that `by` has received the number.
     #[must_use]
-    pub fn is_proven(&self, by: &str, probe: u64, proof: &Proof) -> bool {
-        verify_slices_are_equal(&self.prove(by, probe), proof).is_ok()
+    pub fn verify_ack_mac(&self, by: &str, probe: u64, mac: &AckMac) -> bool {
+        verify_slices_are_equal(&self.ack_mac(by, probe), mac).is_ok()
     }
 }
 
@@ -57,13 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_its_pair_its_number_and_its_author_only() {
+    fn ack_mac_binds_pair_probe_and_sender() {
         let [one, other] = [1, 2].map(|byte| PairSecret::new(Zeroizing::new([byte; 32])));
-        let proof = one.prove("a", 7);
-        assert!(one.is_proven("a", 7, &proof));
-        assert!(!one.is_proven("a", 8, &proof));
-        assert!(!one.is_proven("b", 7, &proof), "it would prove itself");
-        assert!(!other.is_proven("a", 7, &proof));
+        let mac = one.ack_mac("a", 7);
+        assert!(one.verify_ack_mac("a", 7, &mac));
+        assert!(!one.verify_ack_mac("a", 8, &mac));
+        assert!(!one.verify_ack_mac("b", 7, &mac), "it would prove itself");
+        assert!(!other.verify_ack_mac("a", 7, &mac));
         assert_eq!(format!("{one:?}"), "PairSecret(..)");
     }
 }

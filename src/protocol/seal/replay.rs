@@ -1,4 +1,4 @@
-//! [`Replay`] remembers the numbers of received datagrams, so that none counts twice.
+//! [`ReplayWindows`] remembers the numbers of received datagrams, so that none counts twice.
 //!
 //! Each sender has a sliding window as in IPsec (RFC 4303 §3.4.3), 64 numbers wide. A sender
 //! numbers all its datagrams in one sequence, so that each recipient sees only some of the numbers.
@@ -13,24 +13,24 @@ pub const REPLAY_WINDOW_LEN: u64 = 64;
 
 /// The windows of all senders. Only members have one, so that other nodes cannot use up memory.
 #[derive(Debug, Default)]
-pub struct Replay {
+pub struct ReplayWindows {
     // This map is never iterated, because its order must not affect outputs.
-    windows: HashMap<MemberId, Window>,
+    windows: HashMap<MemberId, ReplayWindow>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Window {
+struct ReplayWindow {
     generation: Generation,
     highest: u64,
     /// Bit n is set if the number `highest - n` was received.
     seen: u64,
 }
 
-impl Replay {
+impl ReplayWindows {
     /// Records a datagram of a sender's current generation. Returns whether it counts, because its
     /// number is new and inside the window.
     pub fn accept(&mut self, sender: &MemberId, generation: Generation, sequence: u64) -> bool {
-        let fresh = Window {
+        let fresh = ReplayWindow {
             generation,
             highest: 0,
             seen: 0,
@@ -51,7 +51,7 @@ impl Replay {
     }
 }
 
-impl Window {
+impl ReplayWindow {
     fn accept(&mut self, sequence: u64) -> bool {
         if sequence > self.highest {
             let ahead = sequence - self.highest;
@@ -83,11 +83,11 @@ mod tests {
         MemberId::new("1").unwrap()
     }
 
-    const LIFE: Generation = Generation::new(7);
+    const GENERATION: Generation = Generation::new(7);
 
     #[test]
-    fn each_number_counts_once_as_far_as_the_window_reaches() {
-        let mut replay = Replay::default();
+    fn replay_window_rejects_duplicates_and_old_numbers() {
+        let mut replay = ReplayWindows::default();
         let rows = [
             (0, false, "numbers start at 1"),
             (1, true, "the first"),
@@ -103,32 +103,36 @@ mod tests {
             (u64::MAX - 64, false, "no longer"),
         ];
         for (sequence, accepted, what) in rows {
-            assert_eq!(replay.accept(&id(), LIFE, sequence), accepted, "{what}");
+            assert_eq!(
+                replay.accept(&id(), GENERATION, sequence),
+                accepted,
+                "{what}"
+            );
         }
     }
 
     #[test]
-    fn another_life_starts_anew_and_a_forgotten_sender_costs_nothing() {
-        let mut replay = Replay::default();
-        assert!(replay.accept(&id(), LIFE, 9));
-        assert!(replay.accept(&id(), LIFE.next(), 9));
-        assert!(!replay.accept(&id(), LIFE.next(), 9));
+    fn replay_window_resets_on_new_generation() {
+        let mut replay = ReplayWindows::default();
+        assert!(replay.accept(&id(), GENERATION, 9));
+        assert!(replay.accept(&id(), GENERATION.next(), 9));
+        assert!(!replay.accept(&id(), GENERATION.next(), 9));
         replay.forget(&id());
         assert!(replay.windows.is_empty());
     }
 
     proptest! {
         #[test]
-        fn nothing_is_accepted_twice_and_nothing_new_in_reach_is_refused(
+        fn replay_window_matches_reference_model(
             sequences in proptest::collection::vec(1_u64..200, 1..300),
         ) {
-            let mut replay = Replay::default();
+            let mut replay = ReplayWindows::default();
             let mut seen = BTreeSet::new();
             for sequence in sequences {
                 let highest = seen.last().copied().unwrap_or(0);
-                let in_reach = sequence + REPLAY_WINDOW_LEN > highest;
-                let expected = in_reach && !seen.contains(&sequence);
-                prop_assert_eq!(replay.accept(&id(), LIFE, sequence), expected);
+                let is_in_window = sequence + REPLAY_WINDOW_LEN > highest;
+                let expected = is_in_window && !seen.contains(&sequence);
+                prop_assert_eq!(replay.accept(&id(), GENERATION, sequence), expected);
                 seen.insert(sequence);
             }
         }

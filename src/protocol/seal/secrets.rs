@@ -1,4 +1,4 @@
-//! [`Seed`] and [`Secrets`] derive all secrets and random seeds from 32 bytes that the driver
+//! [`Seed`] and [`SecretGenerator`] derive all secrets and random seeds from 32 bytes that the driver
 //! provides.
 //!
 //! The n-th secret is `HMAC-SHA-256(seed, label | 0x00 | n)`, with n in eight bytes, big endian. No
@@ -33,12 +33,12 @@ impl fmt::Debug for Seed {
 }
 
 /// Derives secrets from a [`Seed`]. No secret is returned twice.
-pub struct Secrets {
+pub struct SecretGenerator {
     key: hmac::Key,
     drawn: u64,
 }
 
-impl Secrets {
+impl SecretGenerator {
     /// Creates the source of all secrets from this seed.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
@@ -52,42 +52,42 @@ impl Secrets {
     /// secrets from this source.
     #[must_use]
     pub fn fork(&mut self, label: &'static str) -> Self {
-        Self::new(Seed(self.draw(label)))
+        Self::new(Seed(self.derive(label)))
     }
 
     /// Returns a seed for the random number generator of another part of the program.
     #[must_use]
     pub fn random_seed(&mut self, label: &'static str) -> u64 {
-        let bytes = self.draw(label);
+        let bytes = self.derive(label);
         u64::from_be_bytes(*bytes.first_chunk().expect("32 bytes hold 8"))
     }
 
     /// Returns the gossip key pair of a new generation.
     #[must_use]
     pub fn gossip_key_pair(&mut self) -> GossipKeyPair {
-        GossipKeyPair::from_seed(&self.draw("gossip key pair"))
+        GossipKeyPair::from_seed(&self.derive("gossip key pair"))
     }
 
     /// Returns a gossip key of the first epoch.
     #[must_use]
     pub fn gossip_key(&mut self) -> GossipKey {
-        GossipKey::first(self.draw("gossip key"))
+        GossipKey::first(self.derive("gossip key"))
     }
 
     /// Returns the nonce of a hello.
     #[must_use]
     pub fn nonce(&mut self) -> [u8; 32] {
-        *self.draw("nonce")
+        *self.derive("nonce")
     }
 
     /// Returns the id of an attempt to join.
     #[must_use]
     pub fn join_id(&mut self) -> JoinId {
-        let bytes = self.draw("join id");
+        let bytes = self.derive("join id");
         JoinId(*bytes.first_chunk().expect("32 bytes hold 16"))
     }
 
-    fn draw(&mut self, label: &'static str) -> Zeroizing<[u8; 32]> {
+    fn derive(&mut self, label: &'static str) -> Zeroizing<[u8; 32]> {
         let mut context = hmac::Context::with_key(&self.key);
         context.update(label.as_bytes());
         context.update(&[0]);
@@ -98,7 +98,7 @@ impl Secrets {
     }
 }
 
-impl fmt::Debug for Secrets {
+impl fmt::Debug for SecretGenerator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secrets")
             .field("drawn", &self.drawn)
@@ -113,9 +113,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_secrets_and_none_twice() {
+    fn secrets_are_deterministic_and_unique() {
         let draw = || {
-            let mut secrets = Secrets::new(Seed::new([7; 32]));
+            let mut secrets = SecretGenerator::new(Seed::new([7; 32]));
             let mut fork = secrets.fork("part");
             let mut drawn: Vec<[u8; 32]> = (0..100).map(|_| secrets.nonce()).collect();
             drawn.extend((0..100).map(|_| fork.nonce()));
@@ -126,16 +126,16 @@ mod tests {
     }
 
     #[test]
-    fn seeds_and_labels_matter() {
-        let secrets = |byte| Secrets::new(Seed::new([byte; 32]));
+    fn secrets_depend_on_seed_and_label() {
+        let secrets = |byte| SecretGenerator::new(Seed::new([byte; 32]));
         assert_ne!(secrets(1).nonce(), secrets(2).nonce());
         assert_ne!(secrets(1).random_seed("a"), secrets(1).random_seed("b"));
     }
 
     #[test]
-    fn nothing_secret_is_printed() {
+    fn seed_debug_output_hides_secrets() {
         assert_eq!(format!("{:?}", Seed::new([0x5a; 32])), "Seed(..)");
-        let secrets = Secrets::new(Seed::new([0x5a; 32]));
+        let secrets = SecretGenerator::new(Seed::new([0x5a; 32]));
         assert_eq!(format!("{secrets:?}"), "Secrets { drawn: 0, .. }");
     }
 }

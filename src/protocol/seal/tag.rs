@@ -1,5 +1,5 @@
 //! The tag of a datagram is the first 128 bits of HMAC-SHA-256 with a gossip key (RFC 2104 §5).
-//! [`Sequence`] numbers the datagrams.
+//! [`SequenceCounter`] numbers the datagrams.
 //!
 //! The tag covers the pair secret of sender and recipient, followed by all bytes of the datagram
 //! before the tag. All members know the gossip key, but only these two know the pair secret. So no
@@ -15,7 +15,7 @@ use phalanx_gossip::wire::datagram::{KeyId, TAG_LEN};
 /// The reason why a tag is wrong. Drop and count such a datagram, and never answer it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum TagError {
+pub enum MacError {
     /// The tag does not fit the bytes and the key.
     #[error("wrong tag under gossip key {:016x}", key.0)]
     Mismatch {
@@ -42,25 +42,25 @@ impl Keyring {
     ///
     /// # Errors
     ///
-    /// [`TagError`] if the tag is wrong. Then drop the datagram.
+    /// [`MacError`] if the tag is wrong. Then drop the datagram.
     pub fn verify(
         &self,
         key: KeyId,
         pair: &PairSecret,
         covered: &[u8],
         found: &[u8; TAG_LEN],
-    ) -> Result<(), TagError> {
-        let held = self.key(key).ok_or(TagError::UnknownKey { key })?;
-        let expected = tag(held, pair, covered);
-        verify_slices_are_equal(&expected, found).map_err(|_| TagError::Mismatch { key })
+    ) -> Result<(), MacError> {
+        let gossip_key = self.key(key).ok_or(MacError::UnknownKey { key })?;
+        let expected = tag(gossip_key, pair, covered);
+        verify_slices_are_equal(&expected, found).map_err(|_| MacError::Mismatch { key })
     }
 }
 
 /// Numbers the datagrams of one generation, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sequence(u64);
+pub struct SequenceCounter(u64);
 
-impl Sequence {
+impl SequenceCounter {
     /// Returns the number for the next datagram.
     pub const fn advance(&mut self) -> u64 {
         self.0 = self.0.saturating_add(1);
@@ -83,16 +83,16 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::seal::{GossipKeyPair, Secrets, Seed};
+    use crate::seal::{GossipKeyPair, SecretGenerator, Seed};
     use phalanx_time::Timestamp;
 
     fn keyring(seed: u8) -> Keyring {
-        let key = Secrets::new(Seed::new([seed; 32])).gossip_key();
+        let key = SecretGenerator::new(Seed::new([seed; 32])).gossip_key();
         Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30))
     }
 
     #[test]
-    fn a_tag_holds_for_its_key_and_its_bytes_only() {
+    fn mac_binds_key_pair_secret_and_payload() {
         let ring = keyring(1);
         let [one, two, three] = [1, 2, 3].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let pair = one.agree(&two.agreement()).unwrap();
@@ -101,12 +101,12 @@ mod tests {
         assert_eq!(ring.verify(key, &pair, b"datagram", &tag), Ok(()));
         assert_eq!(
             ring.verify(key, &pair, b"datagran", &tag),
-            Err(TagError::Mismatch { key })
+            Err(MacError::Mismatch { key })
         );
         let by_a_third = ring.tag(&three.agree(&two.agreement()).unwrap(), b"datagram");
         assert_eq!(
             ring.verify(key, &pair, b"datagram", &by_a_third),
-            Err(TagError::Mismatch { key }),
+            Err(MacError::Mismatch { key }),
             "a third member has the gossip key too"
         );
         for at in 0..TAG_LEN {
@@ -114,19 +114,19 @@ mod tests {
             other[at] ^= 1;
             assert_eq!(
                 ring.verify(key, &pair, b"datagram", &other),
-                Err(TagError::Mismatch { key })
+                Err(MacError::Mismatch { key })
             );
         }
-        let stranger = keyring(2);
+        let other_ring = keyring(2);
         assert_eq!(
-            stranger.verify(key, &pair, b"datagram", &tag),
-            Err(TagError::UnknownKey { key })
+            other_ring.verify(key, &pair, b"datagram", &tag),
+            Err(MacError::UnknownKey { key })
         );
     }
 
     #[test]
-    fn datagrams_are_numbered_from_one() {
-        let mut sequence = Sequence::default();
+    fn sequence_numbers_start_at_one() {
+        let mut sequence = SequenceCounter::default();
         assert_eq!([sequence.advance(), sequence.advance()], [1, 2]);
     }
 }

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_good_for_one_token_and_one_statement() {
+    fn token_proof_binds_token_and_statement() {
         let token = JoinToken::new("correct horse battery").unwrap();
         let proof = token.prove(b"statement");
         assert!(token.verify(b"statement", &proof));
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn while_it_changes_the_first_is_shown_and_both_are_accepted() {
+    fn rotating_token_proves_first_and_accepts_both() {
         let [old, new] =
             ["the old secret", "the new secret"].map(|one| JoinToken::new(one).unwrap());
         let both = JoinToken::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_around_it_does_not_count_and_its_length_is_bounded() {
+    fn token_is_trimmed_and_length_checked() {
         assert_eq!(JoinToken::new(" 12345678\n"), JoinToken::new("12345678"));
         let rows = [
             (String::new(), TokenError::TooShort { len: 0 }),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_not_printed() {
+    fn token_debug_output_hides_secret() {
         let token = JoinToken::new("correct horse battery").unwrap();
         assert_eq!(format!("{token:?}"), "JoinToken(..)");
     }

@@ -5,15 +5,15 @@ use std::time::Duration;
 use aws_lc_rs::agreement::{PrivateKey, X25519};
 
 use super::{GossipKey, GossipKeyPair, Keyring, verify};
-use crate::hold::hold;
+use crate::hold::assert_doc_table;
 use phalanx_gossip::member::{
-    Generation, Incarnation, MemberId, MemberRecord, MetadataStamp, Participation, ProtocolRange,
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
 };
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, encode_header, parse};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header, parse};
 use phalanx_gossip::wire::frame::{Frame, WireKey};
 use phalanx_gossip::wire::hash::sha256;
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
 use phalanx_time::Timestamp;
@@ -47,7 +47,7 @@ fn docs_have_test_vectors() {
     let [(one, one_private), (two, _)] = [1, 2].map(keys);
     let pair = one.agree(&two.agreement()).unwrap();
 
-    let fields = IntroductionFields {
+    let claims = IdentityClaims {
         cluster: CLUSTER.to_owned(),
         cluster_id: None,
         id: MemberId::new("1").unwrap(),
@@ -59,25 +59,25 @@ fn docs_have_test_vectors() {
         leaf: sha256(b"certificate"),
         quic: None,
     };
-    let introduction = Introduction {
-        fields: fields.encode(),
+    let signed_identity = SignedIdentity {
+        claims: claims.encode(),
         chain: vec![b"certificate".to_vec()],
         scheme: 0x0807,
         signature: vec![7; 64],
     };
-    let payload = Frame::Introduction(introduction.clone()).encode().unwrap();
+    let payload = Frame::Identity(signed_identity.clone()).encode().unwrap();
 
     let record = MemberRecord {
-        id: fields.id.clone(),
+        id: claims.id.clone(),
         generation: GENERATION,
         incarnation: Incarnation::new(300),
-        participation: Participation::Active,
+        lifecycle: Lifecycle::Active,
         addr: "10.0.0.1:26502".parse().unwrap(),
         udp: true,
         role: Role::Broker,
         protocols: ProtocolRange::CURRENT,
-        metadata: MetadataStamp::default(),
-        introduction: Some(introduction.hash().tag()),
+        metadata: MetadataVersion::default(),
+        identity: Some(signed_identity.hash().digest()),
     };
     let body = record_body(&record);
     let statement = record_statement(CLUSTER, &body);
@@ -89,7 +89,7 @@ fn docs_have_test_vectors() {
     let key = GossipKey::from(&WireKey { epoch, secret });
     let ring = Keyring::new(Timestamp::ZERO, key, Duration::ZERO);
     let header = DatagramHeader {
-        group: DatagramGroup::Tagged {
+        scope: DatagramScope::Tagged {
             key: ring.active(),
             newest: ring.newest(),
         },
@@ -101,7 +101,7 @@ fn docs_have_test_vectors() {
     let ping = GossipMessage::Ping {
         probe: 7,
         view: 9,
-        asked: None,
+        origin: None,
     };
     let mut datagram = Vec::new();
     encode_header(&header, &mut datagram);
@@ -118,11 +118,11 @@ fn docs_have_test_vectors() {
             "payload of the introduction of member 1",
             &payload[FRAME_HEADER_LEN..],
         ),
-        ("h(I)", &introduction.hash().0),
+        ("h(I)", &signed_identity.hash().0),
         ("datagram from member 1 to member 2", &datagram),
     ];
     let rows: String = rows.iter().map(|(name, bytes)| row(name, bytes)).collect();
-    hold(
+    assert_doc_table(
         "docs/PROTOCOL.md",
         "vectors",
         &format!("\n```text\n{rows}```\n\n"),

@@ -1,7 +1,7 @@
 //! The invariants, which must hold in every run.
 //!
 //! Each [`Invariant`](crate::Invariant) has one function of the same name, which only checks it.
-//! The [`Judge`] owns the memory of the checks, calls them, and stops the run at the first
+//! The [`InvariantChecker`] owns the memory of the checks, calls them, and stops the run at the first
 //! [`Violation`](crate::Violation). Most checks look only at the latest change. Whole views are
 //! checked one node at a time. The tests show that each invariant fails for a known cause.
 //!
@@ -18,7 +18,7 @@
 //! | S17 | wall clocks | by comparing two runs that differ only in a wall clock (`tests`) |
 //! | S19 | determinism | by comparing two runs of one seed |
 //! | S20 | no needless wakeup | when a node is woken, or says when to wake it (`step`) |
-//! | L1, L3, L6–L10 | completeness, convergence, later generations, quiet, recovery, stability, metadata | by [`Network::heal_and_judge`](crate::Network::heal_and_judge) (`liveness`); L4 and L5 are L3 after a cut and after a join |
+//! | L1, L3, L6–L10 | completeness, convergence, later generations, quiet, recovery, stability, metadata | by [`Network::heal_and_check`](crate::Network::heal_and_check) (`liveness`); L4 and L5 are L3 after a cut and after a join |
 //! | L2, L11 | accuracy, and endurance on two-hop paths | by the expectations of scenarios, because they depend on the faults: `no_false_positives` in `links/wan-two-zones`, and `never` in `links/one-way-pair-with-helpers`, which fails if no relay is asked |
 
 mod audit;
@@ -31,6 +31,6 @@ mod step;
 mod tests;
 mod watch;
 
-pub(super) use judge::{Judge, Scene};
-pub use liveness::Healing;
-pub(super) use liveness::{check, compatible_groups, nobody_flaps};
+pub(super) use judge::{CheckContext, InvariantChecker};
+pub use liveness::RecoveryOptions;
+pub(super) use liveness::{check, compatible_groups, views_stay_stable};

@@ -6,50 +6,51 @@
 
 use std::time::Duration;
 
-use crate::input::{Input, Segment};
+use crate::input::{NodeInput, TcpSegment};
 use crate::tests::interference::{
-    Interference, accuses_its_recipient, answer_for_the_dead, ask_for_no_metadata,
-    change_metadata_for_ever, redial_nobody, report_the_left_dead, silence_later_lives,
+    Interference, accuses_recipient, change_metadata_forever, disable_redial,
+    drop_metadata_requests, forge_acks_for_dead, isolate_restarted_nodes, report_left_as_dead,
 };
 use crate::world::World;
 use crate::{
-    Change, ClockChange, Clocks, Effect, Healing, Invariant, Kind, Loss, Network, NetworkOptions,
-    NodeId, Rate, Rule, Violation, plain_options,
+    ClockChange, ClockSelection, FaultEffect, FaultRule, Invariant, InvariantViolation, LossModel,
+    Network, NetworkOptions, NodeId, PacketKind, Probability, RecoveryOptions, StateChange,
+    plain_options,
 };
 use phalanx_gossip::member::{
-    Generation, Incarnation, MemberId, MemberRecord, MemberState, Participation,
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState,
 };
-use phalanx_gossip::sabotage::Sabotage;
+use phalanx_gossip::sabotage::FaultSwitch;
 use phalanx_gossip::swim::DATAGRAM_LEN_MIN;
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, encode_header};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
-use phalanx_protocol::membership::{Event, Member, Membership, Options, Output, Wakeup};
+use phalanx_protocol::membership::{Event, Member, Membership, MembershipOptions, Output, Wakeup};
 use phalanx_protocol::seal::Seed;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The events of a run. It returns the first violation as an error.
-type Story = fn(&mut Network) -> Result<(), Violation>;
+type Workload = fn(&mut Network) -> Result<(), InvariantViolation>;
 
 /// Seven nodes live through loss, a crash and a restart, a pause, a partition that heals, a member
 /// that leaves, another restart and another crash.
-fn eventful(network: &mut Network) -> Result<(), Violation> {
+fn mixed_faults(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 7, |_| {});
     network.start_all();
     run(network, 5)?;
-    let loss = Effect::Lose(Loss::Even(Rate::percent(30)));
-    let loss = network.impose(Rule::everywhere(None, loss));
+    let loss = FaultEffect::Lose(LossModel::Uniform(Probability::percent(30)));
+    let loss = network.add_rule(FaultRule::everywhere(None, loss));
     network.crash(nodes[3]);
     run(network, 20)?;
     network.start(nodes[3]);
     network.pause(nodes[4]);
     run(network, 4)?;
     network.resume(nodes[4]);
-    network.lift(loss);
-    network.impose(Rule::partition(&[&nodes[..3], &nodes[3..]]));
+    network.remove_rule(loss);
+    network.add_rule(FaultRule::partition(&[&nodes[..3], &nodes[3..]]));
     run(network, 30)?;
     network.heal();
     run(network, 20)?;
@@ -57,58 +58,58 @@ fn eventful(network: &mut Network) -> Result<(), Violation> {
     run(network, 90)?;
     network.restart(nodes[1]);
     network.crash(nodes[2]);
-    judge(network)
+    heal_and_check(network)
 }
 
 /// Four nodes publish metadata. One of them changes its metadata while it is in another part of the
 /// network.
-fn talkative(network: &mut Network) -> Result<(), Violation> {
+fn metadata_during_partition(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 4, |_| {});
     network.start_all();
     run(network, 5)?;
     for (number, node) in nodes.iter().enumerate() {
-        say(network, *node, "zone", Some(&number.to_string()));
+        set_metadata(network, *node, "zone", Some(&number.to_string()));
     }
     run(network, 5)?;
-    network.impose(Rule::partition(&[&nodes[..2], &nodes[2..]]));
-    say(network, nodes[2], "zone", None);
+    network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
+    set_metadata(network, nodes[2], "zone", None);
     run(network, 30)?;
-    judge(network)
+    heal_and_check(network)
 }
 
 /// One of four nodes changes its metadata so fast that older metadata overtake newer ones.
-fn restless(network: &mut Network) -> Result<(), Violation> {
+fn rapid_metadata_changes(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 4, |_| {});
     network.start_all();
     run(network, 5)?;
     for number in 0..20 {
-        say(network, nodes[2], "zone", Some(&number.to_string()));
+        set_metadata(network, nodes[2], "zone", Some(&number.to_string()));
         network.run_for(SECOND / 5_000)?;
     }
-    judge(network)
+    heal_and_check(network)
 }
 
-fn say(network: &mut Network, node: NodeId, key: &str, value: Option<&str>) {
+fn set_metadata(network: &mut Network, node: NodeId, key: &str, value: Option<&str>) {
     let value = value.map(|value| value.as_bytes().to_vec());
-    let said = network.command(node, |core, now| core.set_metadata(now, key, value));
-    said.unwrap().unwrap();
+    let result = network.command(node, |core, now| core.set_metadata(now, key, value));
+    result.unwrap().unwrap();
 }
 
 /// The contact point is gone for good, and a partition divides the others for longer than their
 /// tombstones exist.
-fn long_partition(network: &mut Network) -> Result<(), Violation> {
+fn long_partition(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 7, |_| {});
     network.start_all();
     run(network, 5)?;
     network.crash(nodes[0]);
     run(network, 15)?;
-    network.impose(Rule::partition(&[&nodes[1..4], &nodes[4..]]));
+    network.add_rule(FaultRule::partition(&[&nodes[1..4], &nodes[4..]]));
     run(network, 120)?;
-    judge(network)
+    heal_and_check(network)
 }
 
 /// Forty nodes start at once, with datagrams of the shortest length.
-fn crowd(network: &mut Network) -> Result<(), Violation> {
+fn mass_join(network: &mut Network) -> Result<(), InvariantViolation> {
     add_nodes(network, 40, |options| {
         options.params.datagram_len_max = DATAGRAM_LEN_MIN;
     });
@@ -117,7 +118,7 @@ fn crowd(network: &mut Network) -> Result<(), Violation> {
 }
 
 /// Three nodes are in one cluster. A fourth node of another cluster dials the first.
-fn two_clusters(network: &mut Network) -> Result<(), Violation> {
+fn two_clusters(network: &mut Network) -> Result<(), InvariantViolation> {
     add_nodes(network, 4, |options| {
         if options.local.id.as_str() == "3" {
             options.cluster = "another".to_owned();
@@ -129,28 +130,28 @@ fn two_clusters(network: &mut Network) -> Result<(), Violation> {
 }
 
 /// A host vanishes, and another node comes back at its address.
-fn taken_over(network: &mut Network) -> Result<(), Violation> {
+fn address_reuse(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 5, |_| {});
     network.start_all();
     run(network, 5)?;
     network.vanish(nodes[3]);
     let addr = plain_options(3).local.advertised;
     network.restart_at(nodes[2], addr);
-    judge(network)
+    heal_and_check(network)
 }
 
 /// A node receives a forged datagram of another cluster, which says that a member has left.
-fn forged(network: &mut Network) -> Result<(), Violation> {
+fn forged_datagram(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 3, |_| {});
     network.start_all();
     run(network, 5)?;
     let local = network.membership(nodes[2]).unwrap().local();
-    let mut farewell = local.record().clone();
-    farewell.incarnation = Incarnation::new(farewell.incarnation.get() + 1);
-    farewell.participation = Participation::Left;
+    let mut leave_record = local.record().clone();
+    leave_record.incarnation = Incarnation::new(leave_record.incarnation.get() + 1);
+    leave_record.lifecycle = Lifecycle::Left;
     let mut payload = Vec::new();
     let header = DatagramHeader {
-        group: DatagramGroup::Plain(7),
+        scope: DatagramScope::Plain(7),
         sender: "0",
         generation: network
             .membership(nodes[0])
@@ -163,33 +164,37 @@ fn forged(network: &mut Network) -> Result<(), Violation> {
     };
     encode_header(&header, &mut payload);
     encode_message(&GossipMessage::Gossip, &mut payload);
-    payload.extend(encode_record(&farewell, &[]));
-    let forged = Input::Datagram {
+    payload.extend(encode_record(&leave_record, &[]));
+    let forged = NodeInput::Datagram {
         from: plain_options(0).local.advertised,
-        kind: Kind::Gossip,
+        kind: PacketKind::Gossip,
         payload,
     };
-    network.world.give(nodes[1], forged);
+    network.world.enqueue_input(nodes[1], forged);
     run(network, 1)
 }
 
-fn run(network: &mut Network, secs: u32) -> Result<(), Violation> {
+fn run(network: &mut Network, secs: u32) -> Result<(), InvariantViolation> {
     for _ in 0..secs {
         network.run_for(SECOND)?;
     }
     Ok(())
 }
 
-fn judge(network: &mut Network) -> Result<(), Violation> {
-    let healing = Healing {
-        within: 40 * SECOND,
-        quiet: 30 * SECOND,
+fn heal_and_check(network: &mut Network) -> Result<(), InvariantViolation> {
+    let recovery = RecoveryOptions {
+        timeout: 40 * SECOND,
+        stable_for: 30 * SECOND,
         groups: None,
     };
-    network.heal_and_judge(&healing).map(|_| ())
+    network.heal_and_check(&recovery).map(|_| ())
 }
 
-fn add_nodes(network: &mut Network, count: u32, set: impl Fn(&mut Options)) -> Vec<NodeId> {
+fn add_nodes(
+    network: &mut Network,
+    count: u32,
+    set: impl Fn(&mut MembershipOptions),
+) -> Vec<NodeId> {
     let contact = plain_options(0).local.advertised;
     (0..count)
         .map(|number| {
@@ -202,231 +207,251 @@ fn add_nodes(network: &mut Network, count: u32, set: impl Fn(&mut Options)) -> V
 }
 
 /// One of three nodes leaves.
-fn departure(network: &mut Network) -> Result<(), Violation> {
+fn graceful_leave(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 3, |_| {});
     network.start_all();
     run(network, 5)?;
     network.leave(nodes[2]);
     // This is one long step, because each halt checks a whole view.
     network.run_for(15 * SECOND)?;
-    judge(network)
+    heal_and_check(network)
 }
 
 /// The first of three nodes is paused for a moment.
-fn nap(network: &mut Network) -> Result<(), Violation> {
+fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 3, |_| {});
     network.start_all();
     run(network, 5)?;
     network.pause(nodes[0]);
     network.run_for(SECOND * 8 / 5)?;
     network.resume(nodes[0]);
-    judge(network)
+    heal_and_check(network)
 }
 
-fn first_violation(faults: &[Interference], story: Story) -> Option<Violation> {
+fn first_violation(faults: &[Interference], workload: Workload) -> Option<InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), 11);
     network.interfere(faults);
-    story(&mut network).err()
+    workload(&mut network).err()
 }
 
 #[test]
-fn nothing_is_broken_where_nobody_breaks_it() {
-    let stories: [Story; 10] = [
-        eventful,
-        talkative,
-        restless,
+fn invariants_hold_without_injected_bugs() {
+    let workloads: [Workload; 10] = [
+        mixed_faults,
+        metadata_during_partition,
+        rapid_metadata_changes,
         long_partition,
-        crowd,
+        mass_join,
         two_clusters,
-        forged,
-        taken_over,
-        departure,
-        nap,
+        forged_datagram,
+        address_reuse,
+        graceful_leave,
+        short_pause,
     ];
-    for story in stories {
+    for workload in workloads {
         for seed in 1..=3 {
             let mut network = Network::new(NetworkOptions::default(), seed);
-            let lived = story(&mut network);
-            assert_eq!(lived, Ok(()), "{}", network.transcript());
+            let result = workload(&mut network);
+            assert_eq!(result, Ok(()), "{}", network.transcript());
         }
     }
 }
 
 /// Each fault, the story in which it shows, and the invariant that must fail first.
-const FAULTS: &[(Interference, Story, Invariant)] = {
-    use Interference::{Input, Output, Sleep};
+const FAULTS: &[(Interference, Workload, Invariant)] = {
+    use Interference::{FreezeWhen, Input, Output};
     use Invariant as I;
     &[
         (
-            Output(report_the_version_before),
-            restless,
-            I::VersionsNeverFall,
+            Output(report_previous_version),
+            rapid_metadata_changes,
+            I::VersionsNeverDecrease,
         ),
         (
-            Output(report_the_dead_alive),
-            eventful,
-            I::NoMemberReturnsFromTheDead,
+            Output(report_dead_as_alive),
+            mixed_faults,
+            I::RevivalRequiresNewerVersion,
         ),
         (
-            Output(raise_the_incarnation_of_others),
-            eventful,
-            I::OnlyTheOwnerRaisesItsOwn,
+            Output(inflate_remote_incarnations),
+            mixed_faults,
+            I::OnlyOwnerIssuesVersions,
         ),
         (
-            Input(fall_back_to_an_earlier_life),
-            eventful,
-            I::OwnNumbersNeverFall,
+            Input(revert_to_earlier_generation),
+            mixed_faults,
+            I::LocalVersionNeverDecreases,
         ),
-        (Output(write_to_itself), eventful, I::NobodyTalksToItself),
         (
-            Output(suspect_without_a_probe),
-            eventful,
-            I::EveryVerdictHasACause,
+            Output(send_datagrams_to_self),
+            mixed_faults,
+            I::NodeNeverTargetsItself,
         ),
-        (Output(believe_accusers), eventful, I::EveryVerdictHasACause),
+        (
+            Output(suspect_without_probe),
+            mixed_faults,
+            I::SuspicionAndDeathHaveCause,
+        ),
+        (
+            Output(kill_on_remote_suspicion),
+            mixed_faults,
+            I::SuspicionAndDeathHaveCause,
+        ),
         (
             Output(declare_suspects_dead),
-            eventful,
-            I::DeathsFollowAFinalCheck,
+            mixed_faults,
+            I::DeathsFollowFinalCheck,
         ),
         (
-            Output(ping_no_suspect),
-            eventful,
-            I::DeathsFollowAFinalCheck,
+            Output(drop_pings_to_suspects),
+            mixed_faults,
+            I::DeathsFollowFinalCheck,
         ),
         (
             Input(wake_too_early),
-            eventful,
-            I::LocalHealthStretchesProbes,
+            mixed_faults,
+            I::LocalHealthScalesProbeInterval,
         ),
         (
-            Output(report_newcomers_left),
-            eventful,
-            I::MembersAreProbedInTurn,
+            Output(report_joiners_as_left),
+            mixed_faults,
+            I::MembersAreProbedRoundRobin,
         ),
         (
-            Output(report_no_farewell),
-            departure,
-            I::MembersAreProbedInTurn,
+            Output(drop_leave_events),
+            graceful_leave,
+            I::MembersAreProbedRoundRobin,
         ),
         (
             Output(lengthen_datagrams),
-            crowd,
-            I::DatagramsAreWithinTheLimit,
+            mass_join,
+            I::DatagramsRespectSizeLimit,
         ),
         (
-            Input(hear_its_own_cluster_name),
+            Input(rewrite_hello_cluster_name),
             two_clusters,
             I::MembersAreAdmissible,
         ),
         (
-            Output(report_the_left_dead),
-            eventful,
-            I::TheLeftAreNotReportedDead,
+            Output(report_left_as_dead),
+            mixed_faults,
+            I::LeftMembersAreNotReportedDead,
+        ),
+        (FreezeWhen(has_tombstone), mixed_faults, I::TombstonesExpire),
+        (
+            Output(request_immediate_wakeup),
+            mixed_faults,
+            I::NoSpuriousWakeups,
         ),
         (
-            Sleep(holds_a_tombstone),
-            eventful,
-            I::TombstonesAreForgotten,
-        ),
-        (Output(wake_at_once), eventful, I::NobodyIsWokenForNothing),
-        (
-            Output(write_to_contact_points),
-            eventful,
+            Output(send_datagrams_to_contact_points),
+            mixed_faults,
             I::DatagramsGoToMembersOnly,
         ),
         (
-            Output(report_no_refutation),
-            eventful,
-            I::EventsAddUpToTheView,
+            Output(drop_refutation_events),
+            mixed_faults,
+            I::EventsMatchView,
         ),
         (
-            Output(answer_for_the_dead),
-            eventful,
-            I::TheCrashedAreDeadEverywhere,
+            Output(forge_acks_for_dead),
+            mixed_faults,
+            I::CrashesAreDetected,
         ),
         (
-            Sleep(has_told_all_news),
-            departure,
-            I::TheCrashedAreDeadEverywhere,
+            FreezeWhen(has_empty_gossip_queue),
+            graceful_leave,
+            I::CrashesAreDetected,
+        ),
+        (Output(disable_redial), long_partition, I::ViewsConverge),
+        (
+            Output(isolate_restarted_nodes),
+            mixed_faults,
+            I::NewGenerationReplacesOld,
         ),
         (
-            Output(redial_nobody),
-            long_partition,
-            I::ViewsAgreeWithTheTruth,
+            Output(forge_acks_for_dead),
+            address_reuse,
+            I::LiveAddressesAreUnique,
+        ),
+        (Output(amplify_replies), forged_datagram, I::NoAmplification),
+        (
+            FreezeWhen(has_queued_updates),
+            short_pause,
+            I::GossipQueueEmpties,
         ),
         (
-            Output(silence_later_lives),
-            eventful,
-            I::ANewLifeReplacesTheOld,
+            FreezeWhen(is_unhealthy),
+            short_pause,
+            I::LocalHealthRecovers,
         ),
         (
-            Output(answer_for_the_dead),
-            taken_over,
-            I::OneAddressLeadsToOneMember,
+            Output(change_metadata_forever),
+            mixed_faults,
+            I::ViewsStayStable,
         ),
-        (Output(answer_with_more), forged, I::NobodyAmplifies),
-        (Sleep(has_news), nap, I::NewsDiesDown),
-        (Sleep(was_late), nap, I::LocalHealthRecovers),
-        (Output(change_metadata_for_ever), eventful, I::NobodyFlaps),
         (
-            Output(ask_for_no_metadata),
-            talkative,
-            I::TheLastMetadataIsEverywhere,
+            Output(drop_metadata_requests),
+            metadata_during_partition,
+            I::MetadataConverges,
         ),
     ]
 };
 
 /// The faults that only a core itself can have.
-const FAULTS_INSIDE: &[(Sabotage, Story, Invariant)] = {
-    use {Invariant as I, Sabotage as S};
+const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = {
+    use {FaultSwitch as S, Invariant as I};
     &[
         (
             S::RefutationDropped,
-            eventful,
-            I::AccusationsAreRefutedAtOnce,
+            mixed_faults,
+            I::AccusationsAreRefutedImmediately,
         ),
         (
             S::IncarnationNotRaised,
-            eventful,
-            I::AccusationsAreRefutedAtOnce,
+            mixed_faults,
+            I::AccusationsAreRefutedImmediately,
         ),
-        (S::GarbageBelieved, forged, I::RefusedDatagramsChangeNothing),
+        (
+            S::RejectedUpdatesApplied,
+            forged_datagram,
+            I::RefusedDatagramsChangeNothing,
+        ),
         (
             S::RetransmitLimitIgnored,
-            eventful,
-            I::UpdatesAreSentSoOften,
+            mixed_faults,
+            I::RetransmitsAreBounded,
         ),
     ]
 };
 
 #[test]
-fn invariants_are_seen_to_fail() {
-    let mut surprises = Vec::new();
-    for (place, (fault, story, invariant)) in FAULTS.iter().enumerate() {
-        let broken = first_violation(&[*fault], *story);
-        if broken.as_ref().map(|broken| broken.invariant) != Some(*invariant) {
-            surprises.push(format!(
-                "row {place}: {invariant} expected, {broken:?} seen"
+fn invariants_detect_injected_io_bugs() {
+    let mut mismatches = Vec::new();
+    for (row, (fault, workload, invariant)) in FAULTS.iter().enumerate() {
+        let violation = first_violation(&[*fault], *workload);
+        if violation.as_ref().map(|violation| violation.invariant) != Some(*invariant) {
+            mismatches.push(format!(
+                "row {row}: {invariant} expected, {violation:?} seen"
             ));
         }
     }
-    assert_eq!(surprises, Vec::<String>::new());
+    assert_eq!(mismatches, Vec::<String>::new());
 }
 
 #[test]
-fn invariants_inside_the_core_are_seen_to_fail() {
-    for (fault, story, invariant) in FAULTS_INSIDE {
-        let broken = first_violation(&[Interference::Core(*fault)], *story);
-        let seen = broken.as_ref().map(|broken| broken.invariant);
-        assert_eq!(seen, Some(*invariant), "{fault:?}: {broken:?}");
+fn invariants_detect_injected_core_bugs() {
+    for (fault, workload, invariant) in CORE_FAULTS {
+        let violation = first_violation(&[Interference::Core(*fault)], *workload);
+        let seen = violation.as_ref().map(|violation| violation.invariant);
+        assert_eq!(seen, Some(*invariant), "{fault:?}: {violation:?}");
     }
 }
 
 #[test]
-fn every_invariant_has_a_fault() {
+fn every_invariant_has_mutation_test() {
     let outside = FAULTS.iter().map(|(.., invariant)| invariant);
-    let inside = FAULTS_INSIDE.iter().map(|(.., invariant)| invariant);
+    let inside = CORE_FAULTS.iter().map(|(.., invariant)| invariant);
     let seen: Vec<_> = outside.chain(inside).collect();
     for invariant in Invariant::ALL {
         assert!(seen.contains(&invariant), "{invariant} has no fault");
@@ -435,7 +460,11 @@ fn every_invariant_has_a_fault() {
 
 // Faults in the inputs of a core.
 
-fn fall_back_to_an_earlier_life(world: &mut World, node: NodeId, input: Input) -> Option<Input> {
+fn revert_to_earlier_generation(
+    world: &mut World,
+    node: NodeId,
+    input: NodeInput,
+) -> Option<NodeInput> {
     let earlier = world.transcript.start() - 60 * SECOND;
     let options = world.hosts[node].options().clone();
     let core = &mut world.hosts.process_mut(node)?.membership;
@@ -445,8 +474,12 @@ fn fall_back_to_an_earlier_life(world: &mut World, node: NodeId, input: Input) -
     Some(input)
 }
 
-fn hear_its_own_cluster_name(world: &mut World, node: NodeId, input: Input) -> Option<Input> {
-    let Input::Segment(end, Segment::Frame(kind, bytes)) = input else {
+fn rewrite_hello_cluster_name(
+    world: &mut World,
+    node: NodeId,
+    input: NodeInput,
+) -> Option<NodeInput> {
+    let NodeInput::Segment(end, TcpSegment::Frame(kind, bytes)) = input else {
         return Some(input);
     };
     let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>()?;
@@ -462,12 +495,15 @@ fn hear_its_own_cluster_name(world: &mut World, node: NodeId, input: Input) -> O
         }
         _ => bytes,
     };
-    Some(Input::Segment(end, Segment::Frame(kind, bytes)))
+    Some(NodeInput::Segment(end, TcpSegment::Frame(kind, bytes)))
 }
 
-fn wake_too_early(world: &mut World, node: NodeId, input: Input) -> Option<Input> {
+fn wake_too_early(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     let process = world.hosts.process_mut(node)?;
-    if let Some(next) = process.wakeup.filter(|_| knows(&process.membership, 7)) {
+    if let Some(next) = process
+        .wakeup
+        .filter(|_| has_live_members(&process.membership, 7))
+    {
         process.membership.handle_timeout(next);
     }
     Some(input)
@@ -475,16 +511,16 @@ fn wake_too_early(world: &mut World, node: NodeId, input: Input) -> Option<Input
 
 // Faults in the outputs of a core.
 
-fn answer_with_more(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    if let (Some(left), Some(teller)) = (world.judge.answers_left(), world.judge.teller) {
-        let to = world.hosts[teller].addr();
-        world.transmit(node, to, vec![0; left + 1]);
+fn amplify_replies(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if let (Some(budget), Some(sender)) = (world.checker.reply_budget(), world.checker.sender) {
+        let to = world.hosts[sender].addr();
+        world.transmit(node, to, vec![0; budget + 1]);
     }
     Some(output)
 }
 
 /// Declares members dead that another member suspects.
-fn believe_accusers(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn kill_on_remote_suspicion(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let own = world.hosts[node].id();
     match &output {
         Output::Event(Event::MemberSuspected { by, .. }) if by != own => {
@@ -514,16 +550,17 @@ fn declare_dead_too(
         by: killer.unwrap_or_else(|| by.clone()),
     };
     let suspected = Event::MemberSuspected { record, by };
-    world.carry_out(node, Output::Event(suspected));
+    world.handle_output(node, Output::Event(suspected));
     Some(Output::Event(died))
 }
 
 /// Sends no ping to a member that it accuses.
-fn ping_no_suspect(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+fn drop_pings_to_suspects(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     let Output::Transmit { payload, .. } = &output else {
         return Some(output);
     };
-    let accuses = Kind::of_datagram(payload) == Kind::Ping && accuses_its_recipient(payload);
+    let accuses =
+        PacketKind::of_datagram(payload) == PacketKind::Ping && accuses_recipient(payload);
     (!accuses).then_some(output)
 }
 
@@ -535,7 +572,7 @@ fn lengthen_datagrams(world: &mut World, node: NodeId, mut output: Output) -> Op
     Some(output)
 }
 
-fn raise_the_incarnation_of_others(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+fn inflate_remote_incarnations(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     Some(match output {
         Output::Event(Event::MemberJoined(record)) => {
             let incarnation = Incarnation::new(record.incarnation.get() + 1);
@@ -549,24 +586,24 @@ fn raise_the_incarnation_of_others(_: &mut World, _: NodeId, output: Output) -> 
     })
 }
 
-fn report_newcomers_left(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn report_joiners_as_left(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let Output::Event(Event::MemberJoined(record)) = output else {
         return Some(output);
     };
     let joined = Event::MemberJoined(record.clone());
-    world.carry_out(node, Output::Event(joined));
+    world.handle_output(node, Output::Event(joined));
     Some(Output::Event(Event::MemberLeft(record)))
 }
 
-fn report_no_farewell(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+fn drop_leave_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Event(Event::MemberLeft(_)))).then_some(output)
 }
 
-fn report_no_refutation(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+fn drop_refutation_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Event(Event::MemberRefuted(_)))).then_some(output)
 }
 
-fn report_the_dead_alive(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn report_dead_as_alive(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let Output::Event(Event::MemberDied { record, by }) = output else {
         return Some(output);
     };
@@ -574,16 +611,16 @@ fn report_the_dead_alive(world: &mut World, node: NodeId, output: Output) -> Opt
         record: record.clone(),
         by,
     };
-    world.carry_out(node, Output::Event(died));
+    world.handle_output(node, Output::Event(died));
     Some(Output::Event(Event::MemberJoined(record)))
 }
 
-fn report_the_version_before(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn report_previous_version(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let Output::Event(Event::MemberUpdated(record)) = output else {
         return Some(output);
     };
     let updated = Event::MemberUpdated(record.clone());
-    world.carry_out(node, Output::Event(updated));
+    world.handle_output(node, Output::Event(updated));
     let before = MemberRecord {
         incarnation: Incarnation::new(record.incarnation.get() - 1),
         ..record
@@ -591,8 +628,8 @@ fn report_the_version_before(world: &mut World, node: NodeId, output: Output) ->
     Some(Output::Event(Event::MemberUpdated(before)))
 }
 
-fn suspect_without_a_probe(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    if !matches!(output, Output::Wait(_)) || world.judge.is_told() {
+fn suspect_without_probe(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if !matches!(output, Output::Wait(_)) || world.checker.has_external_cause() {
         return Some(output);
     }
     let core = world.membership(node)?;
@@ -603,12 +640,12 @@ fn suspect_without_a_probe(world: &mut World, node: NodeId, output: Output) -> O
         by: core.local().id().clone(),
     });
     if let Some(suspected) = suspected {
-        world.carry_out(node, Output::Event(suspected));
+        world.handle_output(node, Output::Event(suspected));
     }
     Some(output)
 }
 
-fn wake_at_once(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn request_immediate_wakeup(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let now = world.time_at(node);
     Some(match output {
         Output::Wait(Some(wakeup)) => Output::Wait(Some(Wakeup { at: now, ..wakeup })),
@@ -616,14 +653,18 @@ fn wake_at_once(world: &mut World, node: NodeId, output: Output) -> Option<Outpu
     })
 }
 
-fn write_to_contact_points(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn send_datagrams_to_contact_points(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
     if let Output::Open { addr, .. } = output {
         world.transmit(node, addr, vec![0; 64]);
     }
     Some(output)
 }
 
-fn write_to_itself(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn send_datagrams_to_self(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let own = world.hosts[node].addr();
     Some(match output {
         Output::Transmit { payload, .. } => Output::Transmit { to: own, payload },
@@ -633,37 +674,37 @@ fn write_to_itself(world: &mut World, node: NodeId, output: Output) -> Option<Ou
 
 // The conditions under which a core gets neither inputs nor time.
 
-fn holds_a_tombstone(core: &Membership) -> bool {
-    core.members().any(|held| !held.state().is_live())
+fn has_tombstone(core: &Membership) -> bool {
+    core.members().any(|member| !member.state().is_live())
 }
 
-fn has_told_all_news(core: &Membership) -> bool {
-    knows(core, 3) && core.swim().queue().is_empty()
+fn has_empty_gossip_queue(core: &Membership) -> bool {
+    has_live_members(core, 3) && core.swim().queue().is_empty()
 }
 
-fn has_news(core: &Membership) -> bool {
-    knows(core, 3) && !core.swim().queue().is_empty()
+fn has_queued_updates(core: &Membership) -> bool {
+    has_live_members(core, 3) && !core.swim().queue().is_empty()
 }
 
-fn was_late(core: &Membership) -> bool {
-    core.swim().probing().awareness() > 0
+fn is_unhealthy(core: &Membership) -> bool {
+    core.swim().prober().awareness() > 0
 }
 
 /// Returns whether a core sees this number of members as alive, itself included.
-fn knows(core: &Membership, members: usize) -> bool {
+fn has_live_members(core: &Membership, members: usize) -> bool {
     core.swim().view().live_len() == members
 }
 
 /// Returns all changes of views while a node crashes. The wall clock of another node jumps if
 /// `jumps` is true.
-fn seen(seed: u64, jumps: bool) -> Vec<Change> {
+fn view_changes(seed: u64, jumps: bool) -> Vec<StateChange> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 5, |_| {});
     network.start_all();
     run(&mut network, 5).unwrap();
     if jumps {
         let ahead = ClockChange::Ahead(3_600 * SECOND);
-        network.set_clock(nodes[1], Clocks::Wall, ahead);
+        network.set_clock(nodes[1], ClockSelection::Wall, ahead);
     }
     run(&mut network, 5).unwrap();
     network.crash(nodes[3]);
@@ -672,7 +713,7 @@ fn seen(seed: u64, jumps: bool) -> Vec<Change> {
 }
 
 #[test]
-fn a_wall_clock_that_jumps_changes_nothing_that_anybody_sees() {
-    assert_eq!(seen(4, false), seen(4, true));
-    assert_ne!(seen(4, false), seen(5, false));
+fn wall_clock_jump_changes_no_view() {
+    assert_eq!(view_changes(4, false), view_changes(4, true));
+    assert_ne!(view_changes(4, false), view_changes(5, false));
 }

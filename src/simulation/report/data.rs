@@ -3,134 +3,139 @@
 
 use serde_json::{Value, json};
 
-use super::steps::Steps;
-use super::{Band, Story, micros};
+use super::steps::ChartSeries;
+use super::{FaultSpan, ReportMeta, micros};
 use crate::nodes::NodeId;
-use crate::transcript::{Entry, Fate, FaultPhase, Transcript};
+use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
 /// The most lines in the list of a page. The page says if some are missing.
 const LINES_MAX: usize = 20_000;
 /// The most messages that a page has. The page says if some are missing.
 const MESSAGES_MAX: usize = 200_000;
 
-pub(super) fn data(transcript: &Transcript, story: &Story<'_>) -> Value {
+pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
     let last = transcript.entries().last();
-    let last = last.map_or(story.duration, |entry| transcript.elapsed(entry.at()));
-    let broken_at = story.failure.map_or(story.duration, |failure| failure.at);
-    let end = micros(last.max(broken_at).max(story.duration)).max(1);
-    let steps = Steps::new(transcript, end);
-    let (lines, lines_in_all) = lines(transcript, story);
-    let (messages, messages_in_all) = messages(transcript);
+    let last = last.map_or(meta.duration, |entry| transcript.elapsed(entry.at()));
+    let failed_at = meta.failure.map_or(meta.duration, |failure| failure.at);
+    let end = micros(last.max(failed_at).max(meta.duration)).max(1);
+    let series = ChartSeries::new(transcript, end);
+    let (lines, total_lines) = lines(transcript, meta);
+    let (messages, total_messages) = messages(transcript);
     json!({
-        "title": story.title,
-        "about": story.about,
-        "replay": story.replay,
+        "title": meta.title,
+        "about": meta.description,
+        "replay": meta.replay_command,
         // The seed is text, because a number in JavaScript cannot have 64 bits.
         "seed": transcript.seed().to_string(),
         "trace_hash": format!("{:016x}", transcript.trace_hash()),
         // The planned length of the run. The page may show more.
-        "length": micros(story.duration),
+        "length": micros(meta.duration),
         "end": end,
-        "broken": story.failure.map(|failure| json!({
+        "broken": meta.failure.map(|failure| json!({
             "rule": failure.rule,
-            "what": failure.what,
+            "what": failure.message,
             "at": micros(failure.at),
             "node": failure.node.map(NodeId::index),
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
-        "faults": bands(transcript, story),
-        "activities": steps.activities,
-        "lanes": steps.lanes,
-        "curve": steps.curve,
+        "faults": fault_spans(transcript, meta),
+        "activities": series.activities,
+        "lanes": series.lanes,
+        "curve": series.convergence,
         // Each entry has its time, its mark and its line.
         "entries": lines,
-        "entries_in_all": lines_in_all,
+        "entries_in_all": total_lines,
         // Each message has its time, sender, recipient, kind, length in bytes, and time of arrival
         // or null.
         "messages": messages,
-        "messages_in_all": messages_in_all,
+        "messages_in_all": total_messages,
     })
 }
 
 /// Returns the faults of the network, and the other faults of nodes.
-fn bands(transcript: &Transcript, story: &Story<'_>) -> Vec<Value> {
-    let mut bands = Vec::new();
+fn fault_spans(transcript: &Transcript, meta: &ReportMeta<'_>) -> Vec<Value> {
+    let mut spans = Vec::new();
     for entry in transcript.entries() {
-        let Entry::Fault { at, fault, phase } = entry else {
+        let TranscriptEntry::Fault { at, fault, phase } = entry else {
             continue;
         };
         let at = transcript.elapsed(*at);
         match phase {
-            FaultPhase::Begins { nodes, text } => bands.push(Band {
+            FaultPhase::Begins { nodes, text } => spans.push(FaultSpan {
                 row: text.to_string(),
                 text: text.to_string(),
                 from: at,
                 to: None,
                 nodes: nodes.to_vec(),
             }),
-            FaultPhase::Ends => bands[fault.0].to = Some(at),
+            FaultPhase::Ends => spans[fault.0].to = Some(at),
         }
     }
-    let bands = bands.iter().chain(&story.bands).map(|band| {
+    let spans = spans.iter().chain(&meta.fault_spans).map(|span| {
         json!({
-            "row": band.row,
-            "text": band.text,
-            "from": micros(band.from),
-            "to": band.to.map(micros),
-            "nodes": band.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
+            "row": span.row,
+            "text": span.text,
+            "from": micros(span.from),
+            "to": span.to.map(micros),
+            "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
         })
     });
-    bands.collect()
+    spans.collect()
 }
 
 /// Returns the lines of the list, and their full number. If there are too many, early changes of
 /// views are left out.
-fn lines(transcript: &Transcript, story: &Story<'_>) -> (Vec<(u64, &'static str, String)>, usize) {
-    let mut entries: Vec<&Entry> = transcript.entries().iter().collect();
-    entries.retain(|entry| !matches!(entry, Entry::Sent(_)));
-    let in_all = entries.len();
-    let mut surplus = in_all.saturating_sub(LINES_MAX);
+fn lines(
+    transcript: &Transcript,
+    meta: &ReportMeta<'_>,
+) -> (Vec<(u64, &'static str, String)>, usize) {
+    let mut entries: Vec<&TranscriptEntry> = transcript.entries().iter().collect();
+    entries.retain(|entry| !matches!(entry, TranscriptEntry::Sent(_)));
+    let total = entries.len();
+    let mut surplus = total.saturating_sub(LINES_MAX);
     entries.retain(|entry| {
-        let is_left_out = surplus > 0 && matches!(entry, Entry::Change(_));
+        let is_left_out = surplus > 0 && matches!(entry, TranscriptEntry::Change(_));
         surplus -= usize::from(is_left_out);
         !is_left_out
     });
-    let line = |entry: &Entry| {
+    let line = |entry: &TranscriptEntry| {
         let at = micros(transcript.elapsed(entry.at()));
         let mark = match entry {
-            Entry::Fault { .. } => "fault",
-            Entry::Violation { .. } => "violation",
+            TranscriptEntry::Fault { .. } => "fault",
+            TranscriptEntry::Violation { .. } => "violation",
             _ => "",
         };
-        (at, mark, transcript.text_of(entry))
+        (at, mark, transcript.format_entry(entry))
     };
     let mut lines: Vec<_> = entries.into_iter().map(line).collect();
     // The transcript has violations of invariants, but not of expectations.
-    if let Some(failure) = story.failure
+    if let Some(failure) = meta.failure
         && lines.iter().all(|(_, mark, _)| *mark != "violation")
     {
         let secs = failure.at.as_secs_f64();
-        let text = format!("{secs:>12.6} !! {}: {}", failure.rule, failure.what);
+        let text = format!("{secs:>12.6} !! {}: {}", failure.rule, failure.message);
         lines.push((micros(failure.at), "violation", text));
     }
-    (lines, in_all)
+    (lines, total)
 }
 
 /// Returns the last messages, and the full number of messages.
 fn messages(transcript: &Transcript) -> (Vec<Value>, usize) {
     let sent = transcript.entries().iter().filter_map(|entry| match entry {
-        Entry::Sent(sent) => Some(sent),
+        TranscriptEntry::Sent(sent) => Some(sent),
         _ => None,
     });
-    let in_all = sent.clone().count();
-    let rows = sent.skip(in_all.saturating_sub(MESSAGES_MAX)).map(|sent| {
+    let total = sent.clone().count();
+    let rows = sent.skip(total.saturating_sub(MESSAGES_MAX)).map(|sent| {
         let at = transcript.elapsed(sent.at);
-        let arrives = match sent.fate {
-            Fate::Arrives(after) | Fate::ArrivesTwice(after, _) => Some(micros(at + after)),
-            Fate::Lost | Fate::Waits => None,
+        let arrives = match sent.outcome {
+            PacketOutcome::Arrives(after) | PacketOutcome::ArrivesTwice(after, _) => {
+                Some(micros(at + after))
+            }
+            PacketOutcome::Lost | PacketOutcome::Held => None,
         };
         let (from, to) = (sent.from.index(), sent.to.index());
         json!([micros(at), from, to, sent.kind.as_str(), sent.len, arrives])
     });
-    (rows.collect(), in_all)
+    (rows.collect(), total)
 }

@@ -18,30 +18,30 @@ mod steps;
 use std::time::Duration;
 
 use super::nodes::NodeId;
-use super::scenario::Failure;
+use super::scenario::ScenarioFailure;
 use super::transcript::Transcript;
 use data::data;
 
 /// The parts of a page that do not come from the transcript.
 #[derive(Clone, Debug, Default)]
-pub struct Story<'a> {
+pub struct ReportMeta<'a> {
     /// The title of the run.
     pub title: &'a str,
     /// A description of the run, in one or two sentences.
-    pub about: &'a str,
+    pub description: &'a str,
     /// The command that runs it again.
-    pub replay: &'a str,
+    pub replay_command: &'a str,
     /// The broken promise or expectation, or `None` if the run succeeded.
-    pub failure: Option<&'a Failure>,
+    pub failure: Option<&'a ScenarioFailure>,
     /// The planned length of the run.
     pub duration: Duration,
     /// The faults of nodes. The faults that the transcript has are drawn anyway.
-    pub bands: Vec<Band>,
+    pub fault_spans: Vec<FaultSpan>,
 }
 
 /// A fault of nodes, with its begin and end since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Band {
+pub struct FaultSpan {
     /// The row of the band. Bands of one row are drawn side by side.
     pub row: String,
     /// A description of the fault.
@@ -56,11 +56,11 @@ pub struct Band {
 
 /// Returns the HTML page of a run.
 #[must_use]
-pub fn page(transcript: &Transcript, story: &Story<'_>) -> String {
+pub fn page(transcript: &Transcript, meta: &ReportMeta<'_>) -> String {
     // Within a script element, only this sequence could end the data early.
-    let json = data(transcript, story).to_string().replace("</", r"<\/");
+    let json = data(transcript, meta).to_string().replace("</", r"<\/");
     include_str!("page.html")
-        .replace("{title}", &escape(story.title))
+        .replace("{title}", &escape(meta.title))
         .replace("{style}", include_str!("page.css"))
         .replace("{script}", include_str!("page.js"))
         .replace("{data}", &json)
@@ -80,29 +80,29 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Network, NetworkOptions, Rule};
+    use crate::{FaultRule, Network, NetworkOptions};
 
     fn halves() -> Network {
         let mut network = Network::new(NetworkOptions::default(), 3);
         let nodes = network.add_plain_nodes(4);
         network.start_all();
         network.run_for(Duration::from_secs(5)).unwrap();
-        let cut = network.impose(Rule::partition(&[&nodes[..2], &nodes[2..]]));
+        let cut = network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
         network.run_for(Duration::from_secs(30)).unwrap();
-        network.lift(cut);
+        network.remove_rule(cut);
         network.run_for(Duration::from_secs(15)).unwrap();
         network
     }
 
     #[test]
-    fn a_page_is_whole_and_says_what_it_was_told() {
-        let story = Story {
+    fn report_page_is_escaped_and_self_contained() {
+        let meta = ReportMeta {
             title: "halves <of four>",
-            about: "</script><b>not a tag</b>",
-            replay: "phalanx simulate halves.yaml --seeds 3",
-            ..Story::default()
+            description: "</script><b>not a tag</b>",
+            replay_command: "phalanx simulate halves.yaml --seeds 3",
+            ..ReportMeta::default()
         };
-        let page = page(halves().transcript(), &story);
+        let page = page(halves().transcript(), &meta);
         assert!(page.contains("<title>halves &lt;of four></title>"));
         assert_eq!(
             page.matches("</script>").count(),

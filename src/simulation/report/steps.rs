@@ -1,4 +1,4 @@
-//! [`Steps`]: computes from a transcript's entries the activity of nodes, and how they saw each
+//! [`ChartSeries`]: computes from a transcript's entries the activity of nodes, and how they saw each
 //! other.
 //!
 //! A process keeps nothing from earlier runs. Therefore a view begins at its observer's last start.
@@ -6,82 +6,83 @@
 use std::iter::zip;
 
 use super::micros;
-use crate::transcript::{Activity, Entry, Transcript};
+use crate::transcript::{ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::MemberState;
 
 /// The most times at which the curve gets a value.
-const LOOKS_MAX: u64 = 2_000;
+const SAMPLES_MAX: u64 = 2_000;
 /// The most steps of all nodes together. Without this limit, the size of a page would grow with the
 /// square of the number of nodes.
 const STEPS_MAX: u64 = 200_000;
 
 /// Values with the times at which they begin, in microseconds since the start of the run.
-type Timeline<T> = Vec<(u64, T)>;
+type TimeSeries<T> = Vec<(u64, T)>;
 
 /// The values that the page draws.
 #[derive(Debug)]
-pub(super) struct Steps {
+pub(super) struct ChartSeries {
     /// The activity of each node.
-    pub(super) activities: Vec<Timeline<Activity>>,
+    pub(super) activities: Vec<TimeSeries<ProcessState>>,
     /// The number of running nodes that saw each node as alive, suspect, dead and left.
-    pub(super) lanes: Vec<Timeline<[usize; 4]>>,
+    pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
     /// The share of correct answers among all ordered pairs whose first node is running. An answer
     /// is correct if the first node sees a running second node as alive, or a stopped one as not
     /// live.
-    pub(super) curve: Timeline<f64>,
+    pub(super) convergence: TimeSeries<f64>,
 }
 
-impl Steps {
+impl ChartSeries {
     pub(super) fn new(transcript: &Transcript, end: u64) -> Self {
         let nodes = transcript.names().len();
-        let looks = STEPS_MAX / (nodes as u64).max(1);
-        let pause = end / looks.clamp(50, LOOKS_MAX);
-        let mut views = Views::new(nodes);
-        let mut steps = Self {
-            activities: vec![vec![(0, Activity::Down)]; nodes],
+        let samples = STEPS_MAX / (nodes as u64).max(1);
+        let interval = end / samples.clamp(50, SAMPLES_MAX);
+        let mut views = ViewCounts::new(nodes);
+        let mut series = Self {
+            activities: vec![vec![(0, ProcessState::Down)]; nodes],
             lanes: vec![Vec::new(); nodes],
-            curve: Vec::new(),
+            convergence: Vec::new(),
         };
         // The time of the first change since the last value of the curve.
         let mut changed_at = Some(0);
         for entry in transcript.entries() {
             let at = micros(transcript.elapsed(entry.at()));
-            if let Some(changed_at) = changed_at.take_if(|changed_at| at >= *changed_at + pause) {
-                steps.look(changed_at, &views);
+            if let Some(changed_at) = changed_at.take_if(|changed_at| at >= *changed_at + interval)
+            {
+                series.sample(changed_at, &views);
             }
             match entry {
-                Entry::Change(change) => {
+                TranscriptEntry::Change(change) => {
                     let (observer, subject) = (change.observer.index(), change.subject.index());
                     views.set(observer, subject, Some(change.to.state));
                 }
-                Entry::Node {
+                TranscriptEntry::Node {
                     node,
                     activity: Some(activity),
                     ..
                 } => {
-                    note(&mut steps.activities[node.index()], at, *activity);
-                    views.set_up(node.index(), *activity != Activity::Down);
+                    push_if_changed(&mut series.activities[node.index()], at, *activity);
+                    views.set_up(node.index(), *activity != ProcessState::Down);
                 }
                 _ => continue,
             }
             changed_at.get_or_insert(at);
         }
         if let Some(changed_at) = changed_at {
-            steps.look(changed_at, &views);
+            series.sample(changed_at, &views);
         }
-        steps
+        series
     }
 
-    fn look(&mut self, at: u64, views: &Views) {
+    fn sample(&mut self, at: u64, views: &ViewCounts) {
         for (lane, seen) in zip(&mut self.lanes, &views.seen) {
-            note(lane, at, *seen);
+            push_if_changed(lane, at, *seen);
         }
-        note(&mut self.curve, at, views.share_right());
+        push_if_changed(&mut self.convergence, at, views.correct_share());
     }
 }
 
 /// Adds a value if it differs from the last one.
-fn note<T: PartialEq>(timeline: &mut Timeline<T>, at: u64, value: T) {
+fn push_if_changed<T: PartialEq>(timeline: &mut TimeSeries<T>, at: u64, value: T) {
     if timeline.last().is_none_or(|(_, last)| *last != value) {
         timeline.push((at, value));
     }
@@ -89,7 +90,7 @@ fn note<T: PartialEq>(timeline: &mut Timeline<T>, at: u64, value: T) {
 
 /// The state in which each running node sees each other node.
 #[derive(Debug)]
-struct Views {
+struct ViewCounts {
     /// The states, by observer and then by subject.
     states: Vec<Vec<Option<MemberState>>>,
     is_up: Vec<bool>,
@@ -97,7 +98,7 @@ struct Views {
     seen: Vec<[usize; 4]>,
 }
 
-impl Views {
+impl ViewCounts {
     fn new(nodes: usize) -> Self {
         Self {
             states: vec![vec![None; nodes]; nodes],
@@ -129,15 +130,15 @@ impl Views {
         self.is_up[node] = is_up;
     }
 
-    fn share_right(&self) -> f64 {
+    fn correct_share(&self) -> f64 {
         let up = self.is_up.iter().filter(|is_up| **is_up).count();
-        let right = zip(&self.seen, &self.is_up).map(|(seen, is_up)| match is_up {
+        let correct = zip(&self.seen, &self.is_up).map(|(seen, is_up)| match is_up {
             true => seen[MemberState::Alive as usize],
             false => up - seen[MemberState::Alive as usize] - seen[MemberState::Suspect as usize],
         });
         match up * self.is_up.len().saturating_sub(1) {
             0 => 0.0,
-            pairs => right.sum::<usize>() as f64 / pairs as f64,
+            pairs => correct.sum::<usize>() as f64 / pairs as f64,
         }
     }
 }
@@ -147,9 +148,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Network, NetworkOptions, Rule};
+    use crate::{FaultRule, Network, NetworkOptions};
 
-    fn value_at<T: Copy>(timeline: &Timeline<T>, secs: u64) -> T {
+    fn value_at<T: Copy>(timeline: &TimeSeries<T>, secs: u64) -> T {
         let step = timeline
             .iter()
             .rev()
@@ -159,36 +160,36 @@ mod tests {
 
     /// Three nodes. The third is alone from 5 s to 40 s, is killed at 60 s, and is back at 90 s.
     #[test]
-    fn steps_tell_what_a_node_does_how_others_see_it_and_how_many_are_right() {
+    fn chart_series_track_activity_views_and_convergence() {
         let mut network = Network::new(NetworkOptions::default(), 1);
         let nodes = network.add_plain_nodes(3);
         network.start_all();
         network.run_for(Duration::from_secs(5)).unwrap();
-        let cut = network.impose(Rule::partition(&[&nodes[..2], &nodes[2..]]));
+        let cut = network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
         network.run_for(Duration::from_secs(35)).unwrap();
-        network.lift(cut);
+        network.remove_rule(cut);
         network.run_for(Duration::from_secs(20)).unwrap();
         network.crash(nodes[2]);
         network.run_for(Duration::from_secs(30)).unwrap();
         network.start(nodes[2]);
         network.run_for(Duration::from_secs(5)).unwrap();
-        let steps = Steps::new(network.transcript(), 95_000_000);
-        for (secs, activity, seen, right) in [
-            (4, Activity::Up, [2, 0, 0, 0], 1.0),
-            (39, Activity::Up, [0, 0, 2, 0], 1.0 / 3.0),
-            (59, Activity::Up, [2, 0, 0, 0], 1.0),
-            (60, Activity::Down, [0, 2, 0, 0], 0.5),
-            (89, Activity::Down, [0, 0, 2, 0], 1.0),
-            (94, Activity::Up, [2, 0, 0, 0], 1.0),
+        let series = ChartSeries::new(network.transcript(), 95_000_000);
+        for (secs, activity, seen, correct) in [
+            (4, ProcessState::Up, [2, 0, 0, 0], 1.0),
+            (39, ProcessState::Up, [0, 0, 2, 0], 1.0 / 3.0),
+            (59, ProcessState::Up, [2, 0, 0, 0], 1.0),
+            (60, ProcessState::Down, [0, 2, 0, 0], 0.5),
+            (89, ProcessState::Down, [0, 0, 2, 0], 1.0),
+            (94, ProcessState::Up, [2, 0, 0, 0], 1.0),
         ] {
             assert_eq!(
-                value_at(&steps.activities[2], secs),
+                value_at(&series.activities[2], secs),
                 activity,
                 "after {secs} s"
             );
-            assert_eq!(value_at(&steps.lanes[2], secs), seen, "after {secs} s");
-            let share: f64 = value_at(&steps.curve, secs);
-            assert!((share - right).abs() < 1e-9, "{share} after {secs} s");
+            assert_eq!(value_at(&series.lanes[2], secs), seen, "after {secs} s");
+            let share: f64 = value_at(&series.convergence, secs);
+            assert!((share - correct).abs() < 1e-9, "{share} after {secs} s");
         }
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::scalar::Time;
-use super::who::{Who, number};
-use crate::{CertificateAuthority, NodeCertificate, NodeId, Validity};
+use super::scalar::DurationSpec;
+use super::who::{NodeSelector, node_number};
+use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId};
 use phalanx_node::DEFAULT_TRUST_OVERLAP;
 use phalanx_time::Timestamp;
-use phalanx_trust::{Trust, TrustOptions, TrustPem};
+use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -24,13 +24,13 @@ pub struct CertificateSpec {
     /// The CA that issued the certificate. The node trusts it too.
     pub authority: String,
     /// The time from which it is valid (default: 30 days before the run).
-    pub from: Option<Time>,
+    pub from: Option<DurationSpec>,
     /// The time at which it expires.
-    pub valid: Time,
+    pub valid: DurationSpec,
     /// Other CAs that the node trusts.
     pub trusts: Vec<String>,
     /// The longest time for which a process that loads new files also trusts its old ones.
-    pub overlap: Time,
+    pub overlap: DurationSpec,
 }
 
 impl Default for CertificateSpec {
@@ -38,9 +38,9 @@ impl Default for CertificateSpec {
         Self {
             authority: "ca".to_owned(),
             from: None,
-            valid: Time(DAY * 365),
+            valid: DurationSpec(DAY * 365),
             trusts: Vec::new(),
-            overlap: Time(DEFAULT_TRUST_OVERLAP),
+            overlap: DurationSpec(DEFAULT_TRUST_OVERLAP),
         }
     }
 }
@@ -50,9 +50,9 @@ impl Default for CertificateSpec {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct NewCertificates {
+pub struct CertificateChange {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The new certificates.
     #[serde(default)]
     pub certificate: CertificateSpec,
@@ -62,33 +62,33 @@ pub struct NewCertificates {
     pub in_place: bool,
     /// The time between one node and the next.
     #[serde(default)]
-    pub every: Time,
+    pub every: DurationSpec,
 }
 
 /// The CAs of a run. Each is made from the seed when it is first needed.
-pub(super) struct Authorities {
+pub(super) struct CaRegistry {
     seed: u64,
     start: Timestamp,
     by_name: BTreeMap<String, CertificateAuthority>,
-    issued: Vec<(NodeId, String, Validity, NodeCertificate)>,
+    issued: Vec<(NodeId, String, CertValidity, NodeCertificate)>,
     /// The settings of each node, and its latest certificate.
-    held: BTreeMap<NodeId, (TrustOptions, CertificateSpec)>,
+    current: BTreeMap<NodeId, (TlsConfig, CertificateSpec)>,
 }
 
-impl fmt::Debug for Authorities {
+impl fmt::Debug for CaRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.by_name.keys()).finish()
     }
 }
 
-impl Authorities {
+impl CaRegistry {
     pub(super) const fn new(seed: u64, start: Timestamp) -> Self {
         Self {
             seed,
             start,
             by_name: BTreeMap::new(),
             issued: Vec::new(),
-            held: BTreeMap::new(),
+            current: BTreeMap::new(),
         }
     }
 
@@ -97,25 +97,25 @@ impl Authorities {
     pub(super) fn trust_of(
         &mut self,
         node: NodeId,
-        settings: &TrustOptions,
+        settings: &TlsConfig,
         first: &CertificateSpec,
-    ) -> Trust {
-        let held = self.held.remove(&node);
-        let spec = held.map_or_else(|| first.clone(), |(_, last)| last);
-        self.held.insert(node, (settings.clone(), spec.clone()));
+    ) -> TlsContext {
+        let current = self.current.remove(&node);
+        let spec = current.map_or_else(|| first.clone(), |(_, last)| last);
+        self.current.insert(node, (settings.clone(), spec.clone()));
         self.trust(node, &spec)
     }
 
     /// Gives a node new credentials, and returns them.
-    pub(super) fn trust(&mut self, node: NodeId, spec: &CertificateSpec) -> Trust {
-        let (settings, last) = self.held.entry(node).or_default();
+    pub(super) fn trust(&mut self, node: NodeId, spec: &CertificateSpec) -> TlsContext {
+        let (settings, last) = self.current.entry(node).or_default();
         last.clone_from(spec);
         let settings = settings.clone();
         let start = self.start;
         let not_before = spec
             .from
             .map_or_else(|| start - DAY * 30, |from| start + from.0);
-        let validity = Validity {
+        let validity = CertValidity {
             not_before,
             not_after: start + spec.valid.0,
         };
@@ -126,16 +126,16 @@ impl Authorities {
             .map(|name| self.authority(name).pem())
             .collect();
         let trusted = (!trusted.is_empty()).then_some(trusted.as_str());
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: certificate.chain.as_bytes(),
             private_key: certificate.key.as_bytes(),
             trusted_certificates: trusted.map(str::as_bytes),
             identity: settings.identity,
             client_auth: settings.client_auth,
             require_post_quantum: settings.require_post_quantum,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        let loaded = Trust::from_pem(&pem, not_before);
+        let loaded = TlsContext::from_pem(&pem, not_before);
         loaded.expect("it is valid when its validity begins").0
     }
 
@@ -144,15 +144,15 @@ impl Authorities {
         &mut self,
         node: NodeId,
         authority: &str,
-        validity: Validity,
+        validity: CertValidity,
     ) -> NodeCertificate {
-        let issued = self.issued.iter().find(|(holder, issuer, valid, _)| {
-            (*holder, issuer.as_str(), *valid) == (node, authority, validity)
+        let issued = self.issued.iter().find(|(owner, issuer, valid, _)| {
+            (*owner, issuer.as_str(), *valid) == (node, authority, validity)
         });
         if let Some((.., certificate)) = issued {
             return certificate.clone();
         }
-        let name = format!("n{}", number(node));
+        let name = format!("n{}", node_number(node));
         let certificate = self.authority(authority).issue(&name, validity, &[&name]);
         let entry = (node, authority.to_owned(), validity, certificate.clone());
         self.issued.push(entry);
@@ -162,7 +162,7 @@ impl Authorities {
     fn authority(&mut self, name: &str) -> &mut CertificateAuthority {
         let (seed, start) = (self.seed, self.start);
         self.by_name.entry(name.to_owned()).or_insert_with(|| {
-            let validity = Validity::lasting(start - DAY * 30, DAY * 36_500);
+            let validity = CertValidity::lasting(start - DAY * 30, DAY * 36_500);
             CertificateAuthority::new(seed, name, validity)
         })
     }

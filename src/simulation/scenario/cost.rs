@@ -5,14 +5,14 @@ use std::fs;
 use std::time::Duration;
 
 use super::docs::scenarios;
-use super::{Cost, Loaded, SimRunner, run};
+use super::{LoadedScenario, ScenarioCost, SimRunner, run};
 
 /// The most processor time that a seed of a quick scenario takes.
 const QUICK_MAX: Duration = Duration::from_millis(250);
 const SEEDS: u32 = 3;
 
 /// Returns the processor time of this thread, or `None` if the system does not report it.
-fn processor_time() -> Option<Duration> {
+fn cpu_time() -> Option<Duration> {
     let times = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let nanos = times.split_whitespace().next()?.parse().ok()?;
     Some(Duration::from_nanos(nanos))
@@ -20,19 +20,20 @@ fn processor_time() -> Option<Duration> {
 
 #[test]
 #[ignore = "means nothing without --release"]
-fn a_seed_of_a_quick_scenario_takes_a_quarter_of_a_second_at_most() {
+fn quick_scenarios_stay_within_cpu_budget() {
     let mut slow = Vec::new();
     for file in scenarios() {
-        let loaded = Loaded::load(&file).unwrap();
+        let loaded = LoadedScenario::load(&file).unwrap();
         let name = &loaded.scenario.name;
-        let Some(before) = processor_time().filter(|_| loaded.scenario.cost == Cost::Quick) else {
+        let Some(before) = cpu_time().filter(|_| loaded.scenario.cost == ScenarioCost::Quick)
+        else {
             continue;
         };
         for seed in 1..=SEEDS {
             let case = loaded.case(seed.into());
             assert_eq!(run(&case, &mut SimRunner::new(&case)).failure, None);
         }
-        let each = (processor_time().unwrap() - before) / SEEDS;
+        let each = (cpu_time().unwrap() - before) / SEEDS;
         println!("{name}: {each:?}");
         if each > QUICK_MAX {
             slow.push(format!("{name} takes {each:?} a seed"));

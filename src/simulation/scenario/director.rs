@@ -2,146 +2,178 @@
 
 use std::time::Duration;
 
-use super::certificate::NewCertificates;
-use super::fault::{Cut, Fault, Inject, Restart, Said, Slow, StartLate, Way};
-use super::link::LinkChange;
-use super::plan::{Act, start_each};
-use super::spec::Start;
-use super::who::{Cast, Who};
-use crate::chance::Chance;
-use crate::{ClockChange, Clocks, Effect, Groups, NodeId, NodeSet, Path, Protocol, Rule};
+use super::certificate::CertificateChange;
+use super::fault::{
+    CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, RestartSpec, SetMetadata,
+    SlowdownSpec,
+};
+use super::link::LinkSpec;
+use super::plan::{FaultAction, start_each};
+use super::spec::StartSchedule;
+use super::who::{NodeSelector, NodeTable};
+use crate::chance::SimRng;
+use crate::{
+    ClockChange, ClockSelection, FaultEffect, FaultRule, IpProtocol, LinkSet, NodeGroups, NodeId,
+    NodeSet,
+};
 
 /// Acts, each with its delay.
-pub(super) type Acts = Vec<(Duration, Act)>;
+pub(super) type DelayedActions = Vec<(Duration, FaultAction)>;
 
 /// Returns the acts that begin a fault. `sets` has the nodes of each set in the fault. Rules of the
 /// network get numbers from `rule` on.
-pub(super) fn acts(
-    fault: &Fault,
+pub(super) fn expand_fault(
+    fault: &FaultSpec,
     sets: &[Vec<NodeId>],
-    cast: &Cast,
-    chance: &mut Chance,
+    node_table: &NodeTable,
+    rng: &mut SimRng,
     rule: usize,
-) -> Acts {
+) -> DelayedActions {
     let nodes = sets.first().cloned().unwrap_or_default();
-    let set = |place: usize| NodeSet::from(&sets[place][..]);
-    let all = || NodeSet::from(&cast.all()[..]);
-    let way = |from: &Option<Who>, to: &Option<Who>| match (from, to) {
-        (None, None) => Path::All,
+    let set = |index: usize| NodeSet::from(&sets[index][..]);
+    let all = || NodeSet::from(&node_table.all()[..]);
+    let direction = |from: &Option<NodeSelector>, to: &Option<NodeSelector>| match (from, to) {
+        (None, None) => LinkSet::All,
         (None, Some(_)) => one_way(all(), set(0)),
         (Some(_), None) => one_way(set(0), all()),
         (Some(_), Some(_)) => one_way(set(0), set(1)),
     };
-    let now = |act| vec![(Duration::ZERO, act)];
-    let impose = |path: Path, protocol: Option<Protocol>, effects: Vec<Effect>| {
-        let rules = effects.into_iter().map(|effect| Rule {
-            path: path.clone(),
+    let now = |action| vec![(Duration::ZERO, action)];
+    let add_rules = |path: LinkSet, protocol: Option<IpProtocol>, effects: Vec<FaultEffect>| {
+        let rules = effects.into_iter().map(|effect| FaultRule {
+            links: path.clone(),
             protocol,
             effect,
         });
-        let acts = (rule..)
+        let actions = (rule..)
             .zip(rules)
-            .map(|(number, rule)| Act::Impose(number, rule));
-        acts.map(|act| (Duration::ZERO, act)).collect()
+            .map(|(number, rule)| FaultAction::AddRule(number, rule));
+        actions.map(|action| (Duration::ZERO, action)).collect()
     };
     match fault {
-        Fault::Block(_) => now(Act::Block(nodes)),
-        Fault::Certificate(given) => certify(nodes, given),
-        Fault::Chaos(_) | Fault::RollingRestart(_) => unreachable!("the plan has taken it apart"),
-        Fault::Clock(clock) => {
+        FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
+        FaultSpec::Certificate(given) => certificate_actions(nodes, given),
+        FaultSpec::Chaos(_) | FaultSpec::RollingRestart(_) => {
+            unreachable!("the plan has taken it apart")
+        }
+        FaultSpec::Clock(clock) => {
             let change = clock.change().expect("the scenario was checked");
-            now(Act::Clock(
+            now(FaultAction::Clock(
                 nodes,
-                clock.which.unwrap_or(Clocks::Wall),
+                clock.which.unwrap_or(ClockSelection::Wall),
                 change,
             ))
         }
-        Fault::Crash(_) => now(Act::Crash(nodes)),
-        Fault::Cut(Cut { protocol, .. }) => {
-            impose(Path::Between(set(0), set(1)), *protocol, vec![Effect::Cut])
+        FaultSpec::Crash(_) => now(FaultAction::Crash(nodes)),
+        FaultSpec::Cut(CutSpec { protocol, .. }) => add_rules(
+            LinkSet::Between(set(0), set(1)),
+            *protocol,
+            vec![FaultEffect::Cut],
+        ),
+        FaultSpec::Inject(InjectSpec { kind, count, .. }) => {
+            now(FaultAction::Inject(nodes, *kind, *count))
         }
-        Fault::Inject(Inject { kind, count, .. }) => now(Act::Inject(nodes, *kind, *count)),
-        Fault::Isolate(_) => impose(Path::Between(set(0), all()), None, vec![Effect::Cut]),
-        Fault::Jam(Way { from, to }) => impose(way(from, to), None, vec![Effect::Jam]),
-        Fault::Leave(_) => now(Act::Leave(nodes)),
-        Fault::Link(change) => {
-            let LinkChange {
+        FaultSpec::Isolate(_) => add_rules(
+            LinkSet::Between(set(0), all()),
+            None,
+            vec![FaultEffect::Cut],
+        ),
+        FaultSpec::Jam(LinkDirection { from, to }) => {
+            add_rules(direction(from, to), None, vec![FaultEffect::Hold])
+        }
+        FaultSpec::Leave(_) => now(FaultAction::Leave(nodes)),
+        FaultSpec::Link(change) => {
+            let LinkSpec {
                 from,
                 to,
                 both_ways,
                 ..
             } = change;
-            let path = match way(from, to) {
-                Path::OneWay { from, to } if *both_ways => Path::Between(from, to),
+            let path = match direction(from, to) {
+                LinkSet::OneWay { from, to } if *both_ways => LinkSet::Between(from, to),
                 path => path,
             };
-            impose(path, None, change.effects())
+            add_rules(path, None, change.effects())
         }
-        Fault::MajoritiesRing(_) => impose(Path::Across(ring(&nodes)), None, vec![Effect::Cut]),
-        Fault::Metadata(Said { key, value, .. }) => {
-            now(Act::Say(nodes, key.clone(), value.clone()))
+        FaultSpec::MajoritiesRing(_) => {
+            add_rules(LinkSet::Across(ring(&nodes)), None, vec![FaultEffect::Cut])
         }
-        Fault::Oneway(Way { from, to }) => impose(way(from, to), None, vec![Effect::Cut]),
-        Fault::Partition(_) => {
+        FaultSpec::Metadata(SetMetadata { key, value, .. }) => {
+            now(FaultAction::SetMetadata(nodes, key.clone(), value.clone()))
+        }
+        FaultSpec::Oneway(LinkDirection { from, to }) => {
+            add_rules(direction(from, to), None, vec![FaultEffect::Cut])
+        }
+        FaultSpec::Partition(_) => {
             let groups: Vec<_> = sets.iter().map(Vec::as_slice).collect();
-            impose(Path::Across(Groups::new(&groups)), None, vec![Effect::Cut])
+            add_rules(
+                LinkSet::Across(NodeGroups::new(&groups)),
+                None,
+                vec![FaultEffect::Cut],
+            )
         }
-        Fault::Pause(_) => now(Act::Pause(nodes)),
-        Fault::Readdress(_) => {
+        FaultSpec::Pause(_) => now(FaultAction::Pause(nodes)),
+        FaultSpec::Readdress(_) => {
             let pairs = sets[0].iter().zip(&sets[1]);
-            let acts = pairs.map(|(node, to)| Act::Readdress(*node, *to));
-            acts.map(|act| (Duration::ZERO, act)).collect()
+            let actions = pairs.map(|(node, to)| FaultAction::Readdress(*node, *to));
+            actions.map(|action| (Duration::ZERO, action)).collect()
         }
-        Fault::Reject(Cut { protocol, .. }) => impose(
-            Path::Between(set(0), set(1)),
+        FaultSpec::Reject(CutSpec { protocol, .. }) => add_rules(
+            LinkSet::Between(set(0), set(1)),
             *protocol,
-            vec![Effect::Reject],
+            vec![FaultEffect::Reject],
         ),
-        Fault::Reset(_) => now(Act::Reset(nodes)),
-        Fault::Restart(Restart { down, config, .. }) => {
+        FaultSpec::Reset(_) => now(FaultAction::Reset(nodes)),
+        FaultSpec::Restart(RestartSpec { down, config, .. }) => {
             let configure = config.iter().cloned();
-            let configure = configure.map(|config| Act::Configure(nodes.clone(), config));
-            let back = configure.chain([Act::Start(nodes.clone())]);
-            let back = back.map(|act| (down.0, act));
-            now(Act::Crash(nodes.clone()))
+            let configure = configure.map(|config| FaultAction::Configure(nodes.clone(), config));
+            let back = configure.chain([FaultAction::Start(nodes.clone())]);
+            let back = back.map(|action| (down.0, action));
+            now(FaultAction::Crash(nodes.clone()))
                 .into_iter()
                 .chain(back)
                 .collect()
         }
-        Fault::RestartProxy(_) => now(Act::RestartProxy(nodes)),
-        Fault::RotateKeys(_) => now(Act::RotateKeys(nodes)),
-        Fault::Slow(Slow { factor, .. }) => now(Act::Slow(nodes, *factor)),
-        Fault::Start(StartLate { jitter, .. }) => {
-            let start = Start {
+        FaultSpec::RestartProxy(_) => now(FaultAction::RestartProxy(nodes)),
+        FaultSpec::RotateKeys(_) => now(FaultAction::RotateKeys(nodes)),
+        FaultSpec::Slow(SlowdownSpec { factor, .. }) => now(FaultAction::Slow(nodes, *factor)),
+        FaultSpec::Start(LateStartSpec { jitter, .. }) => {
+            let start = StartSchedule {
                 jitter: *jitter,
-                ..Start::default()
+                ..StartSchedule::default()
             };
-            start_each(&nodes, &start, chance)
+            start_each(&nodes, &start, rng)
         }
-        Fault::Vanish(_) => now(Act::Vanish(nodes)),
+        FaultSpec::Vanish(_) => now(FaultAction::Vanish(nodes)),
     }
 }
 
-fn one_way(from: NodeSet, to: NodeSet) -> Path {
-    Path::OneWay { from, to }
+fn one_way(from: NodeSet, to: NodeSet) -> LinkSet {
+    LinkSet::OneWay { from, to }
 }
 
 /// Returns the act that undoes another one.
-pub(super) fn undoing(act: &Act) -> Option<Act> {
-    Some(match act {
-        Act::Block(nodes) => Act::Unblock(nodes.clone()),
-        Act::Clock(nodes, ..) => Act::Clock(nodes.clone(), Clocks::Both, ClockChange::Right),
-        Act::Crash(nodes) | Act::Leave(nodes) | Act::Vanish(nodes) => Act::Start(nodes.clone()),
-        Act::Impose(handle, _) => Act::Lift(*handle),
-        Act::Pause(nodes) => Act::Resume(nodes.clone()),
-        Act::Slow(nodes, _) => Act::Slow(nodes.clone(), 1),
+pub(super) fn undo_action(action: &FaultAction) -> Option<FaultAction> {
+    Some(match action {
+        FaultAction::Block(nodes) => FaultAction::Unblock(nodes.clone()),
+        FaultAction::Clock(nodes, ..) => FaultAction::Clock(
+            nodes.clone(),
+            ClockSelection::Both,
+            ClockChange::Synchronize,
+        ),
+        FaultAction::Crash(nodes) | FaultAction::Leave(nodes) | FaultAction::Vanish(nodes) => {
+            FaultAction::Start(nodes.clone())
+        }
+        FaultAction::AddRule(handle, _) => FaultAction::RemoveRule(*handle),
+        FaultAction::Pause(nodes) => FaultAction::Resume(nodes.clone()),
+        FaultAction::Slow(nodes, _) => FaultAction::Slow(nodes.clone(), 1),
         _ => return None,
     })
 }
 
 /// Returns a group for each node of a ring. It has the node and its nearest neighbours on both
 /// sides, which are a majority. So two nodes share a group exactly if they are that near.
-fn ring(nodes: &[NodeId]) -> Groups {
+fn ring(nodes: &[NodeId]) -> NodeGroups {
     let reach = (nodes.len() / 2).div_ceil(2);
     let window = |start: usize| {
         let steps = 0..=reach;
@@ -153,11 +185,12 @@ fn ring(nodes: &[NodeId]) -> Groups {
 }
 
 /// Gives each node its certificate, one after the other.
-fn certify(nodes: Vec<NodeId>, given: &NewCertificates) -> Acts {
+fn certificate_actions(nodes: Vec<NodeId>, change: &CertificateChange) -> DelayedActions {
     let numbered = nodes.into_iter().zip(0..);
     let each = numbered.map(|(node, number)| {
-        let act = Act::Certify(vec![node], given.certificate.clone(), given.in_place);
-        (given.every.0 * number, act)
+        let action =
+            FaultAction::SetCertificate(vec![node], change.certificate.clone(), change.in_place);
+        (change.every.0 * number, action)
     });
     each.collect()
 }
@@ -167,18 +200,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn on_a_ring_each_node_reaches_a_majority_and_no_two_the_same() {
+    fn majorities_ring_gives_each_node_majority() {
         for count in 3..12 {
             let nodes: Vec<_> = (0..count).map(NodeId).collect();
-            let path = Path::Across(ring(&nodes));
-            let reached = |from: NodeId| {
+            let path = LinkSet::Across(ring(&nodes));
+            let reachable = |from: NodeId| {
                 nodes
                     .iter()
-                    .filter(|to| !path.has(from, **to))
+                    .filter(|to| !path.contains(from, **to))
                     .copied()
                     .collect::<Vec<_>>()
             };
-            let views: Vec<_> = nodes.iter().map(|node| reached(*node)).collect();
+            let views: Vec<_> = nodes.iter().map(|node| reachable(*node)).collect();
             for view in &views {
                 assert!(view.len() > nodes.len() / 2, "{count}: {view:?}");
             }

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
-use super::{Loaded, Scenario};
+use super::{LoadedScenario, Scenario};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const MARK: &str = "<!-- reference: written by a test -->\n";
 
 /// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates both files.
 #[test]
-fn the_schema_and_the_docs_are_those_of_the_types() {
+fn schema_and_docs_match_scenario_types() {
     let schema = schemars::schema_for!(Scenario).to_value();
     let page = Path::new(ROOT).join("docs/SIMULATION.md");
     let found = fs::read_to_string(&page).unwrap();
@@ -67,8 +67,8 @@ fn reference(schema: &Json) -> String {
         if !rows.is_empty() {
             text += "\n| key or word | takes | meaning |\n|---|---|---|\n";
         }
-        for (key, takes, meaning) in rows {
-            writeln!(text, "| `{key}` | {takes} | {meaning} |").unwrap();
+        for (key, value_type, meaning) in rows {
+            writeln!(text, "| `{key}` | {value_type} | {meaning} |").unwrap();
         }
         if let Some(like) = like {
             writeln!(text, "| … |  | The other words are those of {like}. |").unwrap();
@@ -86,7 +86,7 @@ fn keys(schema: &Json) -> Vec<(&str, String, String)> {
         } else {
             schema
         };
-        (key.as_str(), takes(value), description(described))
+        (key.as_str(), type_name(value), description(described))
     })
     .collect()
 }
@@ -97,7 +97,7 @@ fn description(schema: &Json) -> String {
 }
 
 /// Returns the type of a value, in a few words.
-fn takes(schema: &Json) -> String {
+fn type_name(schema: &Json) -> String {
     let name = schema["$ref"]
         .as_str()
         .and_then(|name| name.rsplit('/').next());
@@ -106,22 +106,23 @@ fn takes(schema: &Json) -> String {
         .map_or(&schema["type"], |kinds| &kinds[0]);
     match (name, kinds.as_str()) {
         (Some(name), _) => name.to_owned(),
-        (None, Some("array")) => format!("list of {}", takes(&schema["items"])),
+        (None, Some("array")) => format!("list of {}", type_name(&schema["items"])),
         (None, Some(kind)) => kind.to_owned(),
-        (None, None) if schema["anyOf"].is_array() => takes(&schema["anyOf"][0]),
+        (None, None) if schema["anyOf"].is_array() => type_name(&schema["anyOf"][0]),
         (None, None) => "settings".to_owned(),
     }
 }
 
 /// A scenario that is written again reads as the same scenario.
 #[test]
-fn every_shipped_scenario_is_read_and_written_as_it_was_read() {
+fn shipped_scenarios_round_trip_through_yaml() {
     for file in scenarios() {
-        let loaded = Loaded::load(&file).unwrap_or_else(|error| panic!("{error}"));
-        let text = loaded.scenario.to_text();
-        let again = Loaded::parse(&text, &file).unwrap_or_else(|error| panic!("{error}\n{text}"));
-        assert_eq!(again.scenario.to_text(), text, "{}", file.display());
-        let spans = |loaded: &Loaded| loaded.case(1).plan.spans;
+        let loaded = LoadedScenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
+        let text = loaded.scenario.to_yaml();
+        let again =
+            LoadedScenario::parse(&text, &file).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        assert_eq!(again.scenario.to_yaml(), text, "{}", file.display());
+        let spans = |loaded: &LoadedScenario| loaded.case(1).plan.spans;
         assert_eq!(spans(&again), spans(&loaded), "{}", file.display());
     }
 }

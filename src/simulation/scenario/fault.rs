@@ -1,91 +1,91 @@
-//! [`Fault`]: everything that can disturb nodes and the network between them.
+//! [`FaultSpec`]: everything that can disturb nodes and the network between them.
 
 use serde::{Deserialize, Serialize};
 
-use super::certificate::NewCertificates;
-use super::chaos::Chaos;
-use super::link::LinkChange;
-use super::scalar::{Ppm, Time};
-use super::settings::Overrides;
-use super::who::{Cast, Who};
-use crate::chance::Chance;
-use crate::{ClockChange, Clocks, Forgery, NodeId, Protocol};
+use super::certificate::CertificateChange;
+use super::chaos::ChaosSpec;
+use super::link::LinkSpec;
+use super::scalar::{DurationSpec, Ppm};
+use super::settings::ConfigOverrides;
+use super::who::{NodeSelector, NodeTable};
+use crate::chance::SimRng;
+use crate::{ClockChange, ClockSelection, ForgeryKind, IpProtocol, NodeId};
 
 /// A fault. `for` says when it ends, unless it ends by itself.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Fault {
+pub enum FaultSpec {
     /// Processes block before each send and after each receive, but their timers go on. The
     /// experiments of Lifeguard use this anomaly.
-    Block(Who),
+    Block(NodeSelector),
     /// Nodes get new certificates, and trust other CAs.
-    Certificate(NewCertificates),
+    Certificate(CertificateChange),
     /// Random faults.
-    Chaos(Chaos),
+    Chaos(ChaosSpec),
     /// Clocks jump or drift. Afterwards, they are right again.
     Clock(ClockFault),
     /// Processes are killed, and their connections are closed. Afterwards, they start again.
-    Crash(Who),
+    Crash(NodeSelector),
     /// Nothing passes between `a` and `b`, in either direction.
-    Cut(Cut),
+    Cut(CutSpec),
     /// An attacker, who can read what members send, sends datagrams.
-    Inject(Inject),
+    Inject(InjectSpec),
     /// Each of these nodes is cut off from all other nodes.
-    Isolate(Who),
+    Isolate(NodeSelector),
     /// Packets wait, and arrive afterwards.
-    Jam(Way),
+    Jam(LinkDirection),
     /// Nodes leave the cluster and stop. Afterwards, they start again.
-    Leave(Who),
+    Leave(NodeSelector),
     /// Links change.
-    Link(LinkChange),
+    Link(LinkSpec),
     /// The nodes form a ring. Each node reaches only its nearest neighbours on both sides. They are
     /// a majority, but a different one for each node.
-    MajoritiesRing(Who),
+    MajoritiesRing(NodeSelector),
     /// Applications set or remove a value in the metadata of their nodes.
-    Metadata(Said),
+    Metadata(SetMetadata),
     /// Nothing passes in one direction.
-    Oneway(Way),
+    Oneway(LinkDirection),
     /// Two nodes reach each other only if one of these sets has both. A node in two sets is a
     /// bridge, and a node in no set is alone.
-    Partition(Vec<Who>),
+    Partition(Vec<NodeSelector>),
     /// Processes stand still, as after SIGSTOP. Messages wait, and no timer fires. Afterwards, the
     /// processes go on.
-    Pause(Who),
+    Pause(NodeSelector),
     /// A process is killed and started at the address of another node. Nobody reaches the other
     /// node any more.
-    Readdress(Readdress),
+    Readdress(ReaddressSpec),
     /// A firewall rejects everything between `a` and `b`. New connections fail at once, and nothing
     /// passes.
-    Reject(Cut),
+    Reject(CutSpec),
     /// All connections of these nodes are reset at both ends, as by a firewall that loses its
     /// state.
-    Reset(Who),
+    Reset(NodeSelector),
     /// Processes are killed and started again.
-    Restart(Restart),
+    Restart(RestartSpec),
     /// All connections of these nodes are closed at both ends, as by a proxy that restarts.
-    RestartProxy(Who),
+    RestartProxy(NodeSelector),
     /// Processes are restarted one after the other.
-    RollingRestart(RollingRestart),
+    RollingRestart(RollingRestartSpec),
     /// Each node makes a new gossip key, as when an operator rotates it.
-    RotateKeys(Who),
+    RotateKeys(NodeSelector),
     /// Nodes need more time for each message. This needs `service_time`.
-    Slow(Slow),
+    Slow(SlowdownSpec),
     /// Nodes start that are not running.
-    Start(StartLate),
+    Start(LateStartSpec),
     /// Hosts disappear with their processes, and nothing tells the others. Afterwards, they start
     /// again.
-    Vanish(Who),
+    Vanish(NodeSelector),
 }
 
 /// A value in the metadata of nodes.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Said {
+pub struct SetMetadata {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The key, of 1 to 128 bytes.
     pub key: String,
     /// The new value. Without it, the key is removed.
@@ -96,24 +96,24 @@ pub struct Said {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Cut {
+pub struct CutSpec {
     /// One side.
-    pub a: Who,
+    pub a: NodeSelector,
     /// The other side.
-    pub b: Who,
+    pub b: NodeSelector,
     /// The protocol whose packets are lost (default: all).
-    pub protocol: Option<Protocol>,
+    pub protocol: Option<IpProtocol>,
 }
 
 /// The links from some nodes to others.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Way {
+pub struct LinkDirection {
     /// The senders (default: all nodes).
-    pub from: Option<Who>,
+    pub from: Option<NodeSelector>,
     /// The receivers (default: all nodes).
-    pub to: Option<Who>,
+    pub to: Option<NodeSelector>,
 }
 
 /// An error of clocks: one of `ahead`, `back` and `drift`.
@@ -122,13 +122,13 @@ pub struct Way {
 #[serde(deny_unknown_fields)]
 pub struct ClockFault {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The clocks that change (default: `wall`).
-    pub which: Option<Clocks>,
+    pub which: Option<ClockSelection>,
     /// The time by which they jump ahead.
-    pub ahead: Option<Time>,
+    pub ahead: Option<DurationSpec>,
     /// The time by which they jump back. A monotonic clock stands still instead.
-    pub back: Option<Time>,
+    pub back: Option<DurationSpec>,
     /// The rate by which they are too fast, or too slow if it is negative.
     pub drift: Option<Ppm>,
 }
@@ -137,17 +137,17 @@ pub struct ClockFault {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Inject {
+pub struct InjectSpec {
     /// The nodes that get them.
-    pub to: Who,
+    pub to: NodeSelector,
     /// The kind of datagram.
-    pub kind: Forgery,
+    pub kind: ForgeryKind,
     /// The number of datagrams for each node.
-    #[serde(default = "one")]
+    #[serde(default = "default_count")]
     pub count: u32,
 }
 
-const fn one() -> u32 {
+const fn default_count() -> u32 {
     1
 }
 
@@ -155,47 +155,47 @@ const fn one() -> u32 {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Readdress {
+pub struct ReaddressSpec {
     /// The node.
-    pub node: Who,
+    pub node: NodeSelector,
     /// The node that has the address.
-    pub to: Who,
+    pub to: NodeSelector,
 }
 
 /// A restart of processes.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Restart {
+pub struct RestartSpec {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The time between the end and the start.
     #[serde(default)]
-    pub down: Time,
+    pub down: DurationSpec,
     /// Settings from then on, which override those in `nodes` (default: as before).
-    pub config: Option<Overrides>,
+    pub config: Option<ConfigOverrides>,
 }
 
 /// A restart of one process after the other.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct RollingRestart {
+pub struct RollingRestartSpec {
     /// The nodes, in the order of their numbers.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The time between the end and the start of each process.
-    pub down: Time,
+    pub down: DurationSpec,
     /// The time between the start of one process and the end of the next.
-    pub gap: Time,
+    pub gap: DurationSpec,
 }
 
 /// Nodes that need more time for each message.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Slow {
+pub struct SlowdownSpec {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The factor by which the time grows.
     pub factor: u32,
 }
@@ -204,17 +204,17 @@ pub struct Slow {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct StartLate {
+pub struct LateStartSpec {
     /// The nodes.
-    pub nodes: Who,
+    pub nodes: NodeSelector,
     /// The longest random delay of a start.
     #[serde(default)]
-    pub jitter: Time,
+    pub jitter: DurationSpec,
 }
 
-impl Fault {
+impl FaultSpec {
     /// Returns whether it ends by itself, so that `for` has nothing to undo.
-    pub(super) const fn ends_by_itself(&self) -> bool {
+    pub(super) const fn is_one_shot(&self) -> bool {
         matches!(
             self,
             Self::Certificate(_)
@@ -231,21 +231,28 @@ impl Fault {
         )
     }
 
-    /// Replaces each set of nodes by their numbers, and returns the nodes of each set. `chance`
+    /// Replaces each set of nodes by their numbers, and returns the nodes of each set. `rng`
     /// draws the nodes that the scenario leaves to the seed.
-    pub(super) fn freeze(&mut self, cast: &Cast, chance: &mut Chance) -> Vec<Vec<NodeId>> {
+    pub(super) fn resolve_selectors(
+        &mut self,
+        node_table: &NodeTable,
+        rng: &mut SimRng,
+    ) -> Vec<Vec<NodeId>> {
         if let Self::Partition(sets) = self {
-            let mut groups = cast.select_each(sets, chance);
+            let mut groups = node_table.select_each(sets, rng);
             groups.retain(|group| !group.is_empty());
-            *sets = groups.iter().map(|group| Who::of(group)).collect();
+            *sets = groups
+                .iter()
+                .map(|group| NodeSelector::from_nodes(group))
+                .collect();
             return groups;
         }
-        let sets = self.sets().into_iter();
-        sets.map(|set| set.freeze(cast, chance)).collect()
+        let sets = self.selectors_mut().into_iter();
+        sets.map(|set| set.resolve(node_table, rng)).collect()
     }
 
     /// Returns every set of nodes in this fault, in the order in which they are drawn.
-    pub(super) fn sets(&mut self) -> Vec<&mut Who> {
+    pub(super) fn selectors_mut(&mut self) -> Vec<&mut NodeSelector> {
         match self {
             Self::Chaos(_) => Vec::new(),
             Self::Block(nodes)
@@ -258,20 +265,20 @@ impl Fault {
             | Self::RestartProxy(nodes)
             | Self::RotateKeys(nodes)
             | Self::Vanish(nodes)
-            | Self::Certificate(NewCertificates { nodes, .. })
+            | Self::Certificate(CertificateChange { nodes, .. })
             | Self::Clock(ClockFault { nodes, .. })
-            | Self::Inject(Inject { to: nodes, .. })
-            | Self::Metadata(Said { nodes, .. })
-            | Self::Restart(Restart { nodes, .. })
-            | Self::RollingRestart(RollingRestart { nodes, .. })
-            | Self::Slow(Slow { nodes, .. })
-            | Self::Start(StartLate { nodes, .. }) => vec![nodes],
-            Self::Cut(Cut { a, b, .. }) | Self::Reject(Cut { a, b, .. }) => vec![a, b],
-            Self::Jam(Way { from, to })
-            | Self::Oneway(Way { from, to })
-            | Self::Link(LinkChange { from, to, .. }) => [from, to].into_iter().flatten().collect(),
+            | Self::Inject(InjectSpec { to: nodes, .. })
+            | Self::Metadata(SetMetadata { nodes, .. })
+            | Self::Restart(RestartSpec { nodes, .. })
+            | Self::RollingRestart(RollingRestartSpec { nodes, .. })
+            | Self::Slow(SlowdownSpec { nodes, .. })
+            | Self::Start(LateStartSpec { nodes, .. }) => vec![nodes],
+            Self::Cut(CutSpec { a, b, .. }) | Self::Reject(CutSpec { a, b, .. }) => vec![a, b],
+            Self::Jam(LinkDirection { from, to })
+            | Self::Oneway(LinkDirection { from, to })
+            | Self::Link(LinkSpec { from, to, .. }) => [from, to].into_iter().flatten().collect(),
             Self::Partition(sets) => sets.iter_mut().collect(),
-            Self::Readdress(Readdress { node, to }) => vec![node, to],
+            Self::Readdress(ReaddressSpec { node, to }) => vec![node, to],
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Scenarios. A scenario is a YAML file that describes a simulated cluster, its faults and what
 //! must hold.
 //!
-//! [`Loaded::load`] reads a file and checks it. A [`Case`] is a scenario with a seed. Its [`Plan`]
+//! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a seed. Its [`RunPlan`]
 //! has steps at fixed times. [`run`] carries out the plan on a [`Runner`], and judges the
 //! expectations. `docs/SIMULATION.md` describes the files, and `schema.json` is their JSON Schema.
 //!
@@ -41,32 +41,34 @@ use std::{fmt, fs, io};
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
-pub use certificate::{CertificateSpec, NewCertificates};
-pub use chaos::Chaos;
+pub use certificate::{CertificateChange, CertificateSpec};
+pub use chaos::ChaosSpec;
 pub use expect::{
-    Always, Claim, Deadline, Eventually, Expectations, Finally, Known, Promise, Quiet, Refused,
-    Seen, Sight, Stands, Traffic, Views, Window,
+    AlwaysExpectation, EventPredicate, EventuallyExpectation, Expectations, ExpectedMetadata,
+    ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews, FinallyExpectation,
+    ObservedState, SettleTime, StatePredicate, TimeLimit, TimeWindow, TrafficLimit,
 };
 pub use fault::{
-    ClockFault, Cut, Fault, Inject, Readdress, Restart, RollingRestart, Said, Slow, StartLate, Way,
+    ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, ReaddressSpec,
+    RestartSpec, RollingRestartSpec, SetMetadata, SlowdownSpec,
 };
-pub use link::{Distribution, LatencySpec, LinkChange, LossSpec, Range};
-pub use plan::{Act, Plan, Span, Step};
-pub use runner::{GossipKeys, Observation, Runner, run};
-pub use scalar::{BitRate, Bytes, Ppm, Share, Time};
-pub use settings::Overrides;
-pub use shrink::{Shrunk, shrink};
+pub use link::{DistributionSpec, LatencyRange, LatencySpec, LinkSpec, LossSpec};
+pub use plan::{EntrySpan, FaultAction, PlanStep, RunPlan};
+pub use runner::{GossipKeyState, Observation, Runner, run};
+pub use scalar::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
+pub use settings::ConfigOverrides;
+pub use shrink::{ShrinkResult, shrink};
 pub use sim::SimRunner;
-pub use spec::{Cost, Group, Network, Nodes, Scenario, Start};
-pub use timed::Timed;
-pub use timeline::{Entry, Moment, Schedule};
-pub use verdict::Outcome;
-pub use who::{Member, Who};
+pub use spec::{GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule};
+pub use timed::TimedEntry;
+pub use timeline::{FaultSchedule, TimeRef, TimelineEntry};
+pub use verdict::RunOutcome;
+pub use who::{NodeSelector, NodeSpec};
 
 use crate::NodeId;
-use crate::report::Band;
+use crate::report::FaultSpan;
 use phalanx_config::ConfigError;
-use who::Cast;
+use who::NodeTable;
 
 /// The reason why a scenario cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -85,30 +87,30 @@ pub enum ScenarioError {
     #[error(transparent)]
     Settings(#[from] ConfigError),
     /// Anything else in the file is wrong.
-    #[error("{}:{line}: {what}", file.display())]
-    Wrong {
+    #[error("{}:{line}: {message}", file.display())]
+    Invalid {
         /// The path of the file.
         file: PathBuf,
         /// The line.
         line: u64,
         /// The mistake, and the correction.
-        what: String,
+        message: String,
     },
 }
 
 /// A scenario that was read and checked.
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct LoadedScenario {
     /// The path of its file.
     pub file: PathBuf,
     /// The scenario.
     pub scenario: Scenario,
-    cast: Cast,
+    node_table: NodeTable,
 }
 
 /// A scenario and a seed. A run depends on nothing else.
 #[derive(Clone, Debug)]
-pub struct Case {
+pub struct ScenarioCase {
     /// The path of the scenario's file.
     pub file: PathBuf,
     /// The scenario.
@@ -116,27 +118,27 @@ pub struct Case {
     /// The seed.
     pub seed: u64,
     /// The steps of the run.
-    pub plan: Plan,
-    cast: Cast,
+    pub plan: RunPlan,
+    node_table: NodeTable,
 }
 
-impl Case {
+impl ScenarioCase {
     /// Returns the number of nodes.
     #[must_use]
     pub fn nodes_len(&self) -> usize {
-        self.cast.len() as usize
+        self.node_table.len() as usize
     }
 
     /// Returns the faults that the page of a run shows. It finds faults of the network by itself.
     #[must_use]
-    pub fn bands(&self) -> Vec<Band> {
-        self.plan.bands.clone()
+    pub fn fault_spans(&self) -> Vec<FaultSpan> {
+        self.plan.fault_spans.clone()
     }
 }
 
 /// A broken promise: an invariant or an expectation that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct ScenarioFailure {
     /// The name of the promise. It is the same for two runs that fail in the same way.
     pub rule: String,
     /// The time since the start of the run.
@@ -144,35 +146,35 @@ pub struct Failure {
     /// The node that shows it.
     pub node: Option<NodeId>,
     /// An explanation.
-    pub what: String,
+    pub message: String,
     /// The seed of the run.
     pub seed: u64,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for ScenarioFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "seed {}, after {:?}", self.seed, self.at)?;
         if let Some(node) = self.node {
-            write!(f, ", at n{}", who::number(node))?;
+            write!(f, ", at n{}", who::node_number(node))?;
         }
-        write!(f, ": {}: {}", self.rule, self.what)
+        write!(f, ": {}: {}", self.rule, self.message)
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for ScenarioFailure {}
 
 impl Scenario {
     /// Returns the scenario as YAML, without keys that have their default values.
     #[must_use]
-    pub fn to_text(&self) -> String {
+    pub fn to_yaml(&self) -> String {
         let mut written = serde_json::to_value(self).expect("a scenario has text keys");
-        for (part, usual) in [
-            ("nodes", json!(Nodes::default())),
-            ("network", json!(Network::default())),
+        for (part, defaults) in [
+            ("nodes", json!(NodesSpec::default())),
+            ("network", json!(NetworkSpec::default())),
             ("expect", json!(Expectations::default())),
         ] {
             if let Json::Object(entries) = &mut written[part] {
-                entries.retain(|key, value| usual[key] != *value);
+                entries.retain(|key, value| defaults[key] != *value);
             }
         }
         prune(&mut written);
@@ -201,7 +203,7 @@ fn is_empty(value: &Json) -> bool {
     }
 }
 
-impl Loaded {
+impl LoadedScenario {
     /// Reads and checks a scenario.
     ///
     /// # Errors
@@ -219,61 +221,67 @@ impl Loaded {
     ///
     /// # Errors
     ///
-    /// As [`Loaded::load`].
+    /// As [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
         let file = file.to_owned();
         let scenario = serde_saphyr::from_str(text).map_err(|error| explain(&error));
         let checked = scenario.and_then(|scenario: Scenario| {
-            let cast = check::check(&scenario, text, &file)?;
-            Ok((scenario, cast))
+            let node_table = check::check(&scenario, text, &file)?;
+            Ok((scenario, node_table))
         });
-        let (scenario, cast) = match checked {
+        let (scenario, node_table) = match checked {
             Ok(checked) => checked,
-            Err((line, what)) => return Err(ScenarioError::Wrong { file, line, what }),
+            Err((line, message)) => {
+                return Err(ScenarioError::Invalid {
+                    file,
+                    line,
+                    message,
+                });
+            }
         };
         let restarts = scenario
             .timeline
             .iter()
             .filter_map(|entry| match &entry.what {
-                Fault::Restart(restart) => restart.config.as_ref(),
+                FaultSpec::Restart(restart) => restart.config.as_ref(),
                 _ => None,
             });
-        for over in restarts.map(Some).chain([None]) {
-            for (_, member) in cast.groups() {
-                member.settings(over, &file)?;
+        for overrides in restarts.map(Some).chain([None]) {
+            for (_, member) in node_table.groups() {
+                member.settings(overrides, &file)?;
             }
         }
         Ok(Self {
             file,
             scenario,
-            cast,
+            node_table,
         })
     }
 
     /// Returns this scenario with a seed.
     #[must_use]
-    pub fn case(&self, seed: u64) -> Case {
+    pub fn case(&self, seed: u64) -> ScenarioCase {
         let Self {
             file,
             scenario,
-            cast,
+            node_table,
         } = self.clone();
-        let plan = Plan::new(&scenario, &cast, seed);
-        Case {
+        let plan = RunPlan::new(&scenario, &node_table, seed);
+        ScenarioCase {
             file,
             scenario,
             seed,
             plan,
-            cast,
+            node_table,
         }
     }
 }
 
 /// Returns the line of an error, and an explanation.
-fn explain(error: &YamlError) -> check::Objection {
+fn explain(error: &YamlError) -> check::CheckError {
     let error = error.without_snippet();
     let line = error.location().map_or(1, |location| location.line());
-    let what = match error {
+    let message = match error {
         YamlError::SerdeUnknownField {
             field: word,
             expected,
@@ -292,11 +300,11 @@ fn explain(error: &YamlError) -> check::Objection {
         },
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
-            let place = text.rfind(" at line ").unwrap_or(text.len());
-            text[..place].to_owned()
+            let end = text.rfind(" at line ").unwrap_or(text.len());
+            text[..end].to_owned()
         }
     };
-    (line, what)
+    (line, message)
 }
 
 /// Returns `; did you mean x?`, or the list of all choices.

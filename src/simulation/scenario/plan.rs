@@ -1,66 +1,66 @@
-//! [`Plan`]: the steps of a run. A scenario and a seed decide their times and nodes, so a runner
+//! [`RunPlan`]: the steps of a run. A scenario and a seed decide their times and nodes, so a runner
 //! need not know the timeline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::certificate::CertificateSpec;
-use super::director::{Acts, acts, undoing};
-use super::fault::{Fault, Restart, RollingRestart};
-use super::settings::Overrides;
-use super::spec::{Scenario, Start};
-use super::timeline::{Entry, Moment};
-use super::who::{Cast, Who, number};
-use crate::chance::Chance;
-use crate::report::Band;
-use crate::{ClockChange, Clocks, Forgery, NodeId, NodeSet, Rule};
+use super::director::{DelayedActions, expand_fault, undo_action};
+use super::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
+use super::settings::ConfigOverrides;
+use super::spec::{Scenario, StartSchedule};
+use super::timeline::{TimeRef, TimelineEntry};
+use super::who::{NodeSelector, NodeTable, node_number};
+use crate::chance::SimRng;
+use crate::report::FaultSpan;
+use crate::{ClockChange, ClockSelection, FaultRule, ForgeryKind, NodeId, NodeSet};
 
 /// The steps of a run.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct RunPlan {
     /// The steps, in the order of their times.
-    pub steps: Vec<Step>,
+    pub steps: Vec<PlanStep>,
     /// The start and the end of every entry of the timeline.
-    pub spans: Vec<Span>,
+    pub spans: Vec<EntrySpan>,
     /// Each fault of the timeline with the number of its entry. The seed has drawn its nodes.
-    pub(super) parts: Vec<(usize, Entry)>,
-    pub(super) bands: Vec<Band>,
+    pub(super) faults: Vec<(usize, TimelineEntry)>,
+    pub(super) fault_spans: Vec<FaultSpan>,
     ids: BTreeMap<String, usize>,
 }
 
 /// One step of a run.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct PlanStep {
     /// The time since the start of the run.
     pub at: Duration,
     /// The entry of the timeline that it is part of, or `None` for the start of a node.
     pub entry: Option<usize>,
     /// The act.
-    pub act: Act,
+    pub action: FaultAction,
 }
 
 /// An act that changes nodes or the network between them.
 #[derive(Clone, Debug)]
-pub enum Act {
+pub enum FaultAction {
     /// Make processes block before they send and after they receive.
     Block(Vec<NodeId>),
     /// Give nodes new certificates. If the last value is true, running processes load them at once.
     /// Otherwise, they use them from their next start.
-    Certify(Vec<NodeId>, CertificateSpec, bool),
+    SetCertificate(Vec<NodeId>, CertificateSpec, bool),
     /// Change clocks.
-    Clock(Vec<NodeId>, Clocks, ClockChange),
+    Clock(Vec<NodeId>, ClockSelection, ClockChange),
     /// Give stopped nodes new settings, which override those of the scenario.
-    Configure(Vec<NodeId>, Overrides),
+    Configure(Vec<NodeId>, ConfigOverrides),
     /// Kill processes.
     Crash(Vec<NodeId>),
     /// Begin to apply a rule of the network. The number identifies it.
-    Impose(usize, Rule),
+    AddRule(usize, FaultRule),
     /// Send this number of datagrams to each node.
-    Inject(Vec<NodeId>, Forgery, u32),
+    Inject(Vec<NodeId>, ForgeryKind, u32),
     /// Make nodes leave the cluster and stop.
     Leave(Vec<NodeId>),
     /// Stop applying the rule with this number.
-    Lift(usize),
+    RemoveRule(usize),
     /// Make processes stand still.
     Pause(Vec<NodeId>),
     /// Kill the first node, if it runs, and start it at the address of the second.
@@ -72,7 +72,7 @@ pub enum Act {
     /// Let processes go on that stood still.
     Resume(Vec<NodeId>),
     /// Set a value in the metadata of nodes, or remove it.
-    Say(Vec<NodeId>, String, Option<String>),
+    SetMetadata(Vec<NodeId>, String, Option<String>),
     /// Make nodes create new gossip keys.
     RotateKeys(Vec<NodeId>),
     /// Multiply the time that nodes need for each message. 1 is the normal speed.
@@ -87,7 +87,7 @@ pub enum Act {
 
 /// The time in which an entry of the timeline has an effect, and its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct EntrySpan {
     /// The time at which it first begins.
     pub start: Duration,
     /// The time at which it last ends, or `None` if it lasts to the end of the run.
@@ -96,19 +96,19 @@ pub struct Span {
     pub nodes: Vec<NodeId>,
 }
 
-impl Plan {
+impl RunPlan {
     /// Plans a scenario that was checked.
-    pub(super) fn new(scenario: &Scenario, cast: &Cast, seed: u64) -> Self {
+    pub(super) fn new(scenario: &Scenario, node_table: &NodeTable, seed: u64) -> Self {
         let mut plan = Self {
-            steps: starts(cast, seed),
+            steps: starts(node_table, seed),
             spans: Vec::new(),
-            parts: Vec::new(),
-            bands: Vec::new(),
+            faults: Vec::new(),
+            fault_spans: Vec::new(),
             ids: BTreeMap::new(),
         };
         for (number, entry) in scenario.timeline.iter().enumerate() {
-            let mut chance = Chance::new(seed, &format!("entry {number} of the timeline"));
-            plan.add(number, entry, cast, scenario.duration.0, &mut chance);
+            let mut rng = SimRng::new(seed, &format!("entry {number} of the timeline"));
+            plan.add(number, entry, node_table, scenario.duration.0, &mut rng);
         }
         plan.steps.sort_by_key(|step| step.at);
         plan
@@ -117,20 +117,20 @@ impl Plan {
     fn add(
         &mut self,
         number: usize,
-        entry: &Entry,
-        cast: &Cast,
+        entry: &TimelineEntry,
+        node_table: &NodeTable,
         duration: Duration,
-        chance: &mut Chance,
+        rng: &mut SimRng,
     ) {
-        let first = self.first(entry);
-        let mut span = Span {
+        let first = self.first_start(entry);
+        let mut span = EntrySpan {
             start: first,
             end: Some(first),
             nodes: Vec::new(),
         };
-        for at in entry.beginnings(first, duration) {
-            for part in parts(entry, at, cast, chance) {
-                self.direct(number, part, cast, chance, &mut span);
+        for at in entry.start_times(first, duration) {
+            for part in split_entry(entry, at, node_table, rng) {
+                self.add_fault(number, part, node_table, rng, &mut span);
             }
         }
         span.nodes.sort_unstable();
@@ -142,64 +142,68 @@ impl Plan {
     }
 
     /// Adds the steps of a fault that happens once.
-    fn direct(
+    fn add_fault(
         &mut self,
         number: usize,
-        mut part: Entry,
-        cast: &Cast,
-        chance: &mut Chance,
-        span: &mut Span,
+        mut part: TimelineEntry,
+        node_table: &NodeTable,
+        rng: &mut SimRng,
+        span: &mut EntrySpan,
     ) {
         let at = part.when.at.unwrap_or_default().0;
-        let sets = part.what.freeze(cast, chance);
-        let acts = acts(&part.what, &sets, cast, chance, self.steps.len());
-        let nodes = match (&part.what, acts.first()) {
-            (Fault::Isolate(_), _) => sets.concat(),
-            (_, Some((_, Act::Impose(_, rule)))) if rule.path.nodes() == NodeSet::default() => {
-                cast.all()
+        let sets = part.what.resolve_selectors(node_table, rng);
+        let actions = expand_fault(&part.what, &sets, node_table, rng, self.steps.len());
+        let nodes = match (&part.what, actions.first()) {
+            (FaultSpec::Isolate(_), _) => sets.concat(),
+            (_, Some((_, FaultAction::AddRule(_, rule))))
+                if rule.links.nodes() == NodeSet::default() =>
+            {
+                node_table.all()
             }
-            (_, Some((_, Act::Impose(_, rule)))) => rule.path.nodes().iter().collect(),
+            (_, Some((_, FaultAction::AddRule(_, rule)))) => rule.links.nodes().iter().collect(),
             _ => sets.concat(),
         };
         let lasts = part.when.lasts.map(|lasts| lasts.0);
-        let over = match part.what.ends_by_itself() {
-            true => acts
+        let ends_after = match part.what.is_one_shot() {
+            true => actions
                 .iter()
                 .map(|(after, _)| *after)
                 .max()
                 .or(Some(Duration::ZERO)),
             false => lasts,
         };
-        let undo = |(_, act): &(Duration, Act)| Some((lasts?, undoing(act)?));
-        let undoing: Vec<_> = acts.iter().filter_map(undo).collect();
-        if !matches!(acts.first(), None | Some((_, Act::Impose(..)))) {
-            let to = over.map(|over| at + over);
-            self.bands.push(band(number, &part.what, &nodes, (at, to)));
+        let undo = |(_, action): &(Duration, FaultAction)| Some((lasts?, undo_action(action)?));
+        let undo_actions: Vec<_> = actions.iter().filter_map(undo).collect();
+        if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {
+            let to = ends_after.map(|ends_after| at + ends_after);
+            self.fault_spans
+                .push(fault_span(number, &part.what, &nodes, (at, to)));
         }
         span.nodes.extend(nodes);
         span.end = span
             .end
-            .zip(over.map(|over| at + over))
-            .map(|(end, over)| end.max(over));
-        let step = |(after, act)| Step {
+            .zip(ends_after.map(|ends_after| at + ends_after))
+            .map(|(end, ends_after)| end.max(ends_after));
+        let step = |(after, action)| PlanStep {
             at: at + after,
             entry: Some(number),
-            act,
+            action,
         };
-        self.steps.extend(acts.into_iter().chain(undoing).map(step));
-        self.parts.push((number, part));
+        self.steps
+            .extend(actions.into_iter().chain(undo_actions).map(step));
+        self.faults.push((number, part));
     }
 
-    fn first(&self, entry: &Entry) -> Duration {
+    fn first_start(&self, entry: &TimelineEntry) -> Duration {
         match (&entry.when.at, &entry.when.after) {
             (Some(at), _) => at.0,
-            (None, Some(moment)) => self.when(moment),
+            (None, Some(moment)) => self.time_of(moment),
             (None, None) => entry.when.every.unwrap_or_default().0,
         }
     }
 
     /// Returns the time of a moment. The end of an entry that never ends is [`Duration::MAX`].
-    pub(super) fn when(&self, moment: &Moment) -> Duration {
+    pub(super) fn time_of(&self, moment: &TimeRef) -> Duration {
         let edge = match &moment.edge {
             None => Some(Duration::ZERO),
             Some((id, is_end)) => {
@@ -207,7 +211,7 @@ impl Plan {
                 if *is_end { span.end } else { Some(span.start) }
             }
         };
-        edge.map_or(Duration::MAX, |edge| edge.saturating_add(moment.plus))
+        edge.map_or(Duration::MAX, |edge| edge.saturating_add(moment.offset))
     }
 
     /// Returns the time at which the last fault ends, except those that last to the end.
@@ -217,26 +221,31 @@ impl Plan {
 }
 
 /// Returns the faults of an entry that happens at `at`. Some entries stand for several faults.
-fn parts(entry: &Entry, at: Duration, cast: &Cast, chance: &mut Chance) -> Vec<Entry> {
+fn split_entry(
+    entry: &TimelineEntry,
+    at: Duration,
+    node_table: &NodeTable,
+    rng: &mut SimRng,
+) -> Vec<TimelineEntry> {
     match &entry.what {
-        Fault::Chaos(chaos) => chaos.entries(at, cast, chance),
-        Fault::RollingRestart(RollingRestart { nodes, down, gap }) => {
-            let nodes = cast.select(nodes, chance);
+        FaultSpec::Chaos(chaos) => chaos.entries(at, node_table, rng),
+        FaultSpec::RollingRestart(RollingRestartSpec { nodes, down, gap }) => {
+            let nodes = node_table.select(nodes, rng);
             let restart = |(node, number): (&NodeId, u32)| {
-                let nodes = Who::of(&[*node]);
+                let nodes = NodeSelector::from_nodes(&[*node]);
                 let (down, config) = (*down, None);
-                let fault = Fault::Restart(Restart {
+                let fault = FaultSpec::Restart(RestartSpec {
                     nodes,
                     down,
                     config,
                 });
-                Entry::once(at + (down.0 + gap.0) * number, None, fault)
+                TimelineEntry::once(at + (down.0 + gap.0) * number, None, fault)
             };
             nodes.iter().zip(0..).map(restart).collect()
         }
         fault => {
             let lasts = entry.when.lasts.map(|lasts| lasts.0);
-            vec![Entry::once(at, lasts, fault.clone())]
+            vec![TimelineEntry::once(at, lasts, fault.clone())]
         }
     }
 }
@@ -245,22 +254,24 @@ fn parts(entry: &Entry, at: Duration, cast: &Cast, chance: &mut Chance) -> Vec<E
 const NAMES_MAX: usize = 8;
 
 /// Describes a fault for the page of a run.
-fn band(
+fn fault_span(
     entry: usize,
-    fault: &Fault,
+    fault: &FaultSpec,
     nodes: &[NodeId],
     (from, to): (Duration, Option<Duration>),
-) -> Band {
+) -> FaultSpan {
     let written = serde_json::to_value(fault).expect("a scenario has text keys");
     let key = written.as_object().and_then(|fault| fault.keys().next());
     let name = key.map_or("fault", String::as_str);
     let named = nodes.iter().take(NAMES_MAX);
-    let names: Vec<_> = named.map(|node| format!("n{}", number(*node))).collect();
+    let names: Vec<_> = named
+        .map(|node| format!("n{}", node_number(*node)))
+        .collect();
     let more = match nodes.len().saturating_sub(NAMES_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    Band {
+    FaultSpan {
         row: format!("{name} of entry {entry}"),
         text: format!("{name} {}{more}", names.join(", ")),
         from,
@@ -270,29 +281,36 @@ fn band(
 }
 
 /// Returns the steps that start the nodes.
-fn starts(cast: &Cast, seed: u64) -> Vec<Step> {
-    let mut chance = Chance::new(seed, "starts");
+fn starts(node_table: &NodeTable, seed: u64) -> Vec<PlanStep> {
+    let mut rng = SimRng::new(seed, "starts");
     let mut steps = Vec::new();
-    for (nodes, member) in cast.groups().filter(|(_, member)| !member.start.later) {
-        let acts = start_each(&nodes, &member.start, &mut chance);
-        steps.extend(acts.into_iter().map(|(at, act)| Step {
+    for (nodes, member) in node_table
+        .groups()
+        .filter(|(_, member)| !member.start.later)
+    {
+        let actions = start_each(&nodes, &member.start, &mut rng);
+        steps.extend(actions.into_iter().map(|(at, action)| PlanStep {
             at,
             entry: None,
-            act,
+            action,
         }));
     }
     steps
 }
 
 /// Starts nodes one after the other.
-pub(super) fn start_each(nodes: &[NodeId], start: &Start, chance: &mut Chance) -> Acts {
+pub(super) fn start_each(
+    nodes: &[NodeId],
+    start: &StartSchedule,
+    rng: &mut SimRng,
+) -> DelayedActions {
     if start.every.0.is_zero() && start.jitter.0.is_zero() {
-        return vec![(start.at.0, Act::Start(nodes.to_vec()))];
+        return vec![(start.at.0, FaultAction::Start(nodes.to_vec()))];
     }
     let numbered = nodes.iter().zip(0..);
     let each = numbered.map(|(node, number)| {
-        let at = start.at.0 + start.every.0 * number + chance.up_to(start.jitter.0);
-        (at, Act::Start(vec![*node]))
+        let at = start.at.0 + start.every.0 * number + rng.up_to(start.jitter.0);
+        (at, FaultAction::Start(vec![*node]))
     });
     each.collect()
 }

@@ -3,25 +3,25 @@
 
 use std::time::Duration;
 
-use super::plan::Act;
-use super::verdict::{Outcome, Verdict};
-use super::{Case, Failure};
-use crate::{Change, Count, NodeId};
+use super::plan::FaultAction;
+use super::verdict::{ExpectationEvaluator, RunOutcome};
+use super::{ScenarioCase, ScenarioFailure};
+use crate::{NodeId, StateChange, TrafficCount};
 use phalanx_gossip::member::MemberState;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_protocol::membership::Standing;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::QuorumStatus;
 
 /// Carries out a plan. Times are since the start of the run.
 pub trait Runner {
     /// Carries out an act now.
-    fn act(&mut self, act: &Act);
+    fn apply(&mut self, action: &FaultAction);
 
     /// Lets time pass.
     ///
     /// # Errors
     ///
     /// A promise that was broken in this time.
-    fn run_to(&mut self, at: Duration) -> Result<(), Failure>;
+    fn run_to(&mut self, at: Duration) -> Result<(), ScenarioFailure>;
 
     /// Ends every fault at the end of a run, and checks that the cluster recovers and stays
     /// healthy. A runner that cannot check this does nothing.
@@ -29,7 +29,7 @@ pub trait Runner {
     /// # Errors
     ///
     /// The first condition that the cluster does not meet in time.
-    fn heal(&mut self) -> Result<(), Failure> {
+    fn heal(&mut self) -> Result<(), ScenarioFailure> {
         Ok(())
     }
 
@@ -44,21 +44,21 @@ pub trait Runner {
 
     /// Returns whether a running node marks another node as unstable. If a runner does not know
     /// that, this is never called.
-    fn is_unstable(&self, _observer: NodeId, _subject: NodeId) -> bool {
+    fn is_flapping(&self, _observer: NodeId, _subject: NodeId) -> bool {
         false
     }
 
     /// Returns whether the view of a running node has the present generation of another one.
-    fn knows_present_life(&self, observer: NodeId, subject: NodeId) -> bool;
+    fn knows_current_generation(&self, observer: NodeId, subject: NodeId) -> bool;
 
     /// Returns the gossip keys of a running node with TLS.
-    fn gossip_keys(&self, node: NodeId) -> Option<GossipKeys>;
+    fn gossip_keys(&self, node: NodeId) -> Option<GossipKeyState>;
 
     /// Returns a value in the metadata of another node, as a running node knows it.
     fn metadata(&self, observer: NodeId, subject: NodeId, key: &str) -> Option<Vec<u8>>;
 
     /// Returns whether a running node is with the majority.
-    fn standing(&self, node: NodeId) -> Option<Standing>;
+    fn quorum(&self, node: NodeId) -> Option<QuorumStatus>;
 
     /// Returns how many members a node sees as alive or suspect, itself included, or 0 if it does
     /// not run.
@@ -68,7 +68,7 @@ pub trait Runner {
     fn observe(&mut self) -> Vec<Observation>;
 
     /// Returns the traffic that a node has sent so far.
-    fn sent(&self, node: NodeId) -> Count;
+    fn sent(&self, node: NodeId) -> TrafficCount;
 
     /// Returns a hash of all events so far. Equal runs have equal hashes. It is 0 if the runner has
     /// none.
@@ -77,7 +77,7 @@ pub trait Runner {
 
 /// The gossip keys of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GossipKeys {
+pub struct GossipKeyState {
     /// The epoch of the key that it uses for datagrams.
     pub active_epoch: u64,
     /// The ids of its keys, in ascending order.
@@ -88,57 +88,57 @@ pub struct GossipKeys {
 #[derive(Clone, Copy, Debug)]
 pub enum Observation {
     /// A member has another state in the node's view.
-    Change(Duration, Change),
+    Change(Duration, StateChange),
     /// The node was refused, or refused another one.
-    Refusal(Duration, NodeId, Code),
+    Refusal(Duration, NodeId, RefusalCode),
 }
 
 /// Returns the interval in virtual time at which expectations are judged. Results of `within` are
 /// no more exact than that. The work grows with the square of the number of nodes, so the interval
 /// is longer for large clusters.
-const fn look_interval(nodes: usize) -> Duration {
+const fn check_interval(nodes: usize) -> Duration {
     Duration::from_millis(if nodes <= 200 { 100 } else { 500 })
 }
 
 /// Runs a case to its end, or to the first broken promise.
-pub fn run(case: &Case, runner: &mut dyn Runner) -> Outcome {
-    let mut verdict = Verdict::new(case);
-    let failure = carry_out(case, runner, &mut verdict).err();
+pub fn run(case: &ScenarioCase, runner: &mut dyn Runner) -> RunOutcome {
+    let mut evaluator = ExpectationEvaluator::new(case);
+    let failure = execute_plan(case, runner, &mut evaluator).err();
     let trace_hash = runner.trace_hash();
-    Outcome {
+    RunOutcome {
         failure,
         trace_hash,
     }
 }
 
-fn carry_out(
-    case: &Case,
+fn execute_plan(
+    case: &ScenarioCase,
     runner: &mut dyn Runner,
-    verdict: &mut Verdict<'_>,
-) -> Result<(), Failure> {
+    evaluator: &mut ExpectationEvaluator<'_>,
+) -> Result<(), ScenarioFailure> {
     let duration = case.scenario.duration.0;
     let mut now = Duration::ZERO;
     let mut steps = case.plan.steps.iter().peekable();
     loop {
         while let Some(step) = steps.next_if(|step| step.at <= now) {
-            verdict.before(step);
+            evaluator.before_step(step);
             let before = runner.trace_hash();
-            runner.act(&step.act);
-            verdict.after(step, runner.trace_hash() != before);
+            runner.apply(&step.action);
+            evaluator.after_step(step, runner.trace_hash() != before);
         }
-        verdict.look(now, runner)?;
+        evaluator.evaluate(now, runner)?;
         if now >= duration {
-            if case.scenario.expect.ends_well() {
+            if case.scenario.expect.expects_convergence() {
                 runner.heal()?;
             }
             // Without a trace hash, it is unknown whether a step changed anything.
             return match runner.trace_hash() {
                 0 => Ok(()),
-                _ => verdict.look_for_idle_parts(),
+                _ => evaluator.check_ineffective_parts(),
             };
         }
         let next_step = steps.peek().map_or(Duration::MAX, |step| step.at);
-        now = (now + look_interval(case.nodes_len()))
+        now = (now + check_interval(case.nodes_len()))
             .min(next_step)
             .min(duration);
         runner.run_to(now)?;

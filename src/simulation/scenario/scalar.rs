@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Rate;
+use crate::Probability;
 
 /// A time with its unit: `250ms`, `10s`, `5m`, `1h`, `3d`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
-pub struct Time(#[cfg_attr(test, schemars(with = "String"))] pub Duration);
+pub struct DurationSpec(#[cfg_attr(test, schemars(with = "String"))] pub Duration);
 
-impl TryFrom<String> for Time {
+impl TryFrom<String> for DurationSpec {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -24,8 +24,8 @@ impl TryFrom<String> for Time {
     }
 }
 
-impl From<Time> for String {
-    fn from(time: Time) -> Self {
+impl From<DurationSpec> for String {
+    fn from(time: DurationSpec) -> Self {
         humantime::format_duration(time.0).to_string()
     }
 }
@@ -34,29 +34,29 @@ impl From<Time> for String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
-pub struct Share(#[cfg_attr(test, schemars(with = "String"))] pub Rate);
+pub struct Percentage(#[cfg_attr(test, schemars(with = "String"))] pub Probability);
 
-impl TryFrom<String> for Share {
+impl TryFrom<String> for Percentage {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let wrong = || format!("{text} is not a share such as 5% or 0.1%");
-        let number = text.strip_suffix('%').ok_or_else(wrong)?;
+        let invalid = || format!("{text} is not a share such as 5% or 0.1%");
+        let number = text.strip_suffix('%').ok_or_else(invalid)?;
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
         let digits = format!("{whole}{decimals:0<4}");
         let is_number = digits.bytes().all(|digit| digit.is_ascii_digit());
         let millionths = digits.parse().ok().filter(|_| is_number);
         match millionths {
             Some(millionths @ 0..=1_000_000) if decimals.len() <= 4 && !whole.is_empty() => {
-                Ok(Self(Rate::new(millionths)))
+                Ok(Self(Probability::new(millionths)))
             }
-            _ => Err(wrong()),
+            _ => Err(invalid()),
         }
     }
 }
 
-impl From<Share> for String {
-    fn from(share: Share) -> Self {
+impl From<Percentage> for String {
+    fn from(share: Percentage) -> Self {
         share.0.to_string().replace(' ', "")
     }
 }
@@ -65,21 +65,21 @@ impl From<Share> for String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("type" = ["string", "integer"])))]
 #[serde(try_from = "String", into = "String")]
-pub struct Bytes(#[cfg_attr(test, schemars(with = "String"))] pub usize);
+pub struct ByteSize(#[cfg_attr(test, schemars(with = "String"))] pub usize);
 
-impl TryFrom<String> for Bytes {
+impl TryFrom<String> for ByteSize {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
         let units = [("KB", 1 << 10), ("MB", 1 << 20), ("B", 1), ("", 1)];
         let bytes = with_unit(&text, &units).and_then(|bytes| usize::try_from(bytes).ok());
-        let wrong = || format!("{text} is not a size such as 512, 8KB or 1MB");
-        bytes.map(Self).ok_or_else(wrong)
+        let invalid = || format!("{text} is not a size such as 512, 8KB or 1MB");
+        bytes.map(Self).ok_or_else(invalid)
     }
 }
 
-impl From<Bytes> for String {
-    fn from(bytes: Bytes) -> Self {
+impl From<ByteSize> for String {
+    fn from(bytes: ByteSize) -> Self {
         bytes.0.to_string()
     }
 }
@@ -123,8 +123,8 @@ impl TryFrom<String> for Ppm {
     fn try_from(text: String) -> Result<Self, String> {
         let number = text.strip_suffix("ppm").and_then(|text| text.parse().ok());
         let number = number.filter(|number: &i32| number.unsigned_abs() < 1_000_000);
-        let wrong = || format!("{text} is not a drift such as 200ppm or -200ppm");
-        number.map(Self).ok_or_else(wrong)
+        let invalid = || format!("{text} is not a drift such as 200ppm or -200ppm");
+        number.map(Self).ok_or_else(invalid)
     }
 }
 
@@ -148,8 +148,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scalars_are_written_as_they_were_read() {
-        let share = |text: &str| Share::try_from(text.to_owned());
+    fn scalars_with_units_round_trip() {
+        let share = |text: &str| Percentage::try_from(text.to_owned());
         for (text, millionths) in [
             ("0%", 0),
             ("5%", 50_000),
@@ -165,10 +165,14 @@ mod tests {
             assert!(share(text).is_err(), "{text}");
         }
         for text in ["250ms", "2s 300ms", "365d", "0s"] {
-            let time = Time::try_from(text.to_owned()).unwrap();
-            assert_eq!(Time::try_from(String::from(time)), Ok(time), "{text}");
+            let time = DurationSpec::try_from(text.to_owned()).unwrap();
+            assert_eq!(
+                DurationSpec::try_from(String::from(time)),
+                Ok(time),
+                "{text}"
+            );
         }
-        assert_eq!(Bytes::try_from("8KB".to_owned()), Ok(Bytes(8_192)));
+        assert_eq!(ByteSize::try_from("8KB".to_owned()), Ok(ByteSize(8_192)));
         assert_eq!(BitRate::try_from("16kbit".to_owned()), Ok(BitRate(16_000)));
         assert_eq!(Ppm::try_from("-200ppm".to_owned()), Ok(Ppm(-200)));
         assert!(Ppm::try_from("2000000ppm".to_owned()).is_err());

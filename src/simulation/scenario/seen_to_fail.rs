@@ -15,39 +15,39 @@ use std::time::Duration;
 
 use super::certificate::CertificateSpec;
 use super::docs::scenarios;
-use super::plan::Act;
-use super::{Case, Cost, Loaded, SimRunner, Time, run};
+use super::plan::FaultAction;
+use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
 use crate::tests::interference::{
-    Interference, answer_for_the_dead, ask_for_no_metadata, ask_no_relay, claim_the_first_cluster,
-    hide_accusations, keep_keys, keep_news, leave_silently, lose_acks, pass_noise_on,
-    probe_by_datagram_only, redial_nobody, refuse_port_checks, report_no_death,
-    report_the_left_dead, send_tenfold, silence_later_lives,
+    Interference, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
+    drop_gossip_updates, drop_key_frames, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
+    forge_acks_for_dead, forward_garbage, hide_accusations, isolate_restarted_nodes,
+    leave_silently, refuse_port_checks, report_left_as_dead, send_tenfold,
 };
-use crate::{ClockChange, Clocks};
+use crate::{ClockChange, ClockSelection};
 
 /// The number of seeds with which a scenario may pass in spite of its fault before one fails.
 const SEEDS: u64 = 20;
 
 /// The cause of the failure.
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum Mutation {
     /// Faults between the cores and the network.
-    Between(&'static [Interference]),
+    Io(&'static [Interference]),
     /// A change of the scenario's nodes or steps.
-    Case(fn(&mut Case)),
+    Case(fn(&mut ScenarioCase)),
 }
 
 /// The fault that each scenario must notice.
-const TABLE: &[(Fault, &[&str])] = {
-    use Fault::{Between, Case};
+const TABLE: &[(Mutation, &[&str])] = {
     use Interference::{Input, Output};
+    use Mutation::{Case, Io};
     &[
         (
-            Between(&[Input(lose_acks)]),
+            Io(&[Input(drop_acks)]),
             &["links/tcp-blocked-udp-open", "slowness/pause-everybody"],
         ),
         (
-            Between(&[Output(answer_for_the_dead)]),
+            Io(&[Output(forge_acks_for_dead)]),
             &[
                 "admission/address-taken-over",
                 "basics/crash-10-of-100",
@@ -62,26 +62,26 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Between(&[Output(ask_for_no_metadata)]),
+            Io(&[Output(drop_metadata_requests)]),
             &["basics/metadata-spreads"],
         ),
         (
-            Between(&[Output(ask_no_relay), Output(probe_by_datagram_only)]),
+            Io(&[Output(drop_ping_reqs), Output(drop_tcp_probes)]),
             &["links/mtu-hole"],
         ),
         (
-            Between(&[Output(ask_no_relay)]),
+            Io(&[Output(drop_ping_reqs)]),
             &["links/one-way-pair-with-helpers"],
         ),
         (
-            Between(&[Output(claim_the_first_cluster)]),
+            Io(&[Output(claim_first_cluster_origin)]),
             &[
                 "admission/address-of-another-cluster",
                 "partitions/restart-cut-off",
             ],
         ),
         (
-            Between(&[Output(hide_accusations)]),
+            Io(&[Output(hide_accusations)]),
             &[
                 "chaos/chaos-50",
                 "clocks/suspended-machine",
@@ -106,11 +106,11 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Between(&[Output(keep_keys)]),
+            Io(&[Output(drop_key_frames)]),
             &["rotation/gossip-key", "rotation/gossip-keys-of-two-halves"],
         ),
         (
-            Between(&[Output(keep_news)]),
+            Io(&[Output(drop_gossip_updates)]),
             &[
                 "basics/bootstrap-100",
                 "basics/bootstrap-1000-mass-join",
@@ -120,19 +120,19 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Between(&[Output(leave_silently)]),
+            Io(&[Output(leave_silently)]),
             &["basics/gateways-among-brokers", "basics/graceful-leave"],
         ),
         (
-            Between(&[Output(pass_noise_on)]),
+            Io(&[Output(forward_garbage)]),
             &["hostility/noise-from-outside"],
         ),
         (
-            Between(&[Output(probe_by_datagram_only)]),
+            Io(&[Output(drop_tcp_probes)]),
             &["links/udp-blocked-tcp-open"],
         ),
         (
-            Between(&[Output(redial_nobody)]),
+            Io(&[Output(disable_redial)]),
             &[
                 "basics/contact-point-starts-last",
                 "basics/whole-cluster-restart",
@@ -149,23 +149,23 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Between(&[Output(refuse_port_checks)]),
+            Io(&[Output(refuse_port_checks)]),
             &["links/connections-reset"],
         ),
         (
-            Between(&[Output(report_no_death)]),
+            Io(&[Output(drop_death_events)]),
             &["links/no-datagrams-at-all", "partitions/partition-halves"],
         ),
         (
-            Between(&[Output(report_the_left_dead)]),
+            Io(&[Output(report_left_as_dead)]),
             &["partitions/leave-during-partition"],
         ),
         (
-            Between(&[Output(send_tenfold)]),
+            Io(&[Output(send_tenfold)]),
             &["basics/steady-state", "links/bandwidth-starved"],
         ),
         (
-            Between(&[Output(silence_later_lives)]),
+            Io(&[Output(isolate_restarted_nodes)]),
             &[
                 "admission/moves-to-another-address",
                 "basics/crash-restart-before-suspicion",
@@ -179,7 +179,7 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Case(believe_every_authority),
+            Case(trust_every_ca),
             &[
                 "admission/one-sided-trust",
                 "admission/unknown-authority",
@@ -187,22 +187,25 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Case(believe_own_authority_only),
+            Case(trust_own_ca_only),
             &[
                 "admission/two-authorities",
                 "rotation/trust-first-by-restarts",
             ],
         ),
-        (Case(believe_wall_clocks), &["clocks/wall-clock-jump"]),
         (
-            Case(certificates_begin_with_the_run),
+            Case(couple_timers_to_wall_clock),
+            &["clocks/wall-clock-jump"],
+        ),
+        (
+            Case(make_certificates_valid_from_start),
             &[
                 "clocks/cold-boot-without-battery",
                 "clocks/joiner-three-days-behind",
             ],
         ),
         (
-            Case(certificates_last),
+            Case(use_default_validity),
             &[
                 "admission/certificate-expires-mid-run",
                 "admission/certificate-of-tomorrow",
@@ -242,7 +245,7 @@ const TABLE: &[(Fault, &[&str])] = {
             ],
         ),
         (
-            Case(trust_the_files_alone),
+            Case(disable_trust_overlap),
             &[
                 "rotation/certificate-before-trust",
                 "rotation/one-by-one-in-any-order",
@@ -255,7 +258,7 @@ const TABLE: &[(Fault, &[&str])] = {
 // Changes of nodes or steps.
 
 /// Makes every node trust the CAs of all other nodes.
-fn believe_every_authority(case: &mut Case) {
+fn trust_every_ca(case: &mut ScenarioCase) {
     let mut authorities = BTreeSet::new();
     change_certificates(case, |spec| {
         authorities.insert(spec.authority.clone());
@@ -266,15 +269,15 @@ fn believe_every_authority(case: &mut Case) {
     });
 }
 
-fn believe_own_authority_only(case: &mut Case) {
+fn trust_own_ca_only(case: &mut ScenarioCase) {
     change_certificates(case, |spec| spec.trusts.clear());
 }
 
 /// Makes a change of a wall clock also change the time of a running process.
-fn believe_wall_clocks(case: &mut Case) {
+fn couple_timers_to_wall_clock(case: &mut ScenarioCase) {
     for step in &mut case.plan.steps {
-        if let Act::Clock(_, clocks, change) = &mut step.act {
-            *clocks = Clocks::Both;
+        if let FaultAction::Clock(_, clocks, change) = &mut step.action {
+            *clocks = ClockSelection::Both;
             if let ClockChange::Back(_) = change {
                 // The time of a process never goes back, so it stands still instead.
                 *change = ClockChange::Freeze;
@@ -284,12 +287,12 @@ fn believe_wall_clocks(case: &mut Case) {
 }
 
 /// Makes all certificates valid from the start of the run.
-fn certificates_begin_with_the_run(case: &mut Case) {
-    change_certificates(case, |spec| spec.from = Some(Time(Duration::ZERO)));
+fn make_certificates_valid_from_start(case: &mut ScenarioCase) {
+    change_certificates(case, |spec| spec.from = Some(DurationSpec(Duration::ZERO)));
 }
 
 /// Gives all certificates the usual dates.
-fn certificates_last(case: &mut Case) {
+fn use_default_validity(case: &mut ScenarioCase) {
     let usual = CertificateSpec::default();
     change_certificates(case, |spec| {
         (spec.from, spec.valid) = (usual.from, usual.valid)
@@ -297,50 +300,50 @@ fn certificates_last(case: &mut Case) {
 }
 
 /// Gives all nodes the default settings.
-fn drop_settings(case: &mut Case) {
-    case.cast
+fn drop_settings(case: &mut ScenarioCase) {
+    case.node_table
         .members_mut()
         .for_each(|member| member.config.clear());
 }
 
-fn drop_tls(case: &mut Case) {
-    case.cast
+fn drop_tls(case: &mut ScenarioCase) {
+    case.node_table
         .members_mut()
         .for_each(|member| member.tls = false);
 }
 
 /// Starts nodes again with the settings that they had before.
-fn keep_settings(case: &mut Case) {
-    let is_kept = |act: &Act| !matches!(act, Act::Configure(..));
-    case.plan.steps.retain(|step| is_kept(&step.act));
+fn keep_settings(case: &mut ScenarioCase) {
+    let is_kept = |act: &FaultAction| !matches!(act, FaultAction::Configure(..));
+    case.plan.steps.retain(|step| is_kept(&step.action));
 }
 
 /// Ends the trust in former certificates as soon as files change.
-fn trust_the_files_alone(case: &mut Case) {
-    change_certificates(case, |spec| spec.overlap = Time(Duration::ZERO));
+fn disable_trust_overlap(case: &mut ScenarioCase) {
+    change_certificates(case, |spec| spec.overlap = DurationSpec(Duration::ZERO));
 }
 
-fn load_certificates_at_start_only(case: &mut Case) {
+fn load_certificates_at_start_only(case: &mut ScenarioCase) {
     for step in &mut case.plan.steps {
-        if let Act::Certify(_, _, in_place) = &mut step.act {
+        if let FaultAction::SetCertificate(_, _, in_place) = &mut step.action {
             *in_place = false;
         }
     }
 }
 
-fn change_certificates(case: &mut Case, mut change: impl FnMut(&mut CertificateSpec)) {
-    let members = case.cast.members_mut();
+fn change_certificates(case: &mut ScenarioCase, mut change: impl FnMut(&mut CertificateSpec)) {
+    let members = case.node_table.members_mut();
     members.for_each(|member| change(&mut member.certificate));
     for step in &mut case.plan.steps {
-        if let Act::Certify(_, spec, _) = &mut step.act {
+        if let FaultAction::SetCertificate(_, spec, _) = &mut step.action {
             change(spec);
         }
     }
 }
 
-fn rows() -> impl Iterator<Item = (&'static str, Fault)> {
+fn rows() -> impl Iterator<Item = (&'static str, Mutation)> {
     let rows = TABLE.iter();
-    rows.flat_map(|(fault, files)| files.iter().map(|file| (*file, *fault)))
+    rows.flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
 }
 
 fn root() -> PathBuf {
@@ -349,41 +352,43 @@ fn root() -> PathBuf {
 
 /// Returns the scenarios of a directory with this cost that pass in spite of their faults, or fail
 /// without them.
-fn surprises(directory: &str, cost: Cost) -> Vec<String> {
+fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
     let prefix = format!("{directory}/");
     let rows = rows().filter(|(file, _)| file.starts_with(&prefix));
-    rows.filter_map(|(file, fault)| {
-        let loaded = Loaded::load(&root().join(format!("{file}.yaml"))).unwrap();
-        let is_asked = loaded.scenario.cost == cost;
-        is_asked.then(|| surprise(&loaded, fault)).flatten()
+    rows.filter_map(|(file, mutation)| {
+        let loaded = LoadedScenario::load(&root().join(format!("{file}.yaml"))).unwrap();
+        let is_selected = loaded.scenario.cost == cost;
+        is_selected
+            .then(|| mutation_error(&loaded, mutation))
+            .flatten()
     })
     .collect()
 }
 
-fn surprise(loaded: &Loaded, fault: Fault) -> Option<String> {
+fn mutation_error(loaded: &LoadedScenario, mutation: Mutation) -> Option<String> {
     let name = &loaded.scenario.name;
-    let broken = (1..=SEEDS).find_map(|seed| {
+    let detected = (1..=SEEDS).find_map(|seed| {
         let mut case = loaded.case(seed);
-        let interference = match fault {
-            Fault::Between(interference) => interference,
-            Fault::Case(change) => {
+        let interference = match mutation {
+            Mutation::Io(interference) => interference,
+            Mutation::Case(change) => {
                 change(&mut case);
                 &[]
             }
         };
-        let runner = SimRunner::new(&case).interfered(interference);
-        run(&case, &mut runner.heedless()).failure
+        let runner = SimRunner::new(&case).with_interference(interference);
+        run(&case, &mut runner.unchecked()).failure
     });
-    let Some(broken) = broken else {
+    let Some(detected) = detected else {
         return Some(format!("{name} passes in spite of its fault"));
     };
-    if !broken.rule.starts_with("expect.") {
-        return Some(format!("{name} does not expect otherwise: {broken}"));
+    if !detected.rule.starts_with("expect.") {
+        return Some(format!("{name} does not expect otherwise: {detected}"));
     }
-    println!("{name}: {broken}");
-    let case = loaded.case(broken.seed);
-    let whole = run(&case, &mut SimRunner::new(&case)).failure;
-    whole.map(|failure| format!("{name} fails without a fault: {failure}"))
+    println!("{name}: {detected}");
+    let case = loaded.case(detected.seed);
+    let baseline = run(&case, &mut SimRunner::new(&case)).failure;
+    baseline.map(|failure| format!("{name} fails without a fault: {failure}"))
 }
 
 macro_rules! directories {
@@ -391,34 +396,34 @@ macro_rules! directories {
         #[test]
         $(#[$attribute])*
         fn $test() {
-            assert_eq!(surprises($directory, Cost::$cost), Vec::<String>::new());
+            assert_eq!(mutation_errors($directory, ScenarioCost::$cost), Vec::<String>::new());
         }
     )+ };
 }
 
 directories! {
-    scenarios_of_admission_fail: "admission", Quick;
-    scenarios_of_basics_fail: "basics", Quick;
-    scenarios_of_chaos_fail: "chaos", Quick;
-    scenarios_of_clocks_fail: "clocks", Quick;
-    scenarios_of_hostility_fail: "hostility", Quick;
-    scenarios_of_links_fail: "links", Quick;
-    scenarios_of_partitions_fail: "partitions", Quick;
-    scenarios_of_outages_fail: "outages", Quick;
-    scenarios_of_rotation_fail: "rotation", Quick;
-    scenarios_of_slowness_fail: "slowness", Quick;
+    admission_scenarios_detect_mutations: "admission", Quick;
+    basic_scenarios_detect_mutations: "basics", Quick;
+    chaos_scenarios_detect_mutations: "chaos", Quick;
+    clock_scenarios_detect_mutations: "clocks", Quick;
+    attack_scenarios_detect_mutations: "hostility", Quick;
+    link_scenarios_detect_mutations: "links", Quick;
+    partition_scenarios_detect_mutations: "partitions", Quick;
+    outage_scenarios_detect_mutations: "outages", Quick;
+    rotation_scenarios_detect_mutations: "rotation", Quick;
+    slowness_scenarios_detect_mutations: "slowness", Quick;
     #[ignore = "takes minutes without --release"]
-    large_scenarios_of_basics_fail: "basics", Large;
+    large_basic_scenarios_detect_mutations: "basics", Large;
     #[ignore = "takes minutes without --release"]
-    large_scenarios_of_chaos_fail: "chaos", Large;
+    large_chaos_scenarios_detect_mutations: "chaos", Large;
     #[ignore = "takes minutes without --release"]
-    large_scenarios_of_partitions_fail: "partitions", Large;
+    large_partition_scenarios_detect_mutations: "partitions", Large;
     #[ignore = "takes minutes without --release"]
-    large_scenarios_of_slowness_fail: "slowness", Large;
+    large_slowness_scenarios_detect_mutations: "slowness", Large;
 }
 
 #[test]
-fn every_scenario_has_a_row() {
+fn every_scenario_has_mutation_test() {
     let mut files: Vec<_> = rows()
         .map(|(file, _)| root().join(format!("{file}.yaml")))
         .collect();

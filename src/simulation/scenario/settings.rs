@@ -6,69 +6,71 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use serde_saphyr::Spanned;
 
-use super::Case;
-use super::check::Objection;
-use super::who::Member;
+use super::ScenarioCase;
+use super::check::CheckError;
+use super::who::NodeSpec;
 use crate::NodeId;
-use crate::chance::Chance;
-use phalanx_config::raw::{Content, Name, Node};
-use phalanx_config::{ConfigError, Position};
+use crate::chance::SimRng;
+use phalanx_config::raw::{YamlContent, YamlKey, YamlNode};
+use phalanx_config::{ConfigError, FilePosition};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 
 /// Settings, as in a configuration file.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Overrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
+pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
 
-impl Overrides {
+impl ConfigOverrides {
     /// Returns an error for a name that is not a setting. A configuration file may have settings of
     /// other programs, but a scenario has no use for them.
-    pub(super) fn objection(&self) -> Option<Objection> {
+    pub(super) fn find_error(&self) -> Option<CheckError> {
         let mut names = self.0.value.as_object()?.keys();
         let name = names.find(|name| !name.starts_with("zeebe"))?;
-        let what =
+        let message =
             format!("{name} is no setting; settings begin with zeebe.broker or zeebe.gateway");
-        Some((self.0.referenced.line(), what))
+        Some((self.0.referenced.line(), message))
     }
 
     /// Returns the settings in the form that the configuration reads. All settings have the line of
     /// the first one.
-    fn tree(&self) -> Node {
+    fn tree(&self) -> YamlNode {
         let start = self.0.referenced;
         let [line, column] = [start.line(), start.column()].map(|at| at.max(1) as usize);
-        node(&self.0.value, Position { line, column })
+        node(&self.0.value, FilePosition { line, column })
     }
 }
 
-fn node(value: &Json, at: Position) -> Node {
+fn node(value: &Json, at: FilePosition) -> YamlNode {
     let content = match value {
         Json::Object(entries) => {
-            let name = |name: &String| Name {
+            let name = |name: &String| YamlKey {
                 at,
                 text: name.clone(),
             };
             let entries = entries.iter();
-            Content::Mapping(
+            YamlContent::Mapping(
                 entries
                     .map(|(key, value)| (name(key), node(value, at)))
                     .collect(),
             )
         }
-        Json::Array(items) => Content::Sequence(items.iter().map(|item| node(item, at)).collect()),
-        Json::Null => Content::Null,
-        Json::String(text) => Content::Scalar(text.clone()),
-        other => Content::Scalar(other.to_string()),
+        Json::Array(items) => {
+            YamlContent::Sequence(items.iter().map(|item| node(item, at)).collect())
+        }
+        Json::Null => YamlContent::Null,
+        Json::String(text) => YamlContent::Scalar(text.clone()),
+        other => YamlContent::Scalar(other.to_string()),
     };
-    Node { at, content }
+    YamlNode { at, content }
 }
 
-impl Member {
-    /// Returns the settings of a node. Those in `over` override those of the scenario. With TLS,
+impl NodeSpec {
+    /// Returns the settings of a node. Those in `overrides` override those of the scenario. With TLS,
     /// they name files that nobody opens.
     pub(super) fn settings(
         &self,
-        over: Option<&Overrides>,
+        overrides: Option<&ConfigOverrides>,
         file: &Path,
     ) -> Result<NodeConfig, ConfigError> {
         let section = match self.role {
@@ -83,26 +85,26 @@ impl Member {
         let variables = variables.iter().take(if self.tls { 3 } else { 2 });
         let environment =
             variables.map(|(name, value)| (format!("{section}_{name}"), (*value).to_owned()));
-        let trees: Vec<Node> = self
+        let trees: Vec<YamlNode> = self
             .config
             .iter()
-            .chain(over)
-            .map(Overrides::tree)
+            .chain(overrides)
+            .map(ConfigOverrides::tree)
             .collect();
-        let mappings: Vec<&Node> = trees.iter().collect();
+        let mappings: Vec<&YamlNode> = trees.iter().collect();
         let loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
         Ok(loaded.node)
     }
 }
 
-impl Case {
+impl ScenarioCase {
     /// Returns the description of each node in the scenario and its contact points, in the order of
     /// the numbers.
-    pub fn members(&self) -> impl Iterator<Item = (&Member, Vec<NodeId>)> {
-        let mut chance = Chance::new(self.seed, "contact points");
-        self.cast.members().map(move |(_, member)| {
+    pub fn members(&self) -> impl Iterator<Item = (&NodeSpec, Vec<NodeId>)> {
+        let mut rng = SimRng::new(self.seed, "contact points");
+        self.node_table.members().map(move |(_, member)| {
             let contacts = match &member.contacts {
-                Some(set) => self.cast.select(set, &mut chance),
+                Some(set) => self.node_table.select(set, &mut rng),
                 None => vec![NodeId(0)],
             };
             (member, contacts)

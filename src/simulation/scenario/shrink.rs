@@ -8,21 +8,21 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::expect::Expectations;
-use super::fault::Fault;
-use super::scalar::Time;
-use super::spec::Network;
-use super::timeline::Moment;
-use super::who::Who;
-use super::{Case, Failure, Loaded, Outcome, Scenario};
-use crate::chance::Chance;
+use super::fault::FaultSpec;
+use super::scalar::DurationSpec;
+use super::spec::NetworkSpec;
+use super::timeline::TimeRef;
+use super::who::NodeSelector;
+use super::{LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure};
+use crate::chance::SimRng;
 
 /// The result of the search.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The smaller scenario.
-    pub loaded: Loaded,
+    pub loaded: LoadedScenario,
     /// The failure of the smaller scenario.
-    pub failure: Failure,
+    pub failure: ScenarioFailure,
     /// The number of runs of the search.
     pub runs: usize,
 }
@@ -33,37 +33,40 @@ const RUNS_MAX: usize = 400;
 /// Looks for a smaller scenario that fails in the same way. `run` runs a scenario from its start,
 /// or returns `None` to end the search. Returns `None` if the failure does not happen again.
 pub fn shrink(
-    case: &Case,
-    failure: &Failure,
-    run: &mut dyn FnMut(&Case) -> Option<Outcome>,
-) -> Option<Shrunk> {
-    let Failure { rule, seed, .. } = failure;
+    case: &ScenarioCase,
+    failure: &ScenarioFailure,
+    run: &mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
+) -> Option<ShrinkResult> {
+    let ScenarioFailure { rule, seed, .. } = failure;
     let name = &case.scenario.name;
-    let mut start = frozen(case);
+    let mut start = resolve_randomness(case);
     start.name = format!("{name}-seed-{seed}-shrunk");
     start.about = format!("The smallest part of {name} that still breaks {rule}.");
-    let mut search = Search {
+    let mut search = Shrinker {
         seed: *seed,
-        rule: keep_one(&mut start.expect, rule),
+        rule: keep_failed_expectation(&mut start.expect, rule),
         run,
         runs: 0,
-        is_over: false,
+        is_cancelled: false,
         best: None,
     };
-    if !search.tries(start) {
+    if !search.try_candidate(start) {
         return None;
     }
-    let entries = |loaded: &Loaded| loaded.scenario.timeline.len();
+    let entries = |loaded: &LoadedScenario| loaded.scenario.timeline.len();
     search.drop_parts(entries, Scenario::drop_entries);
-    search.drop_parts(|loaded| loaded.cast.len() as usize, Scenario::drop_nodes);
+    search.drop_parts(
+        |loaded| loaded.node_table.len() as usize,
+        Scenario::drop_nodes,
+    );
     search.drop_parts(entries, Scenario::drop_entries);
-    search.changes(|scenario, _| scenario.network = Network::default());
-    search.changes(|scenario, failure| {
+    search.try_change(|scenario, _| scenario.network = NetworkSpec::default());
+    search.try_change(|scenario, failure| {
         let end = failure.at + Duration::from_millis(1);
-        scenario.duration = Time(scenario.duration.0.min(end));
+        scenario.duration = DurationSpec(scenario.duration.0.min(end));
     });
     let (loaded, failure) = search.best?;
-    Some(Shrunk {
+    Some(ShrinkResult {
         loaded,
         failure,
         runs: search.runs,
@@ -73,14 +76,17 @@ pub fn shrink(
 /// Returns the same scenario, but with the nodes and times that its seed has drawn. Each repetition
 /// of a fault becomes an entry of its own. Therefore the removal of one part does not change the
 /// others.
-fn frozen(case: &Case) -> Scenario {
-    let Case {
-        cast, plan, seed, ..
+fn resolve_randomness(case: &ScenarioCase) -> Scenario {
+    let ScenarioCase {
+        node_table,
+        plan,
+        seed,
+        ..
     } = case;
     let mut scenario = case.scenario.clone();
     let entries = std::mem::take(&mut scenario.timeline);
     let mut ids = Vec::new();
-    for parts in plan.parts.chunk_by(|(one, _), (other, _)| one == other) {
+    for parts in plan.faults.chunk_by(|(one, _), (other, _)| one == other) {
         let start = scenario.timeline.len();
         scenario
             .timeline
@@ -93,23 +99,23 @@ fn frozen(case: &Case) -> Scenario {
             ids.extend(entries[*number].when.id.as_ref());
         }
     }
-    for (_, moment) in scenario.expect.moments() {
+    for (_, moment) in scenario.expect.time_refs_mut() {
         if moment
             .edge
             .as_ref()
             .is_some_and(|(id, _)| !ids.contains(&id))
         {
-            let (edge, plus) = (None, plan.when(moment));
-            *moment = Moment { edge, plus };
+            let (edge, offset) = (None, plan.time_of(moment));
+            *moment = TimeRef { edge, offset };
         }
     }
-    let freeze = |sets: Vec<&mut Who>, name: &str| {
-        let mut chance = Chance::new(*seed, name);
+    let freeze = |sets: Vec<&mut NodeSelector>, name: &str| {
+        let mut rng = SimRng::new(*seed, name);
         for set in sets {
-            set.freeze(cast, &mut chance);
+            set.resolve(node_table, &mut rng);
         }
     };
-    let expected = scenario.expect.sets().into_iter();
+    let expected = scenario.expect.selectors_mut().into_iter();
     freeze(expected.map(|(_, set)| set).collect(), "expectations");
     let links = scenario.network.links.iter_mut();
     let ends = links.flat_map(|link| [&mut link.from, &mut link.to]);
@@ -122,7 +128,7 @@ fn frozen(case: &Case) -> Scenario {
 }
 
 /// Removes all expectations but the broken one. Returns its new name.
-fn keep_one(expect: &mut Expectations, rule: &str) -> String {
+fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
     let index = |list: &str| {
         let rest = rule.strip_prefix(&format!("expect.{list}["))?;
         rest.strip_suffix(']')?.parse().ok()
@@ -138,31 +144,31 @@ fn keep_one(expect: &mut Expectations, rule: &str) -> String {
 }
 
 fn retain<T>(list: &mut Vec<T>, index: Option<usize>) {
-    let mut place = 0..;
-    list.retain(|_| place.next() == index);
+    let mut position = 0..;
+    list.retain(|_| position.next() == index);
 }
 
-struct Search<'r> {
+struct Shrinker<'r> {
     seed: u64,
     rule: String,
-    run: &'r mut dyn FnMut(&Case) -> Option<Outcome>,
+    run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
     runs: usize,
-    is_over: bool,
-    best: Option<(Loaded, Failure)>,
+    is_cancelled: bool,
+    best: Option<(LoadedScenario, ScenarioFailure)>,
 }
 
-impl Search<'_> {
+impl Shrinker<'_> {
     /// Returns whether a scenario is valid and fails in the same way. If so, it is the best so far.
-    fn tries(&mut self, scenario: Scenario) -> bool {
-        if self.is_over || self.runs >= RUNS_MAX {
+    fn try_candidate(&mut self, scenario: Scenario) -> bool {
+        if self.is_cancelled || self.runs >= RUNS_MAX {
             return false;
         }
         let file = format!("{}.yaml", scenario.name);
-        let Ok(loaded) = Loaded::parse(&scenario.to_text(), file.as_ref()) else {
+        let Ok(loaded) = LoadedScenario::parse(&scenario.to_yaml(), file.as_ref()) else {
             return false;
         };
         let Some(outcome) = (self.run)(&loaded.case(self.seed)) else {
-            self.is_over = true;
+            self.is_cancelled = true;
             return false;
         };
         self.runs += 1;
@@ -176,19 +182,19 @@ impl Search<'_> {
     }
 
     /// Tries the best scenario so far with a change.
-    fn changes(&mut self, change: impl FnOnce(&mut Scenario, &Failure)) -> bool {
+    fn try_change(&mut self, change: impl FnOnce(&mut Scenario, &ScenarioFailure)) -> bool {
         let best = self.best.as_ref();
         let (loaded, failure) = best.expect("the search starts with what failed");
         let mut smaller = loaded.scenario.clone();
         change(&mut smaller, failure);
-        self.tries(smaller)
+        self.try_candidate(smaller)
     }
 
     /// Drops halves, quarters and so on, down to single parts, as long as the scenario fails in the
     /// same way.
     fn drop_parts(
         &mut self,
-        count: impl Fn(&Loaded) -> usize,
+        count: impl Fn(&LoadedScenario) -> usize,
         drop: impl Fn(&mut Scenario, Range<usize>),
     ) {
         let best = self.best.as_ref();
@@ -198,7 +204,7 @@ impl Search<'_> {
             let mut start = 0;
             while start < count {
                 let part = start..count.min(start + size);
-                match self.changes(|scenario, _| drop(scenario, part.clone())) {
+                match self.try_change(|scenario, _| drop(scenario, part.clone())) {
                     true => count -= part.len(),
                     false => start += size,
                 }
@@ -241,13 +247,16 @@ impl Scenario {
             ends.all(|set| set.renumber(&moved))
         });
         self.timeline.retain_mut(|entry| match &mut entry.what {
-            Fault::Partition(sets) => {
+            FaultSpec::Partition(sets) => {
                 sets.retain_mut(|set| set.renumber(&moved));
                 !sets.is_empty()
             }
-            fault => fault.sets().into_iter().all(|set| set.renumber(&moved)),
+            fault => fault
+                .selectors_mut()
+                .into_iter()
+                .all(|set| set.renumber(&moved)),
         });
-        let mut sets = self.expect.sets().into_iter();
+        let mut sets = self.expect.selectors_mut().into_iter();
         if !sets.all(|(_, set)| set.renumber(&moved)) {
             self.expect = Expectations::default();
         }

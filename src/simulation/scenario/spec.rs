@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::certificate::CertificateSpec;
 use super::expect::Expectations;
-use super::link::LinkChange;
-use super::scalar::Time;
-use super::settings::Overrides;
-use super::timeline::Entry;
-use super::who::Who;
+use super::link::LinkSpec;
+use super::scalar::DurationSpec;
+use super::settings::ConfigOverrides;
+use super::timeline::TimelineEntry;
+use super::who::NodeSelector;
 use phalanx_gossip::member::Role;
 
 /// A simulated cluster, its faults, and the conditions that must hold.
@@ -23,20 +23,20 @@ pub struct Scenario {
     /// One or two sentences about the faults and the result that must follow.
     pub about: String,
     /// The cost of a run.
-    pub cost: Cost,
+    pub cost: ScenarioCost,
     /// No longer has an effect. Remove it.
     #[serde(default)]
     pub runners: Vec<String>,
     /// The length of a run, in virtual time.
-    pub duration: Time,
+    pub duration: DurationSpec,
     /// The nodes.
-    pub nodes: Nodes,
+    pub nodes: NodesSpec,
     /// The network between the nodes.
     #[serde(default)]
-    pub network: Network,
+    pub network: NetworkSpec,
     /// The faults and their times.
     #[serde(default)]
-    pub timeline: Vec<Entry>,
+    pub timeline: Vec<TimelineEntry>,
     /// The conditions that must hold, in addition to the invariants.
     pub expect: Expectations,
 }
@@ -45,7 +45,7 @@ pub struct Scenario {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum Cost {
+pub enum ScenarioCost {
     /// At most 0.25 s.
     Quick,
     /// More than 0.25 s. Without `--large`, only the first seed runs.
@@ -56,30 +56,30 @@ pub enum Cost {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub struct Nodes {
+pub struct NodesSpec {
     /// The number of nodes, if all are alike.
     pub count: Option<u32>,
     /// Groups of nodes with different settings.
-    pub groups: Vec<Group>,
+    pub groups: Vec<GroupSpec>,
     /// The contact points of all nodes (default: `n1`).
-    pub contacts: Option<Who>,
+    pub contacts: Option<NodeSelector>,
     /// True if the nodes use TLS.
     pub tls: bool,
     /// The certificates of the nodes, if they use TLS.
     pub certificate: CertificateSpec,
     /// Settings of all nodes, as in a configuration file.
-    pub config: Option<Overrides>,
+    pub config: Option<ConfigOverrides>,
     /// The times at which the nodes start.
-    pub start: Start,
+    pub start: StartSchedule,
     /// The time that a node needs for each datagram and each frame. The next one waits.
-    pub service_time: Time,
+    pub service_time: DurationSpec,
 }
 
 /// Nodes with the same settings. A key that is missing here has its value from `nodes`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Group {
+pub struct GroupSpec {
     /// The name for `group:NAME`.
     pub name: String,
     /// The number of nodes.
@@ -90,28 +90,28 @@ pub struct Group {
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub role: Option<Role>,
     /// The contact points of these nodes.
-    pub contacts: Option<Who>,
+    pub contacts: Option<NodeSelector>,
     /// True if these nodes use TLS.
     pub tls: Option<bool>,
     /// The certificates of these nodes.
     pub certificate: Option<CertificateSpec>,
     /// Settings that override those of all nodes.
-    pub config: Option<Overrides>,
+    pub config: Option<ConfigOverrides>,
     /// The times at which these nodes start.
-    pub start: Option<Start>,
+    pub start: Option<StartSchedule>,
 }
 
 /// The times at which nodes start.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub struct Start {
+pub struct StartSchedule {
     /// The time at which the first node starts.
-    pub at: Time,
+    pub at: DurationSpec,
     /// The time between the start of one node and the next.
-    pub every: Time,
+    pub every: DurationSpec,
     /// The longest random delay of a start.
-    pub jitter: Time,
+    pub jitter: DurationSpec,
     /// True if the nodes start only when the timeline starts them.
     pub later: bool,
 }
@@ -120,9 +120,9 @@ pub struct Start {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub struct Network {
+pub struct NetworkSpec {
     /// All links, except those in `links`.
-    pub default: LinkChange,
+    pub default: LinkSpec,
     /// Links that differ from `default`. If several entries fit a link, the last one counts.
-    pub links: Vec<LinkChange>,
+    pub links: Vec<LinkSpec>,
 }

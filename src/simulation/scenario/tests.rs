@@ -2,8 +2,8 @@ use std::path::Path;
 
 use super::*;
 use crate::NodeId;
-use crate::input::Input;
-use crate::tests::interference::{Interference, change_metadata_for_ever};
+use crate::input::NodeInput;
+use crate::tests::interference::{Interference, change_metadata_forever};
 use crate::world::World;
 use phalanx_protocol::membership::Output;
 
@@ -24,12 +24,12 @@ expect:
     - {within: 15s, of: split.end, views: truth}
 ";
 
-fn parse(text: &str) -> Result<Loaded, ScenarioError> {
-    Loaded::parse(text, Path::new(FILE))
+fn parse(text: &str) -> Result<LoadedScenario, ScenarioError> {
+    LoadedScenario::parse(text, Path::new(FILE))
 }
 
 #[test]
-fn a_case_runs_and_one_seed_gives_one_run() {
+fn scenario_run_is_deterministic_per_seed() {
     let loaded = parse(HALVES).unwrap();
     let outcome = |seed| {
         let case = loaded.case(seed);
@@ -42,7 +42,7 @@ fn a_case_runs_and_one_seed_gives_one_run() {
 }
 
 #[test]
-fn an_expectation_that_cannot_hold_fails_in_words() {
+fn failed_expectation_has_readable_message() {
     let text = HALVES.replace("views: truth", "seen: {who: n4, as: dead, by: n3}");
     let failure = failure_of(&text).unwrap();
     assert_eq!(
@@ -53,7 +53,7 @@ fn an_expectation_that_cannot_hold_fails_in_words() {
 
 /// All expectations come true, but the cluster has not recovered.
 #[test]
-fn in_the_end_the_faults_are_over_and_all_must_come_well() {
+fn scenario_checks_liveness_after_last_fault() {
     use Interference::{Input, Output};
     let text = HALVES.replace(
         "  eventually:\n",
@@ -62,12 +62,15 @@ fn in_the_end_the_faults_are_over_and_all_must_come_well() {
     let case = parse(&text).unwrap().case(1);
     for (faults, expected) in [
         (
-            &[Input(hear_nothing_when_late), Output(be_late_at_the_end)][..],
+            &[
+                Input(drop_inputs_while_unhealthy),
+                Output(degrade_health_near_end),
+            ][..],
             "L8 local_health_recovers",
         ),
-        (&[Output(change_metadata_for_ever)], "L9 nobody_flaps"),
+        (&[Output(change_metadata_forever)], "L9 nobody_flaps"),
     ] {
-        let mut runner = SimRunner::new(&case).interfered(faults);
+        let mut runner = SimRunner::new(&case).with_interference(faults);
         let failure = run(&case, &mut runner).failure;
         assert_eq!(failure.unwrap().rule, expected);
     }
@@ -75,18 +78,18 @@ fn in_the_end_the_faults_are_over_and_all_must_come_well() {
 }
 
 /// Returns whether this is the first node, less than a second before the end of its scenario.
-fn is_at_the_end(world: &World, node: NodeId) -> bool {
+fn is_near_end(world: &World, node: NodeId) -> bool {
     let end = world.transcript.start() + Duration::from_millis(59_200);
     node == NodeId(0) && world.now() >= end
 }
 
 /// Makes a node assume that it is late, and then leaves it no time to recover.
-fn be_late_at_the_end(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let (Output::Wait(Some(wakeup)), true) = (&output, is_at_the_end(world, node)) else {
+fn degrade_health_near_end(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let (Output::Wait(Some(wakeup)), true) = (&output, is_near_end(world, node)) else {
         return Some(output);
     };
     let core = &mut world.hosts.process_mut(node)?.membership;
-    if core.swim().probing().awareness() > 0 {
+    if core.swim().prober().awareness() > 0 {
         return Some(Output::Wait(None));
     }
     let late = wakeup.at + Duration::from_secs(1);
@@ -95,9 +98,13 @@ fn be_late_at_the_end(world: &mut World, node: NodeId, output: Output) -> Option
     None
 }
 
-fn hear_nothing_when_late(world: &mut World, node: NodeId, input: Input) -> Option<Input> {
-    let awareness = world.membership(node)?.swim().probing().awareness();
-    (awareness == 0 || !is_at_the_end(world, node)).then_some(input)
+fn drop_inputs_while_unhealthy(
+    world: &mut World,
+    node: NodeId,
+    input: NodeInput,
+) -> Option<NodeInput> {
+    let awareness = world.membership(node)?.swim().prober().awareness();
+    (awareness == 0 || !is_near_end(world, node)).then_some(input)
 }
 
 /// Each row has correct text from the scenario, the mistake that replaces it, and the error.
@@ -128,7 +135,7 @@ views: truth | views: true | 11: true is not known here; did you mean truth?
 views: truth | refused: {who: n1, code: SecurityMissmatch} | 11: SecurityMissmatch is not known here; did you mean";
 
 #[test]
-fn errors_have_a_line_and_a_remedy() {
+fn scenario_errors_name_line_and_remedy() {
     for row in ERRORS.lines() {
         let [right, wrong, expected] = row.split(" | ").collect::<Vec<_>>()[..] else {
             panic!("{row} has other columns");
@@ -159,7 +166,7 @@ const SPLIT: &str = "at: 5s, partition: [n1..n2, rest], for: 20s";
 const TRUTH: &str = "within: 15s, of: split.end, views: truth";
 
 /// Returns the failure of a run with seed 1.
-fn failure_of(text: &str) -> Option<Failure> {
+fn failure_of(text: &str) -> Option<ScenarioFailure> {
     let case = parse(text).unwrap().case(1);
     run(&case, &mut SimRunner::new(&case)).failure
 }
@@ -167,7 +174,7 @@ fn failure_of(text: &str) -> Option<Failure> {
 /// A fault that affects no node is a mistake of the author, and so is an expectation that is never
 /// judged.
 #[test]
-fn parts_that_say_nothing_are_found_in_a_run() {
+fn ineffective_fault_or_expectation_fails_run() {
     for wrong in [
         "at: 5s, crash: not:all, for: 20s",
         "at: 5s, partition: [all], for: 20s",
@@ -195,32 +202,33 @@ fn parts_that_say_nothing_are_found_in_a_run() {
 
 /// All nodes are gone, so no node can object to a claim.
 #[test]
-fn what_nobody_is_there_to_see_has_not_come_true() {
+fn expectation_fails_without_running_observer() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
-    for (claim, expected) in [
+    for (predicate, expected) in [
         ("views: truth", "no node runs"),
         ("seen: {who: n1, as: alive}", "no running node can see n1"),
         ("metadata: {who: n1, key: a}", "no running node can see n1"),
     ] {
-        let text = text.replace(TRUTH, &format!("within: 15s, of: split.start, {claim}"));
+        let text = text.replace(TRUTH, &format!("within: 15s, of: split.start, {predicate}"));
         let failure = failure_of(&text).unwrap();
-        assert!(failure.what.starts_with(expected), "{failure}");
+        assert!(failure.message.starts_with(expected), "{failure}");
     }
 }
 
 #[test]
-fn a_refusal_counts_from_when_it_is_expected() {
-    let stranger = "{groups: [{name: a, count: 3}, {name: b, count: 1, tls: true}]}";
-    let text = HALVES.replace("{count: 4}", stranger);
+fn refusal_expectation_ignores_earlier_refusals() {
+    let mixed_tls = "{groups: [{name: a, count: 3}, {name: b, count: 1, tls: true}]}";
+    let text = HALVES.replace("{count: 4}", mixed_tls);
     for (of, is_met) in [("0s", true), ("40s", false)] {
-        let claim = format!("within: 15s, of: {of}, refused: {{who: n4, code: SecurityMismatch}}");
-        let failure = failure_of(&text.replace(TRUTH, &claim));
+        let predicate =
+            format!("within: 15s, of: {of}, refused: {{who: n4, code: SecurityMismatch}}");
+        let failure = failure_of(&text.replace(TRUTH, &predicate));
         assert_eq!(failure.is_none(), is_met, "{of}: {failure:?}");
     }
 }
 
 #[test]
-fn a_node_demands_of_others_what_its_settings_say() {
+fn scenario_nodes_enforce_peer_identity_config() {
     let expected = "within: 5s, refused: {who: n2, code: IdentityMismatch}";
     for (pattern, is_refused) in [("n[0-9]", false), ("someone", true)] {
         let key = "zeebe.broker.network.security.peerIdentity.commonName";
@@ -254,44 +262,44 @@ expect:
 ";
 
 #[test]
-fn what_fails_is_shrunk_to_what_matters_and_still_fails() {
-    let loaded = Loaded::parse(STORM, Path::new("storm.yaml")).unwrap();
+fn shrink_minimizes_failing_scenario() {
+    let loaded = LoadedScenario::parse(STORM, Path::new("storm.yaml")).unwrap();
     let case = loaded.case(4);
-    let run_once = |case: &Case| run(case, &mut SimRunner::new(case));
+    let run_once = |case: &ScenarioCase| run(case, &mut SimRunner::new(case));
     let failure = run_once(&case).failure.unwrap();
     assert_eq!(failure.rule, "expect.always[1]");
 
     let shrunk = shrink(&case, &failure, &mut |case| Some(run_once(case))).unwrap();
     let scenario = &shrunk.loaded.scenario;
-    assert_eq!(scenario.timeline.len(), 1, "{}", scenario.to_text());
-    assert!(matches!(scenario.timeline[0].what, Fault::Crash(_)));
+    assert_eq!(scenario.timeline.len(), 1, "{}", scenario.to_yaml());
+    assert!(matches!(scenario.timeline[0].what, FaultSpec::Crash(_)));
     assert_eq!(scenario.nodes.count, Some(2));
     assert!(scenario.duration.0 < Duration::from_secs(30));
 
-    let again = Loaded::parse(&scenario.to_text(), &shrunk.loaded.file).unwrap();
+    let again = LoadedScenario::parse(&scenario.to_yaml(), &shrunk.loaded.file).unwrap();
     let failed = run_once(&again.case(4)).failure.unwrap();
     assert_eq!(
-        (failed.rule.as_str(), failed.what),
-        ("expect.always[0]", shrunk.failure.what)
+        (failed.rule.as_str(), failed.message),
+        ("expect.always[0]", shrunk.failure.message)
     );
 }
 
 #[test]
-fn a_broken_invariant_is_shrunk_as_well() {
+fn shrink_minimizes_invariant_violation() {
     let text = HALVES.replace("count: 4", "count: 6");
     let case = parse(&text).unwrap().case(1);
-    let broken = |case: &Case| Outcome {
-        failure: (case.scenario.timeline.len() == 1).then(|| Failure {
+    let failing = |case: &ScenarioCase| RunOutcome {
+        failure: (case.scenario.timeline.len() == 1).then(|| ScenarioFailure {
             rule: "S1 versions_never_fall".to_owned(),
             at: Duration::from_secs(7),
             node: None,
-            what: "planted".to_owned(),
+            message: "planted".to_owned(),
             seed: case.seed,
         }),
         trace_hash: 0,
     };
-    let failure = broken(&case).failure.unwrap();
-    let shrunk = shrink(&case, &failure, &mut |case| Some(broken(case))).unwrap();
+    let failure = failing(&case).failure.unwrap();
+    let shrunk = shrink(&case, &failure, &mut |case| Some(failing(case))).unwrap();
     let scenario = shrunk.loaded.scenario;
     assert_eq!(
         (scenario.nodes.count, scenario.timeline.len()),
@@ -301,17 +309,17 @@ fn a_broken_invariant_is_shrunk_as_well() {
 
     // A person may end the search. The smallest scenario so far is then the result.
     let mut left = 3;
-    let mut impatient = |case: &Case| {
+    let mut cancelling = |case: &ScenarioCase| {
         left -= 1;
-        (left >= 0).then(|| broken(case))
+        (left >= 0).then(|| failing(case))
     };
-    let shrunk = shrink(&case, &failure, &mut impatient).unwrap();
+    let shrunk = shrink(&case, &failure, &mut cancelling).unwrap();
     assert_eq!((shrunk.runs, left), (3, -1));
 }
 
 /// With every seed, all faults of chaos end in time, and none lasts longer than it may.
 #[test]
-fn chaos_keeps_to_its_limits() {
+fn chaos_respects_end_time_and_concurrency() {
     let text = HALVES.replace(SPLIT, "at: 5s, chaos: {mean_gap: 1s, until: 30s}");
     for seed in 1..50 {
         let case = parse(&text).unwrap().case(seed);
@@ -320,21 +328,21 @@ fn chaos_keeps_to_its_limits() {
             span.end.is_some_and(|end| end <= Duration::from_secs(30)),
             "seed {seed}"
         );
-        let mut lasting: i32 = 0;
+        let mut active: i32 = 0;
         for step in case.plan.steps.iter().filter(|step| step.entry.is_some()) {
-            match step.act {
-                Act::Impose(..) | Act::Pause(_) => lasting += 1,
-                Act::Lift(_) | Act::Resume(_) => lasting -= 1,
+            match step.action {
+                FaultAction::AddRule(..) | FaultAction::Pause(_) => active += 1,
+                FaultAction::RemoveRule(_) | FaultAction::Resume(_) => active -= 1,
                 _ => {}
             }
-            assert!(lasting <= 2, "seed {seed}");
+            assert!(active <= 2, "seed {seed}");
         }
     }
 }
 
 /// The page draws the rules of the network by itself.
 #[test]
-fn a_page_has_a_band_for_each_thing_that_is_done_to_nodes() {
+fn report_has_span_per_node_fault() {
     let entries = "at: 5s, crash: n3, for: 10s}
   - {at: 6s, every: 1s, times: 2, inject: {to: n1, kind: random}}
   - {at: 7s, block: [n1, n2], for: 4s}
@@ -342,14 +350,14 @@ fn a_page_has_a_band_for_each_thing_that_is_done_to_nodes() {
     let text = HALVES
         .replace(SPLIT, entries)
         .replace("split.end", "split.start");
-    let bands = parse(&text).unwrap().case(1).bands();
-    let bands: Vec<_> = bands
+    let spans = parse(&text).unwrap().case(1).fault_spans();
+    let spans: Vec<_> = spans
         .iter()
-        .map(|band| {
+        .map(|span| {
             (
-                band.text.as_str(),
-                band.from.as_secs(),
-                band.to.map(|to| to.as_secs()),
+                span.text.as_str(),
+                span.from.as_secs(),
+                span.to.map(|to| to.as_secs()),
             )
         })
         .collect();
@@ -360,5 +368,5 @@ fn a_page_has_a_band_for_each_thing_that_is_done_to_nodes() {
         ("block n1, n2", 7, Some(11)),
         ("pause n4", 8, None),
     ];
-    assert_eq!(bands, expected);
+    assert_eq!(spans, expected);
 }

@@ -1,4 +1,4 @@
-//! [`Timed`]: a mapping with one condition or fault. The other keys are its times.
+//! [`TimedEntry`]: a mapping with one condition or fault. The other keys are its times.
 //!
 //! `#[serde(flatten)]` reads such mappings too, but its errors name neither the line nor the
 //! possible keys.
@@ -14,7 +14,7 @@ use serde_saphyr::Spanned;
 /// A mapping with exactly one fault or condition. The other keys are its times.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{When}", extend("unevaluatedProperties" = false)))]
-pub struct Timed<When, What> {
+pub struct TimedEntry<When, What> {
     /// The line on which it begins.
     #[serde(skip)]
     pub line: u64,
@@ -26,14 +26,14 @@ pub struct Timed<When, What> {
     pub what: What,
 }
 
-impl<'de, When, What> Deserialize<'de> for Timed<When, What>
+impl<'de, When, What> Deserialize<'de> for TimedEntry<When, What>
 where
     When: Deserialize<'de>,
     What: Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = Spanned::<Pair<When, What>>::deserialize(deserializer)?;
-        let Pair(when, what) = read.value;
+        let read = Spanned::<TimedParts<When, What>>::deserialize(deserializer)?;
+        let TimedParts(when, what) = read.value;
         Ok(Self {
             line: read.referenced.line(),
             when,
@@ -42,26 +42,26 @@ where
     }
 }
 
-struct Pair<When, What>(When, What);
+struct TimedParts<When, What>(When, What);
 
-impl<'de, When, What> Deserialize<'de> for Pair<When, What>
+impl<'de, When, What> Deserialize<'de> for TimedParts<When, What>
 where
     When: Deserialize<'de>,
     What: Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(PairVisitor(PhantomData))
+        deserializer.deserialize_map(TimedPartsVisitor(PhantomData))
     }
 }
 
-struct PairVisitor<When, What>(PhantomData<(When, What)>);
+struct TimedPartsVisitor<When, What>(PhantomData<(When, What)>);
 
-impl<'de, When, What> Visitor<'de> for PairVisitor<When, What>
+impl<'de, When, What> Visitor<'de> for TimedPartsVisitor<When, What>
 where
     When: Deserialize<'de>,
     What: Deserialize<'de>,
 {
-    type Value = Pair<When, What>;
+    type Value = TimedParts<When, What>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a mapping")
@@ -69,22 +69,22 @@ where
 
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Self::Value, M::Error> {
         let mut what = None;
-        let when = When::deserialize(Fields {
+        let when = When::deserialize(FieldSplitter {
             map,
             names: &[],
             what: &mut what,
             variant: None,
         })?;
         match what {
-            Some(what) => Ok(Pair(when, what)),
+            Some(what) => Ok(TimedParts(when, what)),
             // No variant has an empty name, so this is the error that lists all of them.
-            None => What::deserialize(StrDeserializer::new("")).map(|what| Pair(when, what)),
+            None => What::deserialize(StrDeserializer::new("")).map(|what| TimedParts(when, what)),
         }
     }
 }
 
 /// The keys of a mapping that are fields of a struct. The remaining key is a variant of `What`.
-struct Fields<'w, M, What> {
+struct FieldSplitter<'w, M, What> {
     map: M,
     names: &'static [&'static str],
     what: &'w mut Option<What>,
@@ -92,7 +92,9 @@ struct Fields<'w, M, What> {
     variant: Option<String>,
 }
 
-impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> Deserializer<'de> for Fields<'_, M, What> {
+impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> Deserializer<'de>
+    for FieldSplitter<'_, M, What>
+{
     type Error = M::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, M::Error> {
@@ -114,7 +116,7 @@ impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> Deserializer<'de> for Field
     }
 }
 
-impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de> for Fields<'_, M, What> {
+impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de> for FieldSplitter<'_, M, What> {
     type Error = M::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(

@@ -1,4 +1,4 @@
-//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`Cast`] has the nodes of
+//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`NodeTable`] has the nodes of
 //! a scenario.
 
 use std::fmt;
@@ -8,32 +8,32 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::CertificateSpec;
-use super::scalar::Share;
-use super::settings::Overrides;
-use super::spec::{Group, Nodes, Start};
+use super::scalar::Percentage;
+use super::settings::ConfigOverrides;
+use super::spec::{GroupSpec, NodesSpec, StartSchedule};
 use crate::NodeId;
-use crate::chance::Chance;
+use crate::chance::SimRng;
 use phalanx_gossip::member::Role;
 
 /// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME`, `random:2`, `random:25%`,
 /// `minority`, `majority`, `rest`, `not:` before one of these, or a list of them.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(try_from = "Terms", into = "Terms")]
-pub struct Who(#[cfg_attr(test, schemars(with = "Terms"))] Vec<Term>);
+#[serde(try_from = "SelectorText", into = "SelectorText")]
+pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<SelectorTerm>);
 
 /// One text, or a list of texts.
 #[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "a set of nodes is a text, or a list of texts")]
-enum Terms {
+enum SelectorText {
     One(String),
     Several(Vec<String>),
 }
 
-/// One part of a [`Who`].
+/// One part of a [`NodeSelector`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Term {
+enum SelectorTerm {
     /// `all`
     All,
     /// `group:NAME`
@@ -49,7 +49,7 @@ enum Term {
     /// `random:3`
     Random(u32),
     /// `random:25%`
-    RandomShare(Share),
+    RandomShare(Percentage),
     /// `n2..n5`, including both ends.
     Range(u32, u32),
     /// `rest`: the nodes that are in no other set of a list of sets.
@@ -58,13 +58,13 @@ enum Term {
     Zone(String),
 }
 
-impl TryFrom<Terms> for Who {
+impl TryFrom<SelectorText> for NodeSelector {
     type Error = String;
 
-    fn try_from(terms: Terms) -> Result<Self, String> {
+    fn try_from(terms: SelectorText) -> Result<Self, String> {
         let texts = match terms {
-            Terms::One(text) => vec![text],
-            Terms::Several(texts) => texts,
+            SelectorText::One(text) => vec![text],
+            SelectorText::Several(texts) => texts,
         };
         let term = |text: &String| {
             let takes = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
@@ -74,40 +74,40 @@ impl TryFrom<Terms> for Who {
     }
 }
 
-impl From<Who> for Terms {
-    fn from(set: Who) -> Self {
+impl From<NodeSelector> for SelectorText {
+    fn from(set: NodeSelector) -> Self {
         match &set.0[..] {
             [term] => Self::One(term.to_string()),
-            terms => Self::Several(terms.iter().map(Term::to_string).collect()),
+            terms => Self::Several(terms.iter().map(SelectorTerm::to_string).collect()),
         }
     }
 }
 
-fn parse(text: &str) -> Option<Term> {
+fn parse(text: &str) -> Option<SelectorTerm> {
     let node = |text: &str| text.strip_prefix('n')?.parse().ok();
     Some(match text {
-        "all" => Term::All,
-        "majority" => Term::Majority,
-        "minority" => Term::Minority,
-        "rest" => Term::Rest,
+        "all" => SelectorTerm::All,
+        "majority" => SelectorTerm::Majority,
+        "minority" => SelectorTerm::Minority,
+        "rest" => SelectorTerm::Rest,
         _ => match text.split_once(':') {
-            Some(("not", term)) => Term::Not(Box::new(parse(term)?)),
-            Some(("group", name)) => Term::Group(name.to_owned()),
-            Some(("zone", name)) => Term::Zone(name.to_owned()),
-            Some(("random", amount)) => match Share::try_from(amount.to_owned()) {
-                Ok(share) => Term::RandomShare(share),
-                Err(_) => Term::Random(amount.parse().ok()?),
+            Some(("not", term)) => SelectorTerm::Not(Box::new(parse(term)?)),
+            Some(("group", name)) => SelectorTerm::Group(name.to_owned()),
+            Some(("zone", name)) => SelectorTerm::Zone(name.to_owned()),
+            Some(("random", amount)) => match Percentage::try_from(amount.to_owned()) {
+                Ok(share) => SelectorTerm::RandomShare(share),
+                Err(_) => SelectorTerm::Random(amount.parse().ok()?),
             },
             Some(_) => return None,
             None => match text.split_once("..") {
-                Some((first, last)) => Term::Range(node(first)?, node(last)?),
-                None => Term::Node(node(text)?),
+                Some((first, last)) => SelectorTerm::Range(node(first)?, node(last)?),
+                None => SelectorTerm::Node(node(text)?),
             },
         },
     })
 }
 
-impl fmt::Display for Term {
+impl fmt::Display for SelectorTerm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::All => f.write_str("all"),
@@ -125,29 +125,34 @@ impl fmt::Display for Term {
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for NodeSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let terms: Vec<_> = self.0.iter().map(Term::to_string).collect();
+        let terms: Vec<_> = self.0.iter().map(SelectorTerm::to_string).collect();
         f.write_str(&terms.join(", "))
     }
 }
 
-impl Who {
+impl NodeSelector {
     /// Returns the set of these nodes.
-    pub(super) fn of(nodes: &[NodeId]) -> Self {
-        Self(nodes.iter().map(|node| Term::Node(number(*node))).collect())
+    pub(super) fn from_nodes(nodes: &[NodeId]) -> Self {
+        Self(
+            nodes
+                .iter()
+                .map(|node| SelectorTerm::Node(node_number(*node)))
+                .collect(),
+        )
     }
 
     /// Returns whether the seed draws the nodes.
-    pub(super) fn is_drawn(&self) -> bool {
-        self.0.iter().any(Term::is_drawn)
+    pub(super) fn is_random(&self) -> bool {
+        self.0.iter().any(SelectorTerm::is_random)
     }
 
     /// Replaces the set by the numbers of its nodes, unless it has all nodes. Returns the nodes.
-    pub(super) fn freeze(&mut self, cast: &Cast, chance: &mut Chance) -> Vec<NodeId> {
-        let nodes = cast.select(self, chance);
-        if self.0 != [Term::All] {
-            *self = Self::of(&nodes);
+    pub(super) fn resolve(&mut self, node_table: &NodeTable, rng: &mut SimRng) -> Vec<NodeId> {
+        let nodes = node_table.select(self, rng);
+        if self.0 != [SelectorTerm::All] {
+            *self = Self::from_nodes(&nodes);
         }
         nodes
     }
@@ -156,17 +161,17 @@ impl Who {
     /// is left.
     pub(super) fn renumber(&mut self, moved: &dyn Fn(u32) -> Option<u32>) -> bool {
         self.0.retain_mut(|term| match term {
-            Term::Node(number) => moved(*number).map(|to| *number = to).is_some(),
+            SelectorTerm::Node(number) => moved(*number).map(|to| *number = to).is_some(),
             _ => true,
         });
         !self.0.is_empty()
     }
 }
 
-impl Term {
-    fn is_drawn(&self) -> bool {
+impl SelectorTerm {
+    fn is_random(&self) -> bool {
         match self {
-            Self::Not(term) => term.is_drawn(),
+            Self::Not(term) => term.is_random(),
             Self::Majority | Self::Minority | Self::Random(_) | Self::RandomShare(_) => true,
             _ => false,
         }
@@ -175,27 +180,27 @@ impl Term {
 
 /// The nodes of a scenario.
 #[derive(Clone, Debug)]
-pub(super) struct Cast(Vec<Arc<Member>>);
+pub(super) struct NodeTable(Vec<Arc<NodeSpec>>);
 
 /// The description of a node, which is the same for all nodes of its group.
 #[derive(Clone, Debug)]
-pub struct Member {
+pub struct NodeSpec {
     /// The kind of node.
     pub role: Role,
     /// True if it uses TLS. This overrides its settings.
     pub tls: bool,
     /// Its settings. Later ones override earlier ones.
-    pub config: Vec<Overrides>,
+    pub config: Vec<ConfigOverrides>,
     pub(super) group: Option<String>,
     pub(super) zone: Option<String>,
-    pub(super) contacts: Option<Who>,
+    pub(super) contacts: Option<NodeSelector>,
     pub(super) certificate: CertificateSpec,
-    pub(super) start: Start,
+    pub(super) start: StartSchedule,
 }
 
-impl Member {
+impl NodeSpec {
     /// Describes a node of a group, or any node if there are no groups.
-    fn new(nodes: &Nodes, group: Option<&Group>) -> Arc<Self> {
+    fn new(nodes: &NodesSpec, group: Option<&GroupSpec>) -> Arc<Self> {
         let config = [Some(&nodes.config), group.map(|group| &group.config)];
         let contacts = group.and_then(|group| group.contacts.clone());
         let certificate = group.and_then(|group| group.certificate.clone());
@@ -212,27 +217,27 @@ impl Member {
     }
 
     /// Returns whether the node is in the group or the zone of a term.
-    fn is_in(&self, term: &Term) -> bool {
+    fn is_in(&self, term: &SelectorTerm) -> bool {
         match term {
-            Term::Group(name) => self.group.as_ref() == Some(name),
-            Term::Zone(name) => self.zone.as_ref() == Some(name),
+            SelectorTerm::Group(name) => self.group.as_ref() == Some(name),
+            SelectorTerm::Zone(name) => self.zone.as_ref() == Some(name),
             _ => false,
         }
     }
 }
 
 /// Returns the number of a node in a scenario: `n1` is the first one.
-pub(super) fn number(node: NodeId) -> u32 {
+pub(super) fn node_number(node: NodeId) -> u32 {
     node.0 + 1
 }
 
-impl Cast {
+impl NodeTable {
     /// Creates the nodes of a scenario, in the order of their numbers.
-    pub(super) fn new(nodes: &Nodes) -> Self {
+    pub(super) fn new(nodes: &NodesSpec) -> Self {
         let groups = nodes.groups.iter().map(|group| (group.count, Some(group)));
         let alike = nodes.count.map(|count| (count, None));
         let members = groups.chain(alike).flat_map(|(count, group)| {
-            std::iter::repeat_n(Member::new(nodes, group), count as usize)
+            std::iter::repeat_n(NodeSpec::new(nodes, group), count as usize)
         });
         Self(members.collect())
     }
@@ -241,25 +246,25 @@ impl Cast {
         u32::try_from(self.0.len()).expect("a scenario has fewer nodes than 2^32")
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &NodeSpec)> {
         NodeId::first(self.len()).zip(self.0.iter().map(Arc::as_ref))
     }
 
     /// Returns the nodes of each group with their description.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (Vec<NodeId>, &Member)> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = (Vec<NodeId>, &NodeSpec)> {
         let mut nodes = NodeId::first(self.len());
         let groups = self.0.chunk_by(Arc::ptr_eq);
         groups.map(move |group| (nodes.by_ref().take(group.len()).collect(), &*group[0]))
     }
 
     #[cfg(test)]
-    pub(super) fn members_mut(&mut self) -> impl Iterator<Item = &mut Member> {
+    pub(super) fn members_mut(&mut self) -> impl Iterator<Item = &mut NodeSpec> {
         self.0.iter_mut().map(Arc::make_mut)
     }
 
     /// Checks that all nodes of a set exist.
-    pub(super) fn knows_all(&self, set: &Who) -> Result<(), String> {
-        match set.0.iter().find(|term| !self.knows(term)) {
+    pub(super) fn validate(&self, set: &NodeSelector) -> Result<(), String> {
+        match set.0.iter().find(|term| !self.is_valid_term(term)) {
             Some(term) => Err(format!(
                 "{term} has no nodes; the nodes are n1..n{}",
                 self.len()
@@ -268,15 +273,21 @@ impl Cast {
         }
     }
 
-    fn knows(&self, term: &Term) -> bool {
+    fn is_valid_term(&self, term: &SelectorTerm) -> bool {
         let count = self.len();
         match term {
-            Term::All | Term::Majority | Term::Minority | Term::Rest | Term::RandomShare(_) => true,
-            Term::Group(_) | Term::Zone(_) => self.0.iter().any(|member| member.is_in(term)),
-            Term::Node(number) => (1..=count).contains(number),
-            Term::Range(first, last) => 1 <= *first && first <= last && *last <= count,
-            Term::Not(term) => self.knows(term),
-            Term::Random(wanted) => *wanted <= count,
+            SelectorTerm::All
+            | SelectorTerm::Majority
+            | SelectorTerm::Minority
+            | SelectorTerm::Rest
+            | SelectorTerm::RandomShare(_) => true,
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
+                self.0.iter().any(|member| member.is_in(term))
+            }
+            SelectorTerm::Node(number) => (1..=count).contains(number),
+            SelectorTerm::Range(first, last) => 1 <= *first && first <= last && *last <= count,
+            SelectorTerm::Not(term) => self.is_valid_term(term),
+            SelectorTerm::Random(wanted) => *wanted <= count,
         }
     }
 
@@ -285,20 +296,20 @@ impl Cast {
         NodeId::first(self.len()).collect()
     }
 
-    /// Returns the nodes of a set, in order. `chance` draws the nodes that the set leaves to the
+    /// Returns the nodes of a set, in order. `rng` draws the nodes that the set leaves to the
     /// seed.
-    pub(super) fn select(&self, set: &Who, chance: &mut Chance) -> Vec<NodeId> {
-        self.select_beside(set, &[], chance)
+    pub(super) fn select(&self, set: &NodeSelector, rng: &mut SimRng) -> Vec<NodeId> {
+        self.select_excluding(set, &[], rng)
     }
 
     /// Returns the nodes of each set. `rest` has the nodes that no other set has.
-    pub(super) fn select_each(&self, sets: &[Who], chance: &mut Chance) -> Vec<Vec<NodeId>> {
+    pub(super) fn select_each(&self, sets: &[NodeSelector], rng: &mut SimRng) -> Vec<Vec<NodeId>> {
         let mut taken = Vec::new();
         let mut groups = vec![Vec::new(); sets.len()];
         for is_rest in [false, true] {
             for (group, set) in groups.iter_mut().zip(sets) {
-                if set.0.contains(&Term::Rest) == is_rest {
-                    *group = self.select_beside(set, &taken, chance);
+                if set.0.contains(&SelectorTerm::Rest) == is_rest {
+                    *group = self.select_excluding(set, &taken, rng);
                     taken.extend(group.iter().copied());
                 }
             }
@@ -306,38 +317,43 @@ impl Cast {
         groups
     }
 
-    fn select_beside(&self, set: &Who, taken: &[NodeId], chance: &mut Chance) -> Vec<NodeId> {
+    fn select_excluding(
+        &self,
+        set: &NodeSelector,
+        taken: &[NodeId],
+        rng: &mut SimRng,
+    ) -> Vec<NodeId> {
         let terms = set.0.iter();
         let mut nodes: Vec<_> = terms
-            .flat_map(|term| self.select_term(term, taken, chance))
+            .flat_map(|term| self.select_term(term, taken, rng))
             .collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes
     }
 
-    fn select_term(&self, term: &Term, taken: &[NodeId], chance: &mut Chance) -> Vec<NodeId> {
+    fn select_term(&self, term: &SelectorTerm, taken: &[NodeId], rng: &mut SimRng) -> Vec<NodeId> {
         let count = self.len();
         match term {
-            Term::All => self.all(),
-            Term::Group(_) | Term::Zone(_) => {
+            SelectorTerm::All => self.all(),
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
                 let members = self.members().filter(|(_, member)| member.is_in(term));
                 members.map(|(node, _)| node).collect()
             }
-            Term::Majority => self.draw(count / 2 + 1, chance),
-            Term::Minority => self.draw(count.saturating_sub(1) / 2, chance),
-            Term::Node(number) => vec![NodeId(number - 1)],
-            Term::Range(first, last) => (first - 1..*last).map(NodeId).collect(),
-            Term::Not(term) => {
-                let excluded = self.select_term(term, taken, chance);
+            SelectorTerm::Majority => self.sample(count / 2 + 1, rng),
+            SelectorTerm::Minority => self.sample(count.saturating_sub(1) / 2, rng),
+            SelectorTerm::Node(number) => vec![NodeId(number - 1)],
+            SelectorTerm::Range(first, last) => (first - 1..*last).map(NodeId).collect(),
+            SelectorTerm::Not(term) => {
+                let excluded = self.select_term(term, taken, rng);
                 self.without(&excluded)
             }
-            Term::Random(wanted) => self.draw(*wanted, chance),
-            Term::RandomShare(share) => {
+            SelectorTerm::Random(wanted) => self.sample(*wanted, rng),
+            SelectorTerm::RandomShare(share) => {
                 let wanted = u64::from(count) * u64::from(share.0.per_million()) / 1_000_000;
-                self.draw(u32::try_from(wanted.max(1)).unwrap_or(count), chance)
+                self.sample(u32::try_from(wanted.max(1)).unwrap_or(count), rng)
             }
-            Term::Rest => self.without(taken),
+            SelectorTerm::Rest => self.without(taken),
         }
     }
 
@@ -349,11 +365,11 @@ impl Cast {
 
     /// Draws `wanted` nodes. All combinations are equally likely, because these are the first steps
     /// of a Fisher-Yates shuffle.
-    fn draw(&self, wanted: u32, chance: &mut Chance) -> Vec<NodeId> {
+    fn sample(&self, wanted: u32, rng: &mut SimRng) -> Vec<NodeId> {
         let mut nodes = self.all();
         let wanted = (wanted as usize).min(nodes.len());
         for at in 0..wanted {
-            let other = at + chance.below(nodes.len() - at);
+            let other = at + rng.below(nodes.len() - at);
             nodes.swap(at, other);
         }
         nodes.truncate(wanted);
@@ -361,10 +377,10 @@ impl Cast {
     }
 }
 
-impl Index<NodeId> for Cast {
-    type Output = Member;
+impl Index<NodeId> for NodeTable {
+    type Output = NodeSpec;
 
-    fn index(&self, node: NodeId) -> &Member {
+    fn index(&self, node: NodeId) -> &NodeSpec {
         &self.0[node.index()]
     }
 }
@@ -373,17 +389,17 @@ impl Index<NodeId> for Cast {
 mod tests {
     use super::*;
 
-    fn cast() -> Cast {
+    fn node_table() -> NodeTable {
         let nodes = "{groups: [{name: a, count: 1, zone: east}, {name: b, count: 3, zone: west}, {name: c, count: 1}]}";
-        Cast::new(&serde_saphyr::from_str(nodes).unwrap())
+        NodeTable::new(&serde_saphyr::from_str(nodes).unwrap())
     }
 
-    fn set(text: &str) -> Who {
+    fn set(text: &str) -> NodeSelector {
         serde_saphyr::from_str(text).unwrap()
     }
 
     #[test]
-    fn sets_name_the_nodes_that_they_say_and_are_written_as_they_were_read() {
+    fn selectors_select_nodes_and_round_trip() {
         for (text, expected) in [
             ("n2", &[2][..]),
             ("n2..n4", &[2, 3, 4]),
@@ -394,18 +410,18 @@ mod tests {
             ("not:zone:west", &[1, 5]),
             ("not:not:n3", &[3]),
         ] {
-            let nodes = cast().select(&set(text), &mut Chance::new(1, "sets"));
-            let numbers: Vec<_> = nodes.into_iter().map(number).collect();
+            let nodes = node_table().select(&set(text), &mut SimRng::new(1, "sets"));
+            let numbers: Vec<_> = nodes.into_iter().map(node_number).collect();
             assert_eq!(numbers, expected, "{text}");
             assert_eq!(set(text).to_string(), text.replace(['[', ']'], ""));
         }
         let sets = [set("rest"), set("n2"), set("n4..n5")];
-        let groups = cast().select_each(&sets, &mut Chance::new(1, "sets"));
+        let groups = node_table().select_each(&sets, &mut SimRng::new(1, "sets"));
         assert_eq!(groups[0], [NodeId(0), NodeId(2)]);
     }
 
     #[test]
-    fn drawn_sets_have_the_size_they_say_and_differ_by_seed() {
+    fn random_selectors_have_fixed_size_per_seed() {
         for (text, expected) in [
             ("minority", 2),
             ("majority", 3),
@@ -414,7 +430,7 @@ mod tests {
             ("random:1%", 1),
             ("not:minority", 3),
         ] {
-            let draw = |seed| cast().select(&set(text), &mut Chance::new(seed, "sets"));
+            let draw = |seed| node_table().select(&set(text), &mut SimRng::new(seed, "sets"));
             assert_eq!(draw(1).len(), expected, "{text}");
             assert_eq!(draw(1), draw(1));
             assert!((2..50).any(|seed| draw(seed) != draw(1)), "{text}");
@@ -422,12 +438,15 @@ mod tests {
     }
 
     #[test]
-    fn a_set_of_nodes_that_do_not_exist_is_refused() {
+    fn selector_of_unknown_nodes_is_rejected() {
         for text in ["n6", "n0", "n4..n2", "group:d", "zone:wst", "random:9"] {
-            assert!(cast().knows_all(&set(text)).is_err(), "{text}");
+            assert!(node_table().validate(&set(text)).is_err(), "{text}");
         }
         for text in ["al", "node3", "{}"] {
-            assert!(serde_saphyr::from_str::<Who>(text).is_err(), "{text}");
+            assert!(
+                serde_saphyr::from_str::<NodeSelector>(text).is_err(),
+                "{text}"
+            );
         }
     }
 }

@@ -1,137 +1,157 @@
-//! The handshakes of [`Tcp`], with the steps and the checks of TLS.
+//! The handshakes of [`TcpStack`], with the steps and the checks of TLS.
 
-use super::{CLIENT_HELLO, FINISHED, SERVER_HELLO, SYN_ACK, Tcp, channel, frame_segment};
-use crate::fabric::Medium;
-use crate::input::{EndId, Segment, StreamEvent};
-use crate::tls::Credentials;
+use super::{
+    CLIENT_HELLO, FINISHED, SERVER_HELLO, SYN_ACK, TcpStack, frame_segment, link_security,
+};
+use crate::fabric::NetContext;
+use crate::input::{EndpointId, TcpEvent, TcpSegment};
+use crate::tls::HostCredentials;
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::refusal_code;
 use phalanx_protocol::admission::{LinkChange, OpenedLink};
 use phalanx_protocol::membership::FailedHandshake;
 use phalanx_trust::PeerRole;
 
-impl Tcp {
+impl TcpStack {
     /// Takes the next step of a handshake, after the SYN. Returns the event for the process at this
     /// end.
-    pub(super) fn shake_hands(
+    pub(super) fn advance_handshake(
         &mut self,
-        medium: &mut Medium<'_>,
-        end: EndId,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
         step: u8,
-    ) -> Option<StreamEvent> {
-        let dialer = EndId::dialer(end.connection);
+    ) -> Option<TcpEvent> {
+        let dialer = EndpointId::dialer(end.connection);
         let (listener, dialer) = self.connections.nodes(dialer)?;
-        let (dialer_tls, listener_tls) = (
-            medium.hosts[dialer].is_tls(),
-            medium.hosts[listener].is_tls(),
-        );
+        let (dialer_tls, listener_tls) = (net.hosts[dialer].is_tls(), net.hosts[listener].is_tls());
         match step {
             SYN_ACK => {
-                self.send_step(medium, end.other(), CLIENT_HELLO);
+                self.send_step(net, end.other(), CLIENT_HELLO);
                 match dialer_tls {
                     true => None,
-                    false => self.opened(medium, end),
+                    false => self.open_end(net, end),
                 }
             }
             CLIENT_HELLO if listener_tls && dialer_tls => {
-                self.send_step(medium, end.other(), SERVER_HELLO);
+                self.send_step(net, end.other(), SERVER_HELLO);
                 None
             }
             CLIENT_HELLO if dialer_tls => {
-                self.refuse(medium, end, Code::SecurityMismatch);
+                self.refuse(net, end, RefusalCode::SecurityMismatch);
                 None
             }
             // A TLS listener waits for the first bytes of a plaintext dialer.
             CLIENT_HELLO if listener_tls => None,
-            CLIENT_HELLO => self.opened(medium, end),
-            SERVER_HELLO => self.finish_tls(medium, end),
-            FINISHED => self.finished(medium, end),
+            CLIENT_HELLO => self.open_end(net, end),
+            SERVER_HELLO => self.handle_server_hello(net, end),
+            FINISHED => self.handle_finished(net, end),
             _ => unreachable!("a handshake has five steps"),
         }
     }
 
-    pub(super) fn send_step(&mut self, medium: &mut Medium<'_>, to: EndId, step: u8) {
+    pub(super) fn send_step(&mut self, net: &mut NetContext<'_>, to: EndpointId, step: u8) {
         let Some((sender, recipient)) = self.connections.nodes(to) else {
             return;
         };
-        let flights = medium.hosts[sender].credentials().map(Credentials::flights);
+        let flights = net.hosts[sender]
+            .credentials()
+            .map(HostCredentials::flights);
         let len = flights.map_or(0, |flights| match step {
             CLIENT_HELLO => flights.client_hello,
             SERVER_HELLO => flights.server,
-            FINISHED if medium.hosts[recipient].asks_for_certificate() => {
+            FINISHED if net.hosts[recipient].requests_client_certificate() => {
                 flights.client_finished + flights.client_certificate
             }
             FINISHED => flights.client_finished,
             _ => 0,
         });
-        self.send(medium, to, Segment::Handshake(step, len));
+        self.send(net, to, TcpSegment::Handshake(step, len));
     }
 
-    pub(super) fn refuse(&mut self, medium: &mut Medium<'_>, listener: EndId, code: Code) {
-        self.send(medium, listener.other(), Segment::Refusal(code));
-        self.shut(medium, listener);
+    pub(super) fn refuse(
+        &mut self,
+        net: &mut NetContext<'_>,
+        listener: EndpointId,
+        code: RefusalCode,
+    ) {
+        self.send(net, listener.other(), TcpSegment::Refusal(code));
+        self.close_end(net, listener);
     }
 
     /// Verifies the listener's certificate. If the dialer refuses it, it reports that after the
     /// completed handshake.
-    fn finish_tls(&mut self, medium: &mut Medium<'_>, end: EndId) -> Option<StreamEvent> {
-        let verdict = self.judge_other(medium, end, PeerRole::Server);
-        self.send_step(medium, end.other(), FINISHED);
-        match verdict {
-            Ok(()) => self.opened(medium, end),
+    fn handle_server_hello(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+    ) -> Option<TcpEvent> {
+        let result = self.verify_peer(net, end, PeerRole::Server);
+        self.send_step(net, end.other(), FINISHED);
+        match result {
+            Ok(()) => self.open_end(net, end),
             Err(code) => {
-                self.say_refused(medium, end, code);
-                self.lose(medium, end, LinkChange::Failed(code))
+                self.send_refusal(net, end, code);
+                self.terminate(net, end, LinkChange::Failed(code))
             }
         }
     }
 
     /// Verifies the dialer's certificate, if the listener has asked for one.
-    fn finished(&mut self, medium: &mut Medium<'_>, end: EndId) -> Option<StreamEvent> {
+    fn handle_finished(&mut self, net: &mut NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
         let (dialer, listener) = self.connections.nodes(end)?;
-        let verdict = match medium.hosts[listener].asks_for_certificate() {
-            true => self.judge_other(medium, end, PeerRole::Client),
+        let result = match net.hosts[listener].requests_client_certificate() {
+            true => self.verify_peer(net, end, PeerRole::Client),
             false => Ok(()),
         };
-        let Err(code) = verdict else {
-            return self.opened(medium, end);
+        let Err(code) = result else {
+            return self.open_end(net, end);
         };
-        self.say_refused(medium, end, code);
-        self.shut(medium, end);
-        Some(StreamEvent::Refused(FailedHandshake {
-            peer: medium.hosts[dialer].addr(),
+        self.send_refusal(net, end, code);
+        self.close_end(net, end);
+        Some(TcpEvent::Refused(FailedHandshake {
+            peer: net.hosts[dialer].addr(),
             code,
             by_us: true,
             correlation: None,
         }))
     }
 
-    fn judge_other(&self, medium: &Medium<'_>, end: EndId, role: PeerRole) -> Result<(), Code> {
+    fn verify_peer(
+        &self,
+        net: &NetContext<'_>,
+        end: EndpointId,
+        role: PeerRole,
+    ) -> Result<(), RefusalCode> {
         let (presenter, verifier) = self.connections.nodes(end).expect("both ends are there");
-        let shown = medium.hosts[presenter].trust().shown();
-        let verifier = &medium.hosts[verifier];
-        let now = verifier.wall_clock(medium.queue.now());
-        let verdict = verifier.trust().verify_peer(shown, role, now);
-        verdict
+        let presented = net.hosts[presenter].trust().tls_chain();
+        let verifier = &net.hosts[verifier];
+        let now = verifier.wall_clock(net.queue.now());
+        let result = verifier.trust().verify_peer(presented, role, now);
+        result
             .map(|_| ())
-            .map_err(|error| refusal_code(verifier.trust(), (&error, shown), role, now))
+            .map_err(|error| refusal_code(verifier.trust(), (&error, presented), role, now))
     }
 
-    pub(super) fn say_refused(&mut self, medium: &mut Medium<'_>, end: EndId, code: Code) {
+    pub(super) fn send_refusal(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+        code: RefusalCode,
+    ) {
         let refused = Frame::Refused { code, after_ms: 0 };
-        self.send(medium, end.other(), frame_segment(&refused));
+        self.send(net, end.other(), frame_segment(&refused));
     }
 
-    fn opened(&mut self, medium: &Medium<'_>, end: EndId) -> Option<StreamEvent> {
+    fn open_end(&mut self, net: &NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
         let (peer, node) = self.connections.nodes(end)?;
         let (link, exporter) = self.connections.open(end)?;
         let opened = OpenedLink {
             side: end.side,
-            peer: medium.hosts[peer].addr(),
-            channel: channel(medium, (node, peer), end.side, exporter),
+            peer: net.hosts[peer].addr(),
+            channel: link_security(net, (node, peer), end.side, exporter),
             correlation: None,
         };
-        Some(StreamEvent::Link(link, LinkChange::Opened(opened)))
+        Some(TcpEvent::Link(link, LinkChange::Opened(opened)))
     }
 }

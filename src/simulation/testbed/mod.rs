@@ -2,14 +2,14 @@
 //! time.
 //!
 //! The nodes use TLS with certificates that the testbed makes. Only their
-//! [`Surroundings`](phalanx_node::surroundings::Surroundings) differ from production.
+//! [`NodeRuntime`](phalanx_node::surroundings::NodeRuntime) differ from production.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `wires` | `Wires`: the hosts, and everything on its way between them |
-//! | `sockets` | `Host`: the network, clocks and threads that a node gets from its host |
-//! | `run` | [`each_seed`], and the time of all programs |
-//! | `processes` | `Processes`: the programs that can be killed and paused |
+//! | `lock` | `SimNet`: the hosts, and everything on its way between them |
+//! | `sockets` | `SimRuntime`: the network, clocks and threads that a node gets from its host |
+//! | `run` | [`for_each_seed`], and the time of all programs |
+//! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
 
 mod processes;
 mod run;
@@ -20,38 +20,38 @@ use std::sync::{Arc, Mutex};
 
 use tokio::task::JoinHandle;
 
-pub use run::each_seed;
+pub use run::for_each_seed;
 
 use super::authority::NodeCertificate;
-use super::chance::Chance;
+use super::chance::SimRng;
 use super::nodes::NodeId;
-use super::rule::{Rule, RuleId};
-use super::transcript::Activity;
+use super::rule::{FaultRule, RuleId};
+use super::transcript::ProcessState;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeBuilder};
-use phalanx_trust::{Inline, SystemRoots, TrustOptions};
-use processes::Processes;
-use sockets::{Host, Network};
+use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
+use processes::TestbedProcesses;
+use sockets::{SharedNet, SimRuntime};
 
-/// A simulated network for unchanged nodes and programs. [`each_seed`] makes a new one for each run
+/// A simulated network for unchanged nodes and programs. [`for_each_seed`] makes a new one for each run
 /// of a test. Clones are the same network.
 ///
 /// Members are named by their ids. A method panics if no member has the given id, and lists the
 /// members that exist.
 #[derive(Clone, Debug)]
 pub struct Testbed {
-    network: Network,
-    processes: Arc<Processes>,
-    random: Arc<Mutex<Chance>>,
+    network: SharedNet,
+    processes: Arc<TestbedProcesses>,
+    random: Arc<Mutex<SimRng>>,
 }
 
 // Members.
 impl Testbed {
     fn new(seed: u64) -> Self {
         Self {
-            network: Network::new(seed),
+            network: SharedNet::new(seed),
             processes: Arc::default(),
-            random: Arc::new(Chance::new(seed, "test").into()),
+            random: Arc::new(SimRng::new(seed, "test").into()),
         }
     }
 
@@ -64,25 +64,25 @@ impl Testbed {
     /// If `id` is not a member id.
     pub fn node(&self, id: impl ToString) -> NodeBuilder {
         let id = MemberId::new(&id.to_string()).expect("a member id is printable ASCII");
-        let mut wires = self.network.wires();
-        let node = wires.host(&id);
-        let NodeCertificate { chain, key } = wires.certificate(node);
-        let trust = TrustOptions {
-            inline: Inline {
+        let mut net = self.network.lock();
+        let node = net.host(&id);
+        let NodeCertificate { chain, key } = net.certificate(node);
+        let trust = TlsConfig {
+            inline: InlinePem {
                 certificate_chain: Some(chain.clone()),
                 private_key: Some(key.as_str().into()),
             },
             system_roots: SystemRoots::Off,
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
         let builder = Node::builder()
             .member_id(id)
-            .bind(wires.addr(node))
+            .bind(net.addr(node))
             .tls(trust)
-            .surroundings(Arc::new(Host(self.network.clone(), node)));
-        let others = wires.nodes().filter(|other| *other != node);
+            .runtime(Arc::new(SimRuntime(self.network.clone(), node)));
+        let others = net.nodes().filter(|other| *other != node);
         others.fold(builder, |builder, other| {
-            builder.contact_point(wires.addr(other))
+            builder.contact_point(net.addr(other))
         })
     }
 
@@ -108,9 +108,9 @@ impl Testbed {
     /// If the member has no process of its own.
     pub fn crash(&self, id: impl ToString) {
         let node = self.id_of(id);
-        self.network.wires().kill(node);
+        self.network.lock().kill(node);
         self.processes.crash(node);
-        self.network.wires().bury(node);
+        self.network.lock().close_sockets(node);
     }
 
     /// Pauses the process of a member, as SIGSTOP does. Its connections stay open.
@@ -135,10 +135,10 @@ impl Testbed {
         let node = self.id_of(id);
         self.processes.set_paused(node, is_paused);
         let (activity, text) = match is_paused {
-            true => (Activity::Still, "stands still"),
-            false => (Activity::Up, "goes on"),
+            true => (ProcessState::Still, "stands still"),
+            false => (ProcessState::Up, "goes on"),
         };
-        self.network.wires().note(node, activity, text);
+        self.network.lock().record_activity(node, activity, text);
     }
 }
 
@@ -149,24 +149,24 @@ impl Testbed {
         let of = |group: &&[&str]| group.iter().map(|id| self.id_of(id)).collect();
         let groups: Vec<Vec<NodeId>> = groups.iter().map(of).collect();
         let groups: Vec<&[NodeId]> = groups.iter().map(Vec::as_slice).collect();
-        self.impose(Rule::partition(&groups))
+        self.add_rule(FaultRule::partition(&groups))
     }
 
     /// Activates a rule until it is lifted.
-    pub fn impose(&self, rule: Rule) -> RuleId {
-        self.network.wires().impose(rule)
+    pub fn add_rule(&self, rule: FaultRule) -> RuleId {
+        self.network.lock().add_rule(rule)
     }
 
     /// Ends a rule. Connections that waited go on.
-    pub fn lift(&self, rule: RuleId) {
-        self.network.wires().lift(rule);
+    pub fn remove_rule(&self, rule: RuleId) {
+        self.network.lock().remove_rule(rule);
     }
 
     /// Returns the node of a member, for use in rules.
     pub fn id_of(&self, id: impl ToString) -> NodeId {
-        let (id, wires) = (id.to_string(), self.network.wires());
-        let names = || wires.transcript.names().collect::<Vec<_>>().join(", ");
-        let found = wires.find(&id);
+        let (id, net) = (id.to_string(), self.network.lock());
+        let names = || net.transcript.names().collect::<Vec<_>>().join(", ");
+        let found = net.find(&id);
         found.unwrap_or_else(|| panic!("there is no member {id}, only {}", names()))
     }
 

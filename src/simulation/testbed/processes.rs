@@ -1,4 +1,4 @@
-//! [`Processes`]: programs that can be killed and paused.
+//! [`TestbedProcesses`]: programs that can be killed and paused.
 //!
 //! Each process has its own tokio runtime, because only a whole runtime can be stopped. The
 //! runtimes take turns of one millisecond. Their clocks differ by less than that, because a timer
@@ -20,14 +20,14 @@ const TICK: Duration = Duration::from_millis(1);
 
 /// The processes of a testbed.
 #[derive(Debug, Default)]
-pub(super) struct Processes {
-    running: Mutex<BTreeMap<NodeId, Process>>,
+pub(super) struct TestbedProcesses {
+    running: Mutex<BTreeMap<NodeId, TestbedProcess>>,
     /// Tells the test's own runtime that a process goes on again.
-    has_news: Notify,
+    runnable: Notify,
 }
 
 #[derive(Debug)]
-struct Process {
+struct TestbedProcess {
     handle: Handle,
     /// The runtime, or `None` during the turn of the process.
     runtime: Option<Runtime>,
@@ -49,17 +49,17 @@ async fn tick() {
     sleep(Duration::from_nanos(1)).await;
 }
 
-impl Processes {
+impl TestbedProcesses {
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         node: NodeId,
         program: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.has_news.notify_one();
+        self.runnable.notify_one();
         let mut running = self.lock();
         let process = running.entry(node).or_insert_with(|| {
             let runtime = runtime();
-            Process {
+            TestbedProcess {
                 handle: runtime.handle().clone(),
                 runtime: Some(runtime),
                 is_paused: false,
@@ -69,13 +69,13 @@ impl Processes {
     }
 
     pub(super) fn set_paused(&self, node: NodeId, is_paused: bool) {
-        self.has_news.notify_one();
+        self.runnable.notify_one();
         let mut running = self.lock();
-        running.get_mut(&node).expect(APART).is_paused = is_paused;
+        running.get_mut(&node).expect(NO_PROCESS).is_paused = is_paused;
     }
 
     pub(super) fn crash(&self, node: NodeId) {
-        let process = self.lock().remove(&node).expect(APART);
+        let process = self.lock().remove(&node).expect(NO_PROCESS);
         // If a process kills itself, it ends after its turn.
         if let Some(runtime) = process.runtime {
             runtime.shutdown_background();
@@ -84,16 +84,16 @@ impl Processes {
 
     /// Ends all processes. Otherwise their programs and the testbed could keep each other alive for
     /// ever.
-    pub(super) fn end(&self) {
+    pub(super) fn shutdown(&self) {
         let running = std::mem::take(&mut *self.lock());
         drop(running);
     }
 
     /// Waits in the test's own runtime until a process can run. If none ever can, this never
     /// returns.
-    pub(super) async fn turn(&self) {
+    pub(super) async fn wait_runnable(&self) {
         while self.lock().values().all(|process| process.is_paused) {
-            self.has_news.notified().await;
+            self.runnable.notified().await;
         }
         tick().await;
     }
@@ -125,9 +125,10 @@ impl Processes {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Process>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, TestbedProcess>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-const APART: &str = "only a member that runs in `Testbed::spawn` has a process that can be stopped";
+const NO_PROCESS: &str =
+    "only a member that runs in `Testbed::spawn` has a process that can be stopped";

@@ -1,4 +1,4 @@
-//! [`each_seed`]: runs a test with each seed, and reports a run that fails.
+//! [`for_each_seed`]: runs a test with each seed, and reports a run that fails.
 
 use std::any::Any;
 use std::env;
@@ -15,19 +15,19 @@ use tokio::time::{Instant, advance, timeout, timeout_at};
 
 use super::Testbed;
 use super::processes::runtime;
-use super::sockets::{Network, seed_tls};
-use crate::transcript::{Entry, Transcript};
+use super::sockets::{SharedNet, seed_tls};
+use crate::transcript::{Transcript, TranscriptEntry};
 
 /// The error of a test.
-type Failure = Box<dyn Error + Send + Sync>;
+type TestError = Box<dyn Error + Send + Sync>;
 
 /// The environment variable with the only seed to run.
-const SEED: &str = "PHALANX_SEED";
+const SEED_VAR: &str = "PHALANX_SEED";
 /// The longest run, in virtual time. A test that waits for an impossible event ends here.
 const RUN_MAX: Duration = Duration::from_secs(86_400);
 /// The difference between the virtual time and the system's time. The clock of a new process starts
 /// with the system's time, and can only be set forward.
-const AHEAD: Duration = Duration::from_secs(7 * 86_400);
+const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 
 /// Runs a test once for each seed, each time on a new [`Testbed`] in virtual time. The seed decides
 /// everything that is random, so the same seed gives the same run.
@@ -39,7 +39,7 @@ const AHEAD: Duration = Duration::from_secs(7 * 86_400);
 /// Within a tokio runtime, and if the test panics or returns an error. The text tells how to repeat
 /// the run, and which faults the test has caused. A seed that fails is run twice. If the two runs
 /// differ, the text shows the first difference.
-pub fn each_seed(
+pub fn for_each_seed(
     seeds: impl IntoIterator<Item = u64>,
     test: impl AsyncFn(Testbed) -> Result<(), Box<dyn Error + Send + Sync>>,
 ) {
@@ -47,7 +47,7 @@ pub fn each_seed(
         Handle::try_current().is_err(),
         "`each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
     );
-    let seeds: Vec<u64> = match env::var(SEED) {
+    let seeds: Vec<u64> = match env::var(SEED_VAR) {
         Ok(seed) => vec![seed.parse().expect("PHALANX_SEED is a number")],
         Err(_) => seeds.into_iter().collect(),
     };
@@ -60,7 +60,7 @@ pub fn each_seed(
         let name = thread::current().name().unwrap_or_default().to_owned();
         let difference = difference(&transcript, again.err().as_ref());
         panic!(
-            "seed {seed}: {failure}\n{}{difference}repeat it with {SEED}={seed} cargo test {name}",
+            "seed {seed}: {failure}\n{}{difference}repeat it with {SEED_VAR}={seed} cargo test {name}",
             faults(&transcript)
         );
     }
@@ -69,21 +69,21 @@ pub fn each_seed(
 /// Runs a test with one seed.
 fn run(
     seed: u64,
-    test: &impl AsyncFn(Testbed) -> Result<(), Failure>,
+    test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
 ) -> Result<(), (String, Transcript)> {
     seed_tls(seed);
     let runtime = runtime();
     let testbed = runtime.block_on(async {
-        advance(AHEAD).await;
+        advance(VIRTUAL_CLOCK_LEAD).await;
         Testbed::new(seed)
     });
     let ended = catch_unwind(AssertUnwindSafe(|| drive(&runtime, &testbed, test)));
-    let transcript = testbed.network.wires().transcript.clone();
-    testbed.processes.end();
+    let transcript = testbed.network.lock().transcript.clone();
+    testbed.processes.shutdown();
     let failure = match ended {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(failure)) => failure.to_string(),
-        Err(panic) => text_of(&*panic),
+        Err(panic) => panic_message(&*panic),
     };
     Err((failure, transcript))
 }
@@ -92,8 +92,8 @@ fn run(
 fn drive(
     runtime: &Runtime,
     testbed: &Testbed,
-    test: &impl AsyncFn(Testbed) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
+) -> Result<(), TestError> {
     let _context = runtime.enter();
     let mut test = pin!(timeout(RUN_MAX, test(testbed.clone())));
     runtime.spawn(deliver(testbed.network.clone()));
@@ -102,7 +102,7 @@ fn drive(
             tokio::select! {
                 biased;
                 ended = &mut test => Some(ended),
-                () = testbed.processes.turn() => None,
+                () = testbed.processes.wait_runnable() => None,
             }
         });
         match ended {
@@ -116,10 +116,10 @@ fn drive(
 }
 
 /// Delivers each datagram and segment when it is due.
-async fn deliver(network: Network) {
-    let is_earlier = Arc::clone(&network.wires().is_earlier);
+async fn deliver(network: SharedNet) {
+    let is_earlier = Arc::clone(&network.lock().rescheduled);
     loop {
-        let next = network.wires().deliver();
+        let next = network.lock().deliver();
         match next {
             Some(next) => drop(timeout_at(next, is_earlier.notified()).await),
             None => is_earlier.notified().await,
@@ -127,7 +127,7 @@ async fn deliver(network: Network) {
     }
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
     text.unwrap_or_else(|| "the test has panicked".to_owned())
@@ -137,8 +137,8 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
 fn faults(transcript: &Transcript) -> String {
     let mut text = String::new();
     let entries = transcript.entries().iter();
-    for entry in entries.filter(|entry| !matches!(entry, Entry::Sent(_))) {
-        let _ = writeln!(text, "{}", transcript.text_of(entry));
+    for entry in entries.filter(|entry| !matches!(entry, TranscriptEntry::Sent(_))) {
+        let _ = writeln!(text, "{}", transcript.format_entry(entry));
     }
     text
 }
@@ -151,7 +151,10 @@ fn difference(first: &Transcript, second: Option<&Transcript>) -> String {
     }
     let pairs = first.entries().iter().zip(entries);
     let same = pairs.take_while(|(one, other)| one == other).count();
-    let at = first.entries().get(same).map(|entry| first.text_of(entry));
+    let at = first
+        .entries()
+        .get(same)
+        .map(|entry| first.format_entry(entry));
     format!(
         "a second run differs from here on: {}\n\
          so something in the program does not follow the seed, such as `select!` without `biased`, \

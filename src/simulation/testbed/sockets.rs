@@ -1,4 +1,4 @@
-//! [`Host`]: the sockets and clocks that a node gets from a simulated host instead of the system.
+//! [`SimRuntime`]: the sockets and clocks that a node gets from a simulated host instead of the system.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -15,11 +15,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};
 use tokio::time::sleep;
 
-use super::wires::{Arriving, EndId, Wires};
-use crate::chance::Chance;
+use super::wires::{ChunkReceiver, SimNet, SocketId};
+use crate::chance::SimRng;
 use crate::nodes::NodeId;
-use crate::tcp::RETRANSMIT_FIRST;
-use phalanx_node::surroundings::{Connection, Datagrams, Listening, Socket, Surroundings};
+use crate::tcp::SYN_RETRANSMIT_TIMEOUT;
+use phalanx_node::surroundings::{
+    AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
+};
 use phalanx_time::Timestamp;
 
 /// The most datagrams that wait to be read. The buffer that Linux gives a socket has room for about
@@ -28,19 +30,19 @@ const DATAGRAMS_MAX: usize = 256;
 
 /// The wires, which all hosts share.
 #[derive(Clone)]
-pub(super) struct Network(Arc<Mutex<Wires>>);
+pub(super) struct SharedNet(Arc<Mutex<SimNet>>);
 
-impl Network {
+impl SharedNet {
     pub(super) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(Wires::new(seed))))
+        Self(Arc::new(Mutex::new(SimNet::new(seed))))
     }
 
-    pub(super) fn wires(&self) -> MutexGuard<'_, Wires> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, SimNet> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Debug for Network {
+impl fmt::Debug for SharedNet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Network")
     }
@@ -48,15 +50,15 @@ impl fmt::Debug for Network {
 
 /// The host of a member.
 #[derive(Clone, Debug)]
-pub(super) struct Host(pub(super) Network, pub(super) NodeId);
+pub(super) struct SimRuntime(pub(super) SharedNet, pub(super) NodeId);
 
-impl Surroundings for Host {
+impl NodeRuntime for SimRuntime {
     fn wall_clock(&self) -> Timestamp {
-        self.0.wires().now()
+        self.0.lock().now()
     }
 
     fn random_bytes(&self) -> io::Result<[u8; 32]> {
-        Ok(self.0.wires().random_bytes(self.1))
+        Ok(self.0.lock().random_bytes(self.1))
     }
 
     fn tls_random(&self) -> Option<&'static dyn SecureRandom> {
@@ -64,7 +66,7 @@ impl Surroundings for Host {
     }
 
     /// Does the work at once, because threads would end in an order that cannot be repeated.
-    fn work(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }
 
@@ -74,56 +76,60 @@ impl Surroundings for Host {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        let wires = self.0.wires();
-        let member = || wires.find(host).map(|node| wires.addr(node).ip());
+        let net = self.0.lock();
+        let member = || net.find(host).map(|node| net.addr(node).ip());
         let ip = host.parse().ok().or_else(member);
         let addrs = ip.map(|ip| vec![SocketAddr::new(ip, port)]);
         let unknown = || io::Error::new(ErrorKind::NotFound, "no member has this id");
         Box::pin(std::future::ready(addrs.ok_or_else(unknown)))
     }
 
-    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listening>> {
+    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
         let (listener, accepted) = unbounded_channel();
-        let addr = self.0.wires().listen(self.1, addr.port(), listener)?;
-        Ok(Box::new(Port(self.0.clone(), addr, accepted.into())))
+        let addr = self.0.lock().listen(self.1, addr.port(), listener)?;
+        Ok(Box::new(SimTcpListener(
+            self.0.clone(),
+            addr,
+            accepted.into(),
+        )))
     }
 
-    fn connect(&self, addr: SocketAddr, _: IpAddr) -> BoxFuture<'_, io::Result<Socket>> {
+    fn connect(&self, addr: SocketAddr, _: IpAddr) -> BoxFuture<'_, io::Result<BoxedTcpStream>> {
         Box::pin(async move {
-            let mut pause = RETRANSMIT_FIRST;
+            let mut backoff = SYN_RETRANSMIT_TIMEOUT;
             let (there, back) = loop {
-                let takes = self.0.wires().knock(self.1, addr)?;
-                if let Some(takes) = takes {
-                    break takes;
+                let delays = self.0.lock().send_syn(self.1, addr)?;
+                if let Some(delays) = delays {
+                    break delays;
                 }
-                sleep(pause).await;
-                pause *= 2;
+                sleep(backoff).await;
+                backoff *= 2;
             };
             sleep(there).await;
-            let dialled = self.0.wires().connect(self.1, addr);
-            let stream = dialled.map(|(end, arriving)| Stream::new(&self.0, end, arriving));
+            let dialed = self.0.lock().connect(self.1, addr);
+            let stream = dialed.map(|(end, arriving)| SimTcpStream::new(&self.0, end, arriving));
             sleep(back).await;
             let stream = stream.ok_or(ErrorKind::ConnectionRefused)?;
-            Ok(Box::new(stream) as Socket)
+            Ok(Box::new(stream) as BoxedTcpStream)
         })
     }
 
-    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
+    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
         let (sender, datagrams) = channel(DATAGRAMS_MAX);
-        let addr = self.0.wires().bind(self.1, addr.port(), sender)?;
-        Ok(Box::new(Mailbox(self.clone(), addr, datagrams.into())))
+        let addr = self.0.lock().bind(self.1, addr.port(), sender)?;
+        Ok(Box::new(SimUdpSocket(self.clone(), addr, datagrams.into())))
     }
 }
 
 thread_local! {
     /// The random bytes in the handshakes of this thread's run. They are static, because rustls
     /// accepts only a static source.
-    static TLS_RANDOM: RefCell<Chance> = RefCell::new(Chance::new(0, "TLS"));
+    static TLS_RANDOM: RefCell<SimRng> = RefCell::new(SimRng::new(0, "TLS"));
 }
 
 /// Derives the random bytes in handshakes from this seed.
 pub(super) fn seed_tls(seed: u64) {
-    TLS_RANDOM.set(Chance::new(seed, "TLS"));
+    TLS_RANDOM.set(SimRng::new(seed, "TLS"));
 }
 
 #[derive(Debug)]
@@ -138,17 +144,20 @@ impl SecureRandom for SeededRandom {
 
 /// A port that accepts connections.
 #[derive(Debug)]
-struct Port(
-    Network,
+struct SimTcpListener(
+    SharedNet,
     SocketAddr,
-    Mutex<UnboundedReceiver<(EndId, Arriving, SocketAddr)>>,
+    Mutex<UnboundedReceiver<(SocketId, ChunkReceiver, SocketAddr)>>,
 );
 
-impl Listening for Port {
-    fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>> {
+impl AsyncTcpListener for SimTcpListener {
+    fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>> {
         match ready!(lock(&self.2).poll_recv(context)) {
             Some((end, arriving, peer)) => {
-                let stream = Stream::new(&self.0, end, arriving);
+                let stream = SimTcpStream::new(&self.0, end, arriving);
                 Poll::Ready(Ok((Box::new(stream), peer)))
             }
             None => Poll::Pending,
@@ -162,9 +171,13 @@ impl Listening for Port {
 
 /// A datagram socket.
 #[derive(Debug)]
-struct Mailbox(Host, SocketAddr, Mutex<Receiver<(SocketAddr, Vec<u8>)>>);
+struct SimUdpSocket(
+    SimRuntime,
+    SocketAddr,
+    Mutex<Receiver<(SocketAddr, Vec<u8>)>>,
+);
 
-impl Datagrams for Mailbox {
+impl AsyncUdpSocket for SimUdpSocket {
     fn poll_receive(
         &self,
         context: &mut Context<'_>,
@@ -183,8 +196,8 @@ impl Datagrams for Mailbox {
     }
 
     fn send(&self, to: SocketAddr, payload: &[u8]) -> io::Result<()> {
-        let Host(network, node) = &self.0;
-        network.wires().send_datagram(*node, self.1, to, payload);
+        let SimRuntime(network, node) = &self.0;
+        network.lock().send_datagram(*node, self.1, to, payload);
         Ok(())
     }
 
@@ -201,18 +214,18 @@ fn copy((from, payload): (SocketAddr, Vec<u8>), buffer: &mut [u8]) -> (usize, So
 
 /// One end of a connection.
 #[derive(Debug)]
-struct Stream(Network, EndId, Mutex<Inbox>);
+struct SimTcpStream(SharedNet, SocketId, Mutex<ReceiveBuffer>);
 
 #[derive(Debug)]
-struct Inbox {
-    arriving: Arriving,
+struct ReceiveBuffer {
+    arriving: ChunkReceiver,
     unread: Bytes,
     has_ended: bool,
 }
 
-impl Stream {
-    fn new(network: &Network, end: EndId, arriving: Arriving) -> Self {
-        let inbox = Inbox {
+impl SimTcpStream {
+    fn new(network: &SharedNet, end: SocketId, arriving: ChunkReceiver) -> Self {
+        let inbox = ReceiveBuffer {
             arriving,
             unread: Bytes::new(),
             has_ended: false,
@@ -221,7 +234,7 @@ impl Stream {
     }
 }
 
-impl Inbox {
+impl ReceiveBuffer {
     /// Copies bytes as soon as there are some. Returns their number, or 0 at the end of the stream.
     fn poll_copy(
         &mut self,
@@ -241,7 +254,7 @@ impl Inbox {
     }
 }
 
-impl Connection for Stream {
+impl AsyncTcpStream for SimTcpStream {
     fn poll_peek(
         &self,
         context: &mut Context<'_>,
@@ -251,7 +264,7 @@ impl Connection for Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for SimTcpStream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -264,7 +277,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for SimTcpStream {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -272,7 +285,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         if !bytes.is_empty() {
             let segment = Ok(Bytes::copy_from_slice(bytes));
-            self.0.wires().send_from(self.1, segment);
+            self.0.lock().send_from(self.1, segment);
         }
         Poll::Ready(Ok(bytes.len()))
     }
@@ -282,18 +295,18 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.wires().send_from(self.1, Ok(Bytes::new()));
+        self.0.lock().send_from(self.1, Ok(Bytes::new()));
         Poll::Ready(Ok(()))
     }
 }
 
-impl Drop for Stream {
+impl Drop for SimTcpStream {
     fn drop(&mut self) {
         let mut inbox = lock(&self.2);
         let is_data = |arrived: &Bytes| !arrived.is_empty();
         let has_more = matches!(inbox.arriving.try_recv(), Ok(Ok(arrived)) if is_data(&arrived));
         let is_unread = has_more || is_data(&inbox.unread);
-        self.0.wires().close(self.1, is_unread);
+        self.0.lock().close(self.1, is_unread);
     }
 }
 

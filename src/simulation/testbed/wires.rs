@@ -1,4 +1,4 @@
-//! [`Wires`]: the hosts of a [`Testbed`](super::Testbed), and everything on its way between them.
+//! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and everything on its way between them.
 //!
 //! The [`Fabric`] decides the fate of a packet, as in the simulator of the state machine. For a
 //! node, connections behave like those of Linux:
@@ -24,103 +24,103 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
-use crate::authority::{CertificateAuthority, NodeCertificate, Validity};
-use crate::chance::Chance;
+use crate::authority::{CertValidity, CertificateAuthority, NodeCertificate};
+use crate::chance::SimRng;
 use crate::fabric::Fabric;
-use crate::link::Link;
+use crate::link::LinkConfig;
 use crate::nodes::NodeId;
-use crate::rule::{Effect, Rule, RuleId};
-use crate::tcp::{RETRANSMIT, RETRANSMIT_FIRST};
-use crate::traffic::Kind;
-use crate::transcript::{Activity, Detail, Fate, Sent, Transcript};
+use crate::rule::{FaultEffect, FaultRule, RuleId};
+use crate::tcp::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
+use crate::traffic::PacketKind;
+use crate::transcript::{PacketOutcome, ProcessState, SentPacket, Transcript, TranscriptDetail};
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
 
 /// The date at which every run starts.
 const START: Timestamp = Timestamp::from_secs(1_800_000_000);
 /// The time for which the certificates of a testbed are valid.
-const CERTIFICATE_LIFE: Duration = Duration::from_secs(365 * 86_400);
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
 /// The port of every member.
 const PORT: u16 = 26_502;
 /// The time for which a sender goes on without an acknowledgement. This is Linux's default.
-const PATIENCE: Duration = Duration::from_secs(924);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(924);
 
 /// The hosts, and everything on its way between them.
-pub(super) struct Wires {
+pub(super) struct SimNet {
     started: Instant,
     authority: CertificateAuthority,
-    fabric: Fabric<Arrival>,
+    fabric: Fabric<InFlightPacket>,
     pub(super) transcript: Transcript,
-    hosts: Vec<Host>,
+    hosts: Vec<TestbedHost>,
     /// The ends of each connection. The dialer's end is the first one.
-    connections: BTreeMap<u64, [End; 2]>,
-    dialled: u64,
-    due: BTreeMap<(Timestamp, u64), Arrival>,
+    connections: BTreeMap<u64, [SocketState; 2]>,
+    dialed: u64,
+    in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
     sent: u64,
     /// Notifies the runtime that something is due earlier than before.
-    pub(super) is_earlier: Arc<Notify>,
+    pub(super) rescheduled: Arc<Notify>,
 }
 
-struct Host {
+struct TestbedHost {
     id: MemberId,
     certificate: NodeCertificate,
-    random: Chance,
+    random: SimRng,
     last_port: u16,
-    listeners: BTreeMap<u16, UnboundedSender<(EndId, Arriving, SocketAddr)>>,
-    mailboxes: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
+    listeners: BTreeMap<u16, UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>>,
+    udp_sockets: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
     /// The ends that its process had when it was killed. The value is true if an end had unread
     /// bytes.
-    dying: Option<BTreeMap<EndId, bool>>,
+    pending_closes: Option<BTreeMap<SocketId, bool>>,
 }
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EndId(u64, usize);
+pub(super) struct SocketId(u64, usize);
 
 /// The state of an end, and of the segments on their way to it.
-struct End {
+struct SocketState {
     node: NodeId,
-    reader: UnboundedSender<Segment>,
+    reader: UnboundedSender<StreamChunk>,
     is_closed: bool,
     last_arrival: Timestamp,
     /// The segments that cannot go on. `held_since` is the time since which they wait.
-    held: Vec<Segment>,
-    held_since: Timestamp,
+    stalled: Vec<StreamChunk>,
+    stalled_since: Timestamp,
 }
 
 /// A part of a byte stream. Empty bytes end the stream, and an error resets the connection.
-pub(super) type Segment = Result<Bytes, ErrorKind>;
+pub(super) type StreamChunk = Result<Bytes, ErrorKind>;
 /// The segments that arrive at an end.
-pub(super) type Arriving = tokio::sync::mpsc::UnboundedReceiver<Segment>;
+pub(super) type ChunkReceiver = tokio::sync::mpsc::UnboundedReceiver<StreamChunk>;
 
 /// A datagram on its way.
-struct Datagram {
+struct InFlightDatagram {
     from: SocketAddr,
     to: (NodeId, u16),
     payload: Vec<u8>,
 }
 
 /// A datagram or a segment that arrives at a host.
-enum Arrival {
-    Datagram(Datagram),
-    Segment(EndId, Segment),
+enum InFlightPacket {
+    Datagram(InFlightDatagram),
+    Segment(SocketId, StreamChunk),
 }
 
 // Hosts.
-impl Wires {
+impl SimNet {
     /// Creates a network without hosts. The virtual time of the runtime is its time.
     pub(super) fn new(seed: u64) -> Self {
         Self {
             started: Instant::now(),
             authority: CertificateAuthority::new(seed, "testbed", validity()),
-            fabric: Fabric::new(seed, Link::LAN),
-            transcript: Transcript::new(seed, START, Detail::Packets),
+            fabric: Fabric::new(seed, LinkConfig::LAN),
+            transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
             hosts: Vec::new(),
             connections: BTreeMap::new(),
-            dialled: 0,
-            due: BTreeMap::new(),
+            dialed: 0,
+            in_flight: BTreeMap::new(),
             sent: 0,
-            is_earlier: Arc::default(),
+            rescheduled: Arc::default(),
         }
     }
 
@@ -131,16 +131,16 @@ impl Wires {
         }
         let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer hosts than 2^32"));
         let ip = self.addr(node).ip().to_string();
-        self.hosts.push(Host {
+        self.hosts.push(TestbedHost {
             id: id.clone(),
             certificate: self.authority.issue(id.as_str(), validity(), &[&ip]),
-            random: Chance::new(self.transcript.seed(), &format!("randomness of {id}")),
+            random: SimRng::new(self.transcript.seed(), &format!("randomness of {id}")),
             last_port: PORT,
             listeners: BTreeMap::new(),
-            mailboxes: BTreeMap::new(),
-            dying: None,
+            udp_sockets: BTreeMap::new(),
+            pending_closes: None,
         });
-        self.transcript.name(id);
+        self.transcript.add_node(id);
         self.fabric.add_host(id.as_str());
         node
     }
@@ -168,28 +168,34 @@ impl Wires {
         self.hosts[node.index()].random.bytes()
     }
 
-    pub(super) fn note(&mut self, node: NodeId, activity: Activity, text: &str) {
-        self.transcript.note(self.now(), node, Some(activity), text);
+    pub(super) fn record_activity(&mut self, node: NodeId, activity: ProcessState, text: &str) {
+        self.transcript
+            .record_node_event(self.now(), node, Some(activity), text);
     }
 
     /// Closes the ports of a process that is killed. The process sends nothing more.
     pub(super) fn kill(&mut self, node: NodeId) {
-        self.note(node, Activity::Down, "crashes");
+        self.record_activity(node, ProcessState::Down, "crashes");
         let host = &mut self.hosts[node.index()];
         host.listeners.clear();
-        host.mailboxes.clear();
-        host.dying = Some(BTreeMap::new());
+        host.udp_sockets.clear();
+        host.pending_closes = Some(BTreeMap::new());
     }
 
     /// Closes the connections of a process that was killed, in an order that is always the same.
-    pub(super) fn bury(&mut self, node: NodeId) {
-        for (end, is_unread) in self.hosts[node.index()].dying.take().into_iter().flatten() {
+    pub(super) fn close_sockets(&mut self, node: NodeId) {
+        for (end, is_unread) in self.hosts[node.index()]
+            .pending_closes
+            .take()
+            .into_iter()
+            .flatten()
+        {
             self.close(end, is_unread);
         }
     }
 
     /// Returns the host that `from` reaches at an address.
-    fn holder(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
+    fn host_at(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
         let mut nodes = self.nodes();
         nodes.find(|node| self.addr(*node).ip() == ip || ip.is_loopback() && *node == from)
     }
@@ -204,7 +210,7 @@ impl Wires {
 }
 
 // Time and faults.
-impl Wires {
+impl SimNet {
     /// Returns the time that the runtimes show. They agree on its milliseconds.
     pub(super) fn now(&self) -> Timestamp {
         let elapsed = self.started.elapsed().as_millis();
@@ -214,31 +220,35 @@ impl Wires {
     /// Delivers everything that has arrived by now. Returns when the next arrival is due.
     pub(super) fn deliver(&mut self) -> Option<Instant> {
         let now = self.now();
-        while let Some(entry) = self.due.first_entry().filter(|entry| entry.key().0 <= now) {
+        while let Some(entry) = self
+            .in_flight
+            .first_entry()
+            .filter(|entry| entry.key().0 <= now)
+        {
             match entry.remove() {
-                Arrival::Datagram(datagram) => {
+                InFlightPacket::Datagram(datagram) => {
                     let (node, port) = datagram.to;
-                    if let Some(mailbox) = self.hosts[node.index()].mailboxes.get(&port) {
+                    if let Some(socket) = self.hosts[node.index()].udp_sockets.get(&port) {
                         // The newest datagram is lost if there is no room, as in the kernel.
-                        let _ = mailbox.try_send((datagram.from, datagram.payload));
+                        let _ = socket.try_send((datagram.from, datagram.payload));
                     }
                 }
-                Arrival::Segment(to, segment) => self.arrive(to, segment),
+                InFlightPacket::Segment(to, segment) => self.arrive(to, segment),
             }
         }
-        let ((at, _), _) = self.due.first_key_value()?;
+        let ((at, _), _) = self.in_flight.first_key_value()?;
         Some(self.started + at.saturating_since(START))
     }
 
-    pub(super) fn impose(&mut self, rule: Rule) -> RuleId {
+    pub(super) fn add_rule(&mut self, rule: FaultRule) -> RuleId {
         let now = self.now();
-        self.fabric.impose(now, rule, &mut self.transcript)
+        self.fabric.add_rule(now, rule, &mut self.transcript)
     }
 
-    pub(super) fn lift(&mut self, rule: RuleId) {
+    pub(super) fn remove_rule(&mut self, rule: RuleId) {
         let now = self.now();
-        let lifted = self.fabric.lift(now, rule, &mut self.transcript);
-        let Some((effect, datagrams)) = lifted else {
+        let removed = self.fabric.remove_rule(now, rule, &mut self.transcript);
+        let Some((effect, datagrams)) = removed else {
             return;
         };
         for (delay, arrival) in datagrams {
@@ -247,51 +257,51 @@ impl Wires {
         let connections: Vec<u64> = self.connections.keys().copied().collect();
         for to in connections
             .iter()
-            .flat_map(|id| [EndId(*id, 0), EndId(*id, 1)])
+            .flat_map(|id| [SocketId(*id, 0), SocketId(*id, 1)])
         {
             let Some((from, end)) = ends(&mut self.connections, to) else {
                 continue;
             };
-            if end.held.is_empty() || self.fabric.is_stalled(from, end.node) {
+            if end.stalled.is_empty() || self.fabric.is_stalled(from, end.node) {
                 continue;
             }
-            if effect != Effect::Jam {
-                let waited = now.saturating_since(end.held_since);
+            if effect != FaultEffect::Hold {
+                let waited = now.saturating_since(end.stalled_since);
                 let late = self.fabric.draw_backoff(from, waited);
                 end.last_arrival = end.last_arrival.max(now + late);
             }
-            for segment in std::mem::take(&mut end.held) {
+            for segment in std::mem::take(&mut end.stalled) {
                 self.send(to, segment);
             }
         }
     }
 
-    fn push(&mut self, at: Timestamp, arrival: Arrival) {
-        let first = self.due.first_key_value();
+    fn push(&mut self, at: Timestamp, arrival: InFlightPacket) {
+        let first = self.in_flight.first_key_value();
         if first.is_none_or(|((first, _), _)| at < *first) {
-            self.is_earlier.notify_one();
+            self.rescheduled.notify_one();
         }
-        self.due.insert((at, self.sent), arrival);
+        self.in_flight.insert((at, self.sent), arrival);
         self.sent += 1;
     }
 }
 
 // Datagrams.
-impl Wires {
+impl SimNet {
     /// Gives a port a mailbox. Returns its address, unless the port is taken.
     pub(super) fn bind(
         &mut self,
         node: NodeId,
         port: u16,
-        mailbox: Sender<(SocketAddr, Vec<u8>)>,
+        socket: Sender<(SocketAddr, Vec<u8>)>,
     ) -> Result<SocketAddr, ErrorKind> {
         let addr = self.open_port(node, port);
-        let mailboxes = &mut self.hosts[node.index()].mailboxes;
-        mailboxes.retain(|_, mailbox| !mailbox.is_closed());
-        if mailboxes.contains_key(&addr.port()) {
+        let sockets = &mut self.hosts[node.index()].udp_sockets;
+        sockets.retain(|_, socket| !socket.is_closed());
+        if sockets.contains_key(&addr.port()) {
             return Err(ErrorKind::AddrInUse);
         }
-        mailboxes.insert(addr.port(), mailbox);
+        sockets.insert(addr.port(), socket);
         Ok(addr)
     }
 
@@ -304,24 +314,24 @@ impl Wires {
     ) {
         // A process that was killed has no mailbox. Its node still tries to say that it leaves.
         let is_open = self.hosts[node.index()]
-            .mailboxes
+            .udp_sockets
             .contains_key(&from.port());
-        let (now, holder) = (self.now(), self.holder(node, to.ip()));
-        let Some(recipient) = holder.filter(|_| is_open) else {
+        let (now, host) = (self.now(), self.host_at(node, to.ip()));
+        let Some(recipient) = host.filter(|_| is_open) else {
             return;
         };
-        let (path, kind) = ((node, recipient), Kind::of_datagram(payload));
+        let (path, kind) = ((node, recipient), PacketKind::of_datagram(payload));
         let datagram = (kind, payload.to_vec());
         let (held_by, copies) =
             self.fabric
                 .send_datagram(now, path, datagram, &mut self.transcript);
         for (at, payload) in copies {
-            let datagram = Datagram {
+            let datagram = InFlightDatagram {
                 from,
                 to: (recipient, to.port()),
                 payload,
             };
-            let arrival = Arrival::Datagram(datagram);
+            let arrival = InFlightPacket::Datagram(datagram);
             match held_by {
                 Some(rule) => self.fabric.hold(rule, at.saturating_since(now), arrival),
                 None => self.push(at, arrival),
@@ -331,13 +341,13 @@ impl Wires {
 }
 
 // Connections.
-impl Wires {
+impl SimNet {
     /// Gives a listener the connections to a port. Returns the address, unless the port is taken.
     pub(super) fn listen(
         &mut self,
         node: NodeId,
         port: u16,
-        listener: UnboundedSender<(EndId, Arriving, SocketAddr)>,
+        listener: UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>,
     ) -> Result<SocketAddr, ErrorKind> {
         let addr = self.open_port(node, port);
         let listeners = &mut self.hosts[node.index()].listeners;
@@ -351,87 +361,92 @@ impl Wires {
 
     /// Sends the first segment of a connection. Returns how long it and its answer take, or `None` if
     /// one of them is lost.
-    pub(super) fn knock(
+    pub(super) fn send_syn(
         &mut self,
         node: NodeId,
         to: SocketAddr,
     ) -> Result<Option<(Duration, Duration)>, ErrorKind> {
         let now = self.now();
-        let Some(host) = self.holder(node, to.ip()) else {
+        let Some(host) = self.host_at(node, to.ip()) else {
             return Ok(None);
         };
         if self.fabric.rejects(node, host) {
             return Err(ErrorKind::ConnectionRefused);
         }
-        let mut takes = |from, to| {
+        let mut delay = |from, to| {
             // The dialer repeats the attempt, so the segment is sent only once here.
-            let once = (RETRANSMIT_FIRST, RETRANSMIT_FIRST);
+            let once = (SYN_RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT);
             let at = self.fabric.send_segment(now, (from, to), 0, once)?;
             let is_stalled = self.fabric.is_stalled(from, to);
             (!is_stalled).then(|| at.saturating_since(now))
         };
-        Ok(takes(node, host).zip(takes(host, node)))
+        Ok(delay(node, host).zip(delay(host, node)))
     }
 
     /// Makes a connection arrive at a port. Returns the dialer's end, or `None` if no process
     /// listens.
-    pub(super) fn connect(&mut self, node: NodeId, to: SocketAddr) -> Option<(EndId, Arriving)> {
-        let host = self.holder(node, to.ip())?;
+    pub(super) fn connect(
+        &mut self,
+        node: NodeId,
+        to: SocketAddr,
+    ) -> Option<(SocketId, ChunkReceiver)> {
+        let host = self.host_at(node, to.ip())?;
         let from = self.open_port(node, 0);
         let listener = self.hosts[host.index()].listeners.get(&to.port())?;
-        self.dialled += 1;
-        let (near, arriving) = End::new(node);
-        let (far, accepted) = End::new(host);
+        self.dialed += 1;
+        let (near, arriving) = SocketState::new(node);
+        let (far, accepted) = SocketState::new(host);
         listener
-            .send((EndId(self.dialled, 1), accepted, from))
+            .send((SocketId(self.dialed, 1), accepted, from))
             .ok()?;
-        self.connections.insert(self.dialled, [near, far]);
-        Some((EndId(self.dialled, 0), arriving))
+        self.connections.insert(self.dialed, [near, far]);
+        Some((SocketId(self.dialed, 0), arriving))
     }
 
     /// Sends a segment from an end to the other end.
-    pub(super) fn send_from(&mut self, EndId(connection, side): EndId, segment: Segment) {
-        self.send(EndId(connection, 1 - side), segment);
+    pub(super) fn send_from(&mut self, SocketId(connection, side): SocketId, segment: StreamChunk) {
+        self.send(SocketId(connection, 1 - side), segment);
     }
 
     /// Sends a segment to an end, or holds it back while it cannot pass.
-    fn send(&mut self, to: EndId, segment: Segment) {
+    fn send(&mut self, to: SocketId, segment: StreamChunk) {
         let now = self.now();
         let Some((from, end)) = ends(&mut self.connections, to) else {
             return;
         };
         let (path, len) = ((from, end.node), segment.as_ref().map_or(0, Bytes::len));
-        let at = match end.held.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
-            true => self
-                .fabric
-                .send_segment(now, path, len, (RETRANSMIT, PATIENCE)),
+        let at = match end.stalled.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
+            true => {
+                self.fabric
+                    .send_segment(now, path, len, (RETRANSMIT_TIMEOUT, TCP_USER_TIMEOUT))
+            }
             false => None,
         };
-        let fate = match at.map(|at| at.max(end.last_arrival)) {
+        let outcome = match at.map(|at| at.max(end.last_arrival)) {
             Some(at) => {
                 end.last_arrival = at;
-                self.push(at, Arrival::Segment(to, segment));
-                Fate::Arrives(at.saturating_since(now))
+                self.push(at, InFlightPacket::Segment(to, segment));
+                PacketOutcome::Arrives(at.saturating_since(now))
             }
             None => {
-                if end.held.is_empty() {
-                    end.held_since = now;
+                if end.stalled.is_empty() {
+                    end.stalled_since = now;
                 }
-                end.held.push(segment);
-                Fate::Waits
+                end.stalled.push(segment);
+                PacketOutcome::Held
             }
         };
-        self.transcript.sent(Sent {
+        self.transcript.record_sent(SentPacket {
             at: now,
             from: path.0,
             to: path.1,
-            kind: Kind::Application,
+            kind: PacketKind::Application,
             len,
-            fate,
+            outcome,
         });
     }
 
-    fn arrive(&mut self, to: EndId, segment: Segment) {
+    fn arrive(&mut self, to: SocketId, segment: StreamChunk) {
         let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
         if let Some((_, end)) = ends(&mut self.connections, to)
             && end.reader.send(segment).is_err()
@@ -442,12 +457,12 @@ impl Wires {
     }
 
     /// Closes an end, as the kernel does after the last handle is closed.
-    pub(super) fn close(&mut self, id: EndId, is_unread: bool) {
+    pub(super) fn close(&mut self, id: SocketId, is_unread: bool) {
         let Some((_, end)) = ends(&mut self.connections, id) else {
             return;
         };
-        if let Some(dying) = &mut self.hosts[end.node.index()].dying {
-            dying.insert(id, is_unread);
+        if let Some(pending) = &mut self.hosts[end.node.index()].pending_closes {
+            pending.insert(id, is_unread);
             return;
         }
         end.is_closed = true;
@@ -462,29 +477,32 @@ impl Wires {
     }
 }
 
-impl End {
-    fn new(node: NodeId) -> (Self, Arriving) {
+impl SocketState {
+    fn new(node: NodeId) -> (Self, ChunkReceiver) {
         let (reader, arriving) = tokio::sync::mpsc::unbounded_channel();
         let end = Self {
             node,
             reader,
             is_closed: false,
             last_arrival: Timestamp::ZERO,
-            held: Vec::new(),
-            held_since: Timestamp::ZERO,
+            stalled: Vec::new(),
+            stalled_since: Timestamp::ZERO,
         };
         (end, arriving)
     }
 }
 
 /// Returns an end, and the node at the other end.
-fn ends(connections: &mut BTreeMap<u64, [End; 2]>, id: EndId) -> Option<(NodeId, &mut End)> {
+fn ends(
+    connections: &mut BTreeMap<u64, [SocketState; 2]>,
+    id: SocketId,
+) -> Option<(NodeId, &mut SocketState)> {
     let ends = connections.get_mut(&id.0)?;
     Some((ends[1 - id.1].node, &mut ends[id.1]))
 }
 
 /// Returns the validity of all certificates. It begins an hour early, because clocks may be slow by
 /// an hour.
-fn validity() -> Validity {
-    Validity::lasting(START - Duration::from_secs(3_600), CERTIFICATE_LIFE)
+fn validity() -> CertValidity {
+    CertValidity::lasting(START - Duration::from_secs(3_600), CERTIFICATE_LIFETIME)
 }

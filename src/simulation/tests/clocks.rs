@@ -1,14 +1,14 @@
 //! Nodes whose clocks are wrong.
 
 use super::*;
-use crate::{ClockChange, Clocks};
+use crate::{ClockChange, ClockSelection};
 
 /// A node whose clock stands still answers others, but does nothing by itself.
 #[test]
-fn timers_follow_the_monotonic_clock() {
+fn probe_timers_follow_monotonic_clock() {
     let probes = |change| {
         let (mut network, nodes) = formed(2, NetworkOptions::default(), 5);
-        network.set_clock(nodes[0], Clocks::Both, change);
+        network.set_clock(nodes[0], ClockSelection::Both, change);
         let started = |network: &Network| {
             let stats = network.membership(nodes[0]).unwrap().stats();
             stats.swim.probes_started
@@ -18,16 +18,16 @@ fn timers_follow_the_monotonic_clock() {
         assert!(network.views_are_complete(), "{}", network.transcript());
         started(&network) - before
     };
-    let right = probes(ClockChange::Drift(0));
+    let baseline = probes(ClockChange::Drift(0));
     for (change, percent) in [
         (ClockChange::Drift(200), 100),
         (ClockChange::Drift(500_000), 150),
         (ClockChange::Drift(-500_000), 50),
         (ClockChange::Freeze, 0),
     ] {
-        let (seen, expected) = (probes(change), right * percent / 100);
+        let (seen, expected) = (probes(change), baseline * percent / 100);
         assert!(
-            seen.abs_diff(expected) <= 1 + right / 50,
+            seen.abs_diff(expected) <= 1 + baseline / 50,
             "{change}: {seen}"
         );
     }

@@ -1,7 +1,7 @@
 //! Tests of how connections are opened, and of how that fails.
 
 use super::*;
-use crate::{Effect, Loss, Rule, Sent};
+use crate::{FaultEffect, FaultRule, LossModel, SentPacket};
 
 /// Returns the first packets of a run's first connection. Each has the time at which it was sent,
 /// in milliseconds, and the sender.
@@ -12,7 +12,7 @@ fn first_packets(network: &Network, count: usize) -> Vec<(u64, usize)> {
         .entries()
         .iter()
         .filter_map(|entry| match entry {
-            Entry::Sent(Sent { at, from, .. }) => Some((*at, from.index())),
+            TranscriptEntry::Sent(SentPacket { at, from, .. }) => Some((*at, from.index())),
             _ => None,
         });
     let in_millis = |(at, from): (Timestamp, usize)| {
@@ -23,8 +23,8 @@ fn first_packets(network: &Network, count: usize) -> Vec<(u64, usize)> {
 }
 
 #[test]
-fn a_plaintext_dialer_may_speak_after_one_round_trip() {
-    let mut network = Network::new(options(PLAIN), 1);
+fn plaintext_handshake_takes_one_round_trip() {
+    let mut network = Network::new(options(IDEAL_LINK), 1);
     let listener = network.add_node(plain_options(0), None, Vec::new());
     let contact = plain_options(0).local.advertised;
     network.add_node(plain_options(1), None, vec![contact.into()]);
@@ -38,11 +38,11 @@ fn a_plaintext_dialer_may_speak_after_one_round_trip() {
 
 #[cfg(feature = "scenarios")]
 #[test]
-fn a_tls_dialer_may_speak_after_two_round_trips_and_the_flights_have_their_sizes() {
+fn tls_handshake_has_expected_flights() {
     use crate::TlsFlights;
     let constant = NetworkOptions {
         signing: Latency::constant(Duration::ZERO),
-        ..options(PLAIN)
+        ..options(IDEAL_LINK)
     };
     let (mut network, _) = with_tls(2, constant, 1, valid_for(3_600));
     network.start_all();
@@ -55,7 +55,7 @@ fn a_tls_dialer_may_speak_after_two_round_trips_and_the_flights_have_their_sizes
         .entries()
         .iter()
         .filter_map(|entry| match entry {
-            Entry::Sent(sent) => Some(sent.len),
+            TranscriptEntry::Sent(sent) => Some(sent.len),
             _ => None,
         })
         .take(5)
@@ -74,9 +74,9 @@ fn a_tls_dialer_may_speak_after_two_round_trips_and_the_flights_have_their_sizes
 /// Each row has a fault of a node's only contact point, and the time after which the node knows
 /// that it is alone.
 #[test]
-fn a_dial_is_refused_after_a_round_trip_or_given_up_after_the_timeout() {
-    type Trouble = fn(&mut Network, NodeId);
-    let troubles: [(&str, Trouble, Duration); 6] = [
+fn failed_dial_is_refused_or_times_out() {
+    type InjectFault = fn(&mut Network, NodeId);
+    let faults: [(&str, InjectFault, Duration); 6] = [
         ("no process", |_, _| {}, 2 * TEN_MS),
         (
             "no host",
@@ -90,7 +90,7 @@ fn a_dial_is_refused_after_a_round_trip_or_given_up_after_the_timeout() {
             "a cut",
             |network, listener| {
                 network.start(listener);
-                network.impose(Rule::partition(&[&[listener]]));
+                network.add_rule(FaultRule::partition(&[&[listener]]));
             },
             secs(5),
         ),
@@ -98,7 +98,7 @@ fn a_dial_is_refused_after_a_round_trip_or_given_up_after_the_timeout() {
             "a firewall that rejects",
             |network, listener| {
                 network.start(listener);
-                network.impose(Rule::everywhere(None, Effect::Reject));
+                network.add_rule(FaultRule::everywhere(None, FaultEffect::Reject));
             },
             Duration::ZERO,
         ),
@@ -106,7 +106,10 @@ fn a_dial_is_refused_after_a_round_trip_or_given_up_after_the_timeout() {
             "nothing passes",
             |network, listener| {
                 network.start(listener);
-                network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(100))));
+                network.add_rule(FaultRule::everywhere(
+                    None,
+                    FaultEffect::Lose(LossModel::percent(100)),
+                ));
             },
             secs(5),
         ),
@@ -114,25 +117,25 @@ fn a_dial_is_refused_after_a_round_trip_or_given_up_after_the_timeout() {
             "answers do not pass",
             |network, listener| {
                 network.start(listener);
-                let path = crate::Path::OutOf(listener.into());
-                network.impose(Rule {
-                    path,
+                let links = crate::LinkSet::OutOf(listener.into());
+                network.add_rule(FaultRule {
+                    links,
                     protocol: None,
-                    effect: Effect::Cut,
+                    effect: FaultEffect::Cut,
                 });
             },
             secs(5),
         ),
     ];
-    for (name, trouble, expected) in troubles {
-        let mut network = Network::new(options(PLAIN), 1);
+    for (name, fault, expected) in faults {
+        let mut network = Network::new(options(IDEAL_LINK), 1);
         let listener = network.add_node(plain_options(0), None, Vec::new());
         let contact = plain_options(0).local.advertised;
         let dialer = network.add_node(plain_options(1), None, vec![contact.into()]);
-        trouble(&mut network, listener);
+        fault(&mut network, listener);
         network.start(dialer);
         network.run_for(secs(10)).unwrap();
-        let alone = when(&network, dialer, &Event::Alone).expect(name);
+        let alone = first_event_time(&network, dialer, &Event::Alone).expect(name);
         let after = alone.saturating_since(network.transcript().start());
         assert_eq!(after, expected, "{name}");
     }

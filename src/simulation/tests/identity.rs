@@ -25,7 +25,7 @@ fn two_clusters() -> (Network, [NodeId; 5]) {
     network.run_for(secs(10)).unwrap();
     assert_live(&network, &nodes, &[3, 3, 3, 2, 2]);
     for node in nodes {
-        network.take_told(node);
+        network.take_events(node);
     }
     (network, nodes)
 }
@@ -38,16 +38,16 @@ fn assert_live(network: &Network, nodes: &[NodeId], expected: &[usize]) {
 }
 
 /// Returns how many events with this name each node has reported since the clusters formed.
-fn told(network: &mut Network, nodes: &[NodeId], name: &str) -> Vec<usize> {
+fn count_events(network: &mut Network, nodes: &[NodeId], name: &str) -> Vec<usize> {
     let count = |node: &NodeId| {
-        let told = network.take_told(*node).into_iter();
-        told.filter(|(_, event)| event.name() == name).count()
+        let events = network.take_events(*node).into_iter();
+        events.filter(|(_, event)| event.name() == name).count()
     };
     nodes.iter().map(count).collect()
 }
 
 #[test]
-fn clusters_stay_apart_if_one_gets_the_address_of_a_member_of_the_other() {
+fn address_reuse_does_not_merge_clusters() {
     // The address changes hands before the others notice the death, or after.
     for pause in [Duration::ZERO, secs(30)] {
         let (mut network, nodes) = two_clusters();
@@ -56,13 +56,13 @@ fn clusters_stay_apart_if_one_gets_the_address_of_a_member_of_the_other() {
         network.restart_at(nodes[4], addr(2));
         network.run_for(secs(60)).unwrap();
         assert_live(&network, &nodes, &[2, 2, 0, 2, 2]);
-        let told = told(&mut network, &nodes, "AddressTaken");
-        assert_eq!(told, [1, 1, 0, 0, 0], "after {pause:?}");
+        let counts = count_events(&mut network, &nodes, "AddressTaken");
+        assert_eq!(counts, [1, 1, 0, 0, 0], "after {pause:?}");
     }
 }
 
 #[test]
-fn a_member_that_has_moved_keeps_its_place_if_another_cluster_gets_its_former_address() {
+fn moved_member_survives_reuse_of_old_address() {
     let (mut network, nodes) = two_clusters();
     network.restart_at(nodes[1], addr(9));
     network.restart_at(nodes[4], addr(1));
@@ -71,7 +71,7 @@ fn a_member_that_has_moved_keeps_its_place_if_another_cluster_gets_its_former_ad
 }
 
 #[test]
-fn a_node_that_has_met_nobody_is_not_taken_for_the_dead_member_at_its_address() {
+fn lone_node_at_reused_address_stays_separate() {
     let (mut network, nodes) = two_clusters();
     network.vanish(nodes[2]);
     let alone = add(&mut network, 5, &[]);
@@ -80,19 +80,19 @@ fn a_node_that_has_met_nobody_is_not_taken_for_the_dead_member_at_its_address() 
     network.run_for(secs(60)).unwrap();
     assert_live(&network, &nodes[..2], &[2, 2]);
     assert_live(&network, &[alone], &[1]);
-    assert_eq!(told(&mut network, &nodes, "AddressTaken"), [0; 5]);
+    assert_eq!(count_events(&mut network, &nodes, "AddressTaken"), [0; 5]);
 }
 
 #[test]
-fn a_node_with_contact_points_in_both_clusters_makes_them_one() {
+fn contact_points_in_both_clusters_merge_them() {
     let (mut network, nodes) = two_clusters();
     let bridge = add(&mut network, 5, &[3, 0]);
-    network.take_told(bridge);
+    network.take_events(bridge);
     network.start(bridge);
     network.run_for(secs(60)).unwrap();
     assert_live(&network, &nodes, &[6; 5]);
     // Both ends of the connection report that.
     let nodes = network.nodes();
-    let told = told(&mut network, &nodes, "ClustersMerged");
-    assert!(told.iter().sum::<usize>() >= 2, "{told:?}");
+    let counts = count_events(&mut network, &nodes, "ClustersMerged");
+    assert!(counts.iter().sum::<usize>() >= 2, "{counts:?}");
 }

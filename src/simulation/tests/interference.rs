@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::input::{Answer, Input, Occurrence};
+use crate::input::{DriverResponse, NodeInput, ScheduledEvent};
 use crate::network::Network;
 use crate::nodes::NodeId;
-use crate::traffic::Kind;
+use crate::traffic::PacketKind;
 use crate::world::World;
-use phalanx_gossip::member::Participation;
+use phalanx_gossip::member::Lifecycle;
 use phalanx_gossip::swim::PortState;
-use phalanx_gossip::wire::datagram::{self, Datagram, DatagramGroup, DatagramHeader};
+use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
@@ -27,27 +27,28 @@ use phalanx_gossip::wire::update::UpdateRef;
 use phalanx_protocol::membership::{Event, Membership, Output};
 
 /// An address where no node ever is (RFC 5737).
-const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 26_502);
+const UNREACHABLE_ADDR: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 26_502);
 
 /// One way to interfere.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Interference {
     /// Breaks the core from inside. This is for faults that no change from outside can cause.
-    Core(phalanx_gossip::sabotage::Sabotage),
+    Core(phalanx_gossip::sabotage::FaultSwitch),
     /// Sees each input before the node receives it. `None` drops it.
-    Input(fn(&mut World, NodeId, Input) -> Option<Input>),
+    Input(fn(&mut World, NodeId, NodeInput) -> Option<NodeInput>),
     /// Sees each output of the core before the network carries it out. `None` drops it.
     Output(fn(&mut World, NodeId, Output) -> Option<Output>),
     /// Gives a node neither inputs nor time as soon as this function returns true for its core.
-    Sleep(fn(&Membership) -> bool),
+    FreezeWhen(fn(&Membership) -> bool),
 }
 
 /// The active interferences, and their memory.
 #[derive(Debug, Default)]
-pub(crate) struct InForce {
+pub(crate) struct ActiveInterference {
     list: Vec<Interference>,
     /// The addresses that each run of a node has dialled.
-    dialled: BTreeSet<(NodeId, u32, SocketAddr)>,
+    dialed: BTreeSet<(NodeId, u32, SocketAddr)>,
 }
 
 impl Network {
@@ -59,11 +60,15 @@ impl Network {
 
 impl World {
     /// Returns the changed input for a node, or `None` if it is dropped.
-    pub(crate) fn interfere_with_input(&mut self, node: NodeId, mut input: Input) -> Option<Input> {
-        for place in 0..self.interference.list.len() {
-            input = match self.interference.list[place] {
+    pub(crate) fn interfere_with_input(
+        &mut self,
+        node: NodeId,
+        mut input: NodeInput,
+    ) -> Option<NodeInput> {
+        for index in 0..self.interference.list.len() {
+            input = match self.interference.list[index] {
                 Interference::Input(change) => change(self, node, input)?,
-                Interference::Sleep(when) if self.membership(node).is_some_and(when) => {
+                Interference::FreezeWhen(when) if self.membership(node).is_some_and(when) => {
                     return None;
                 }
                 _ => input,
@@ -86,15 +91,15 @@ impl World {
     }
 
     fn change_output(&mut self, node: NodeId, mut output: Output) -> Option<Output> {
-        for place in 0..self.interference.list.len() {
-            output = match (self.interference.list[place], output) {
+        for index in 0..self.interference.list.len() {
+            output = match (self.interference.list[index], output) {
                 (Interference::Core(switch), output) => {
                     let process = self.hosts.process_mut(node)?;
-                    process.membership.sabotage(switch);
+                    process.membership.inject_fault(switch);
                     output
                 }
                 (Interference::Output(change), output) => change(self, node, output)?,
-                (Interference::Sleep(when), Output::Wait(_))
+                (Interference::FreezeWhen(when), Output::Wait(_))
                     if self.membership(node).is_some_and(when) =>
                 {
                     Output::Wait(None)
@@ -109,11 +114,11 @@ impl World {
 // Faults in the inputs of a core.
 
 /// Loses the answers to all probes by datagram.
-pub(crate) fn lose_acks(_: &mut World, _: NodeId, input: Input) -> Option<Input> {
+pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_ack = matches!(
         input,
-        Input::Datagram {
-            kind: Kind::Ack,
+        NodeInput::Datagram {
+            kind: PacketKind::Ack,
             ..
         }
     );
@@ -123,43 +128,43 @@ pub(crate) fn lose_acks(_: &mut World, _: NodeId, input: Input) -> Option<Input>
 // Faults in the outputs of a core.
 
 /// Answers the probes and port checks of members that do not run. This works only without TLS.
-pub(crate) fn answer_for_the_dead(
+pub(crate) fn forge_acks_for_dead(
     world: &mut World,
     node: NodeId,
     output: Output,
 ) -> Option<Output> {
     if let Output::CheckPort { check, addr } = output {
-        let host = world.hosts.holder(addr);
+        let host = world.hosts.node_at(addr);
         let is_dead = host.is_some_and(|host| world.membership(host).is_none());
         if is_dead {
-            answer_port_check(world, node, check, PortState::Open);
+            respond_to_port_check(world, node, check, PortState::Open);
             return None;
         }
     }
     if let Output::Transmit { to, payload } = &output
-        && let Some(ack) = ack_of_the_dead(world, node, payload)
+        && let Some(ack) = forged_ack(world, node, payload)
     {
-        let ack = Input::Datagram {
+        let ack = NodeInput::Datagram {
             from: *to,
-            kind: Kind::Ack,
+            kind: PacketKind::Ack,
             payload: ack,
         };
         let now = world.now();
-        world.queue.push(now, Occurrence::Input(node, ack));
+        world.queue.push(now, ScheduledEvent::Input(node, ack));
     }
     Some(output)
 }
 
-fn answer_port_check(world: &mut World, node: NodeId, number: u64, state: PortState) {
-    let answer = Answer::PortChecked {
+fn respond_to_port_check(world: &mut World, node: NodeId, seq: u64, state: PortState) {
+    let response = DriverResponse::PortChecked {
         host: None,
-        number,
+        seq,
         state,
     };
-    world.answer(node, Duration::ZERO, answer);
+    world.respond_after(node, Duration::ZERO, response);
 }
 
-fn ack_of_the_dead(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
+fn forged_ack(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(ping).ok()?;
     let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).ok()?.message else {
         return None;
@@ -169,34 +174,34 @@ fn ack_of_the_dead(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> 
         return None;
     }
     let prober = world.membership(node)?;
-    let held = prober.swim().member(header.recipient)?;
+    let member = prober.swim().member(header.recipient)?;
     let mut ack = Vec::new();
-    let answer = DatagramHeader {
+    let ack_header = DatagramHeader {
         sender: header.recipient,
-        generation: held.record().generation,
+        generation: member.record().generation,
         recipient: header.sender,
         ..header
     };
-    datagram::encode_header(&answer, &mut ack);
+    datagram::encode_header(&ack_header, &mut ack);
     let message = GossipMessage::Ack {
         probe,
         generation: header.generation,
         view: prober.swim().view().hash(),
-        proof: None,
+        mac: None,
     };
     encode_message(&message, &mut ack);
     Some(ack)
 }
 
 /// Sends no requests for metadata.
-pub(crate) fn ask_for_no_metadata(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_metadata_requests(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Send(_, Frame::WantMetadata(_)))).then_some(output)
 }
 
 /// Sends no requests for indirect probes.
-pub(crate) fn ask_no_relay(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_ping_reqs(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     let is_request = match &output {
-        Output::Transmit { payload, .. } => Kind::of_datagram(payload) == Kind::PingReq,
+        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::PingReq,
         _ => false,
     };
     (!is_request).then_some(output)
@@ -206,10 +211,10 @@ pub(crate) fn ask_no_relay(_: &mut World, _: NodeId, output: Output) -> Option<O
 /// refute.
 pub(crate) fn hide_accusations(_: &mut World, _: NodeId, mut output: Output) -> Option<Output> {
     match &mut output {
-        Output::Transmit { payload, .. } => (!accuses_its_recipient(payload)).then_some(output),
+        Output::Transmit { payload, .. } => (!accuses_recipient(payload)).then_some(output),
         Output::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
         Output::Send(_, Frame::Page { entries, .. }) => {
-            entries.retain(|entry| entry.verdict.is_none());
+            entries.retain(|entry| entry.accusation.is_none());
             Some(output)
         }
         _ => Some(output),
@@ -217,7 +222,7 @@ pub(crate) fn hide_accusations(_: &mut World, _: NodeId, mut output: Output) -> 
 }
 
 /// Returns whether a datagram accuses the member that it goes to.
-pub(crate) fn accuses_its_recipient(payload: &[u8]) -> bool {
+pub(crate) fn accuses_recipient(payload: &[u8]) -> bool {
     let datagram = datagram::parse(payload).ok();
     datagram.is_some_and(|datagram| accuses(datagram.body, Some(datagram.header.recipient)))
 }
@@ -232,7 +237,7 @@ pub(crate) fn accuses(body: &[u8], member: Option<&str>) -> bool {
 }
 
 /// Changes the metadata of the first node every ten seconds.
-pub(crate) fn change_metadata_for_ever(
+pub(crate) fn change_metadata_forever(
     world: &mut World,
     node: NodeId,
     output: Output,
@@ -252,12 +257,12 @@ pub(crate) fn change_metadata_for_ever(
 }
 
 /// Sends gossip keys only to joining nodes.
-pub(crate) fn keep_keys(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_key_frames(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Send(_, Frame::Keys(_)))).then_some(output)
 }
 
 /// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
-pub(crate) fn keep_news(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_gossip_updates(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     match output {
         Output::Transmit { to, payload } => {
             let payload = without_updates(&payload)?;
@@ -272,7 +277,7 @@ pub(crate) fn keep_news(_: &mut World, _: NodeId, output: Output) -> Option<Outp
 fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(payload).ok()?;
     assert!(
-        matches!(header.group, DatagramGroup::Plain(_)),
+        matches!(header.scope, DatagramScope::Plain(_)),
         "a plaintext node"
     );
     let message = GossipBody::decode(body).ok()?.message;
@@ -285,37 +290,49 @@ fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
 /// Ends the process of a leaving node before it can tell that to another node.
 pub(crate) fn leave_silently(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let core = world.membership(node)?;
-    let is_leaving = core.local().record().participation == Participation::Left;
-    let speaks = matches!(output, Output::Send(..) | Output::Transmit { .. });
-    (!is_leaving || !speaks).then_some(output)
+    let is_leaving = core.local().record().lifecycle == Lifecycle::Left;
+    let sends = matches!(output, Output::Send(..) | Output::Transmit { .. });
+    (!is_leaving || !sends).then_some(output)
 }
 
 /// Sends no probes over connections.
-pub(crate) fn probe_by_datagram_only(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_tcp_probes(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Send(_, Frame::Probe { .. }))).then_some(output)
 }
 
 /// Dials each contact point once, and never again dials a member that was lost.
-pub(crate) fn redial_nobody(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let Output::Open { link, addr, over } = output else {
+pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let Output::Open {
+        link,
+        addr,
+        transport,
+    } = output
+    else {
         return Some(output);
     };
-    let held = &world.hosts[node];
-    let life = held.lives;
+    let entry = &world.hosts[node];
+    let process_number = entry.starts;
     let process = world.hosts.process(node)?;
-    let had_company = world.judge.views().live_max(node) > 0;
+    let had_peers = world.checker.views().live_max(node) > 0;
     let mut members = process.membership.members();
-    let is_live = members.any(|held| held.state().is_live() && held.record().addr == addr);
-    let is_first = world.interference.dialled.insert((node, life, addr));
-    let addr = match is_live || is_first && !had_company {
+    let is_live = members.any(|entry| entry.state().is_live() && entry.record().addr == addr);
+    let is_first = world
+        .interference
+        .dialed
+        .insert((node, process_number, addr));
+    let addr = match is_live || is_first && !had_peers {
         true => addr,
-        false => NOWHERE,
+        false => UNREACHABLE_ADDR,
     };
-    Some(Output::Open { link, addr, over })
+    Some(Output::Open {
+        link,
+        addr,
+        transport,
+    })
 }
 
 /// Claims in every hello that the node belongs to the cluster of the first node.
-pub(crate) fn claim_the_first_cluster(
+pub(crate) fn claim_first_cluster_origin(
     world: &mut World,
     _: NodeId,
     output: Output,
@@ -325,7 +342,7 @@ pub(crate) fn claim_the_first_cluster(
     };
     let mut hello = Hello::decode(&hello).expect("a core sends sound frames");
     let first = world.hosts.process(NodeId(0));
-    hello.lineage = first.and_then(|first| first.membership.joining().cluster().lineage);
+    hello.origin = first.and_then(|first| first.membership.joining().cluster().origin);
     let hello = hello.encode();
     Some(Output::Send(link, Frame::Hello { hello, proof }))
 }
@@ -339,17 +356,17 @@ pub(crate) fn refuse_port_checks(
     let Output::CheckPort { check, .. } = output else {
         return Some(output);
     };
-    answer_port_check(world, node, check, PortState::Refused);
+    respond_to_port_check(world, node, check, PortState::Refused);
     None
 }
 
 /// Hides the deaths of members from the application.
-pub(crate) fn report_no_death(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_death_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     (!matches!(output, Output::Event(Event::MemberDied { .. }))).then_some(output)
 }
 
 /// Reports members that have left as dead to the application.
-pub(crate) fn report_the_left_dead(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn report_left_as_dead(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
     Some(match output {
         Output::Event(Event::MemberLeft(record)) => Output::Event(Event::MemberDied {
             by: record.id.clone(),
@@ -370,26 +387,28 @@ pub(crate) fn send_tenfold(world: &mut World, node: NodeId, output: Output) -> O
 }
 
 /// Cuts off every node that was started again.
-pub(crate) fn silence_later_lives(
+pub(crate) fn isolate_restarted_nodes(
     world: &mut World,
     node: NodeId,
     output: Output,
 ) -> Option<Output> {
-    let is_later = world.hosts[node].lives > 1;
+    let is_restarted = world.hosts[node].starts > 1;
     match output {
-        Output::Open { link, over, .. } if is_later => Some(Output::Open {
+        Output::Open {
+            link, transport, ..
+        } if is_restarted => Some(Output::Open {
             link,
-            addr: NOWHERE,
-            over,
+            addr: UNREACHABLE_ADDR,
+            transport,
         }),
-        Output::Send(..) | Output::Transmit { .. } if is_later => None,
+        Output::Send(..) | Output::Transmit { .. } if is_restarted => None,
         other => Some(other),
     }
 }
 
 /// Forwards datagrams that do not belong to the protocol to another node.
-pub(crate) fn pass_noise_on(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    if let (Some(left @ 1..), None) = (world.judge.answers_left(), world.judge.teller) {
+pub(crate) fn forward_garbage(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if let (Some(left @ 1..), None) = (world.checker.reply_budget(), world.checker.sender) {
         let mut others = world.hosts.nodes();
         let other = others.find(|other| *other != node)?;
         let to = world.hosts[other].addr();

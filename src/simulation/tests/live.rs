@@ -1,7 +1,7 @@
 //! The live views of all members agree soon after any event.
 
 use super::*;
-use crate::Rule;
+use crate::FaultRule;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::LiveView;
 
@@ -18,7 +18,7 @@ fn ids(network: &Network, node: NodeId) -> Vec<String> {
 }
 
 /// Returns whether each view has all nodes.
-fn all_have_all(network: &Network) -> bool {
+fn are_views_complete(network: &Network) -> bool {
     let nodes = network.nodes();
     let mut views = nodes.iter().map(|node| view(network, *node).len());
     views.all(|len| len == nodes.len())
@@ -27,9 +27,9 @@ fn all_have_all(network: &Network) -> bool {
 /// The newcomer's contact point tells the others about it. Only the newcomer has its metadata.
 #[cfg(feature = "scenarios")]
 #[test]
-fn a_newcomer_with_metadata_is_live_at_once() {
+fn joiner_with_metadata_becomes_live_within_second() {
     for (seed, has_tls) in (1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
-        let mut network = Network::new(options(PLAIN), seed);
+        let mut network = Network::new(options(IDEAL_LINK), seed);
         let mut authority = CertificateAuthority::new(seed, "red", valid_for(86_400));
         let contact = plain_options(0).local.advertised;
         for number in 0..8 {
@@ -40,9 +40,11 @@ fn a_newcomer_with_metadata_is_live_at_once() {
                 None => plain_options(number),
             };
             options.local.metadata.insert("role", "store").unwrap();
-            let newcomer = network.add_node(options, trust, vec![contact.into()]);
-            network.start(newcomer);
-            let found = network.run_until(secs(10), TEN_MS, all_have_all).unwrap();
+            let joiner = network.add_node(options, trust, vec![contact.into()]);
+            network.start(joiner);
+            let found = network
+                .run_until(secs(10), TEN_MS, are_views_complete)
+                .unwrap();
             let took = found.unwrap_or_else(|| panic!("seed {seed}: node {number} is not live"));
             assert!(took < secs(1), "seed {seed}: node {number} took {took:?}");
             network.run_for(secs(2)).unwrap();
@@ -53,32 +55,34 @@ fn a_newcomer_with_metadata_is_live_at_once() {
 /// Each node decides by itself which members are unstable. Therefore the view must not depend on
 /// that.
 #[test]
-fn views_agree_soon_after_the_second_partition_within_ten_minutes() {
+fn live_views_converge_after_repeated_partitions() {
     for seed in 1..=SEEDS {
-        let (mut network, nodes) = formed(5, options(PLAIN), seed);
+        let (mut network, nodes) = formed(5, options(IDEAL_LINK), seed);
         let (few, many) = nodes.split_at(2);
         for _ in 0..3 {
-            let cut = network.impose(Rule::partition(&[few, many]));
+            let cut = network.add_rule(FaultRule::partition(&[few, many]));
             network.run_for(secs(30)).unwrap();
             for side in [few, many] {
                 let expected = ids(&network, side[0]);
                 assert_eq!(expected.len(), side.len(), "seed {seed}");
                 assert!(side.iter().all(|node| ids(&network, *node) == expected));
             }
-            network.lift(cut);
-            let healed = network.run_until(secs(30), TEN_MS, all_have_all).unwrap();
+            network.remove_rule(cut);
+            let healed = network
+                .run_until(secs(30), TEN_MS, are_views_complete)
+                .unwrap();
             assert!(healed.is_some(), "seed {seed}: the views differ");
             network.run_for(secs(10)).unwrap();
             assert!(
-                all_have_all(&network),
+                are_views_complete(&network),
                 "seed {seed}: the views differ again"
             );
         }
         let other = MemberId::new("4").unwrap();
         let view = view(&network, nodes[0]);
-        assert!(view.get(&other).unwrap().is_unstable(), "seed {seed}");
+        assert!(view.get(&other).unwrap().is_flapping(), "seed {seed}");
         network.run_for(secs(600)).unwrap();
         let view = LiveView::new(network.membership(nodes[0]).unwrap());
-        assert!(!view.get(&other).unwrap().is_unstable(), "seed {seed}");
+        assert!(!view.get(&other).unwrap().is_flapping(), "seed {seed}");
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Twenty nodes join one after the other. Each node checks every version that it records only once.
 #[test]
-fn no_signature_is_checked_twice() {
+fn record_signatures_are_verified_only_once() {
     let (mut network, nodes) = tls::formed(20, 3);
     network.run_for(Duration::from_secs(60)).unwrap();
     assert!(network.views_are_complete());

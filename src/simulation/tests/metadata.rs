@@ -2,15 +2,15 @@
 //! them.
 
 use super::*;
-use crate::{Kind, Rule};
+use crate::{FaultRule, PacketKind};
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId, Metadata, MetadataError};
-use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, Options};
+use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, MembershipOptions};
 
 fn cluster(count: u32, udp: bool) -> (Network, Vec<NodeId>) {
     cluster_with(count, |options| options.local.udp = udp)
 }
 
-fn cluster_with(count: u32, change: impl Fn(&mut Options)) -> (Network, Vec<NodeId>) {
+fn cluster_with(count: u32, change: impl Fn(&mut MembershipOptions)) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), 3);
     let contact = plain_options(0).local.advertised;
     let nodes: Vec<_> = (0..count)
@@ -23,17 +23,17 @@ fn cluster_with(count: u32, change: impl Fn(&mut Options)) -> (Network, Vec<Node
         })
         .collect();
     for node in &nodes {
-        network.take_told(*node);
+        network.take_events(*node);
     }
     network.start_all();
     network.run_for(secs(30)).unwrap();
     (network, nodes)
 }
 
-fn say(network: &mut Network, node: NodeId, key: &str, value: Option<&str>) -> u64 {
+fn set_metadata(network: &mut Network, node: NodeId, key: &str, value: Option<&str>) -> u64 {
     let value = value.map(|value| value.as_bytes().to_vec());
-    let said = network.command(node, |core, now| core.set_metadata(now, key, value));
-    said.unwrap().unwrap()
+    let result = network.command(node, |core, now| core.set_metadata(now, key, value));
+    result.unwrap().unwrap()
 }
 
 fn known(network: &Network, observer: NodeId, subject: NodeId) -> Option<MemberMetadata> {
@@ -48,7 +48,7 @@ fn value(network: &Network, observer: NodeId, subject: NodeId, key: &str) -> Opt
 }
 
 #[test]
-fn everybody_knows_what_everybody_says_with_datagrams_and_without() {
+fn metadata_propagates_with_and_without_udp() {
     for udp in [true, false] {
         let (network, nodes) = cluster(20, udp);
         for observer in &nodes {
@@ -61,13 +61,19 @@ fn everybody_knows_what_everybody_says_with_datagrams_and_without() {
 }
 
 #[test]
-fn changes_reversals_and_removals_are_told_with_their_versions() {
+fn metadata_changes_are_reported_with_versions() {
     let (mut network, nodes) = cluster(5, true);
     let subject = nodes[2];
     for (value_now, version) in [(Some("a"), 2), (Some("b"), 3), (Some("a"), 4), (None, 5)] {
-        assert_eq!(say(&mut network, subject, "state", value_now), version);
+        assert_eq!(
+            set_metadata(&mut network, subject, "state", value_now),
+            version
+        );
         // To set the same value again is not a change.
-        assert_eq!(say(&mut network, subject, "state", value_now), version);
+        assert_eq!(
+            set_metadata(&mut network, subject, "state", value_now),
+            version
+        );
         network.run_for(secs(2)).unwrap();
         for observer in &nodes {
             let known = known(&network, *observer, subject).unwrap();
@@ -80,8 +86,8 @@ fn changes_reversals_and_removals_are_told_with_their_versions() {
     }
     let id = MemberId::new("2").unwrap();
     for observer in nodes.iter().filter(|node| **node != subject) {
-        let told = network.take_told(*observer).into_iter();
-        let versions: Vec<_> = told
+        let events = network.take_events(*observer).into_iter();
+        let versions: Vec<_> = events
             .filter_map(|(_, event)| match event {
                 Event::MetadataChanged { id: of, version } if of == id => Some(version),
                 _ => None,
@@ -94,55 +100,56 @@ fn changes_reversals_and_removals_are_told_with_their_versions() {
 /// If the owner broadcasts the change, all members hear of it at the same moment from the owner
 /// itself.
 #[test]
-fn most_members_get_a_change_from_others_than_its_owner() {
-    for (count, is_broadcast, answers_max) in [(100, false, 25), (60, true, 8)] {
+fn metadata_is_mostly_fetched_from_non_owners() {
+    for (count, is_broadcast, responses_max) in [(100, false, 25), (60, true, 8)] {
         let (mut network, nodes) = cluster_with(count, |options| {
             options.params.broadcast_updates = is_broadcast;
         });
-        let sent =
-            |network: &Network, node: NodeId| network.traffic(node).sent(Kind::Metadata).packets;
+        let sent = |network: &Network, node: NodeId| {
+            network.traffic(node).sent(PacketKind::Metadata).packets
+        };
         let large = "x".repeat(METADATA_LEN_MAX - 100);
         for owner in [nodes[0], nodes[nodes.len() / 2], nodes[nodes.len() - 1]] {
             let before = sent(&network, owner);
-            say(&mut network, owner, "large", Some(&large));
+            set_metadata(&mut network, owner, "large", Some(&large));
             network.run_for(secs(10)).unwrap();
             for observer in &nodes {
                 let known = value(&network, *observer, owner, "large");
                 assert_eq!(known.as_ref(), Some(&large), "{observer:?}");
             }
-            let answered = sent(&network, owner) - before;
+            let responses = sent(&network, owner) - before;
             assert!(
-                answered <= answers_max,
-                "the owner answered {answered} times"
+                responses <= responses_max,
+                "the owner answered {responses} times"
             );
         }
     }
 }
 
 #[test]
-fn limits_are_kept_and_a_node_that_left_says_nothing_more() {
+fn set_metadata_fails_when_oversized_or_left() {
     let (mut network, nodes) = cluster(2, true);
     let too_long = vec![0; METADATA_LEN_MAX + 1];
-    let said = network.command(nodes[0], |core, now| {
+    let result = network.command(nodes[0], |core, now| {
         core.set_metadata(now, "long", Some(too_long))
     });
-    assert!(matches!(said, Some(Err(MetadataError::Len { .. }))));
+    assert!(matches!(result, Some(Err(MetadataError::Len { .. }))));
     assert_eq!(known(&network, nodes[0], nodes[0]).unwrap().version, 1);
     let mut kept = Metadata::default();
     kept.insert("number", "0").unwrap();
     assert_eq!(*known(&network, nodes[1], nodes[0]).unwrap().entries, kept);
-    let said = network.command(nodes[0], |core, now| {
+    let result = network.command(nodes[0], |core, now| {
         core.leave(now, now + secs(5));
         core.set_metadata(now, "late", Some(Vec::new()))
     });
-    assert_eq!(said, Some(Err(MetadataError::NotRunning)));
+    assert_eq!(result, Some(Err(MetadataError::NotRunning)));
 }
 
 /// If the new process no longer has a role, the old role would mislead other members.
 #[test]
-fn a_view_never_shows_a_new_life_with_the_metadata_of_the_old_one() {
+fn new_generation_never_shows_stale_metadata() {
     let (mut network, nodes) = cluster(4, true);
-    say(&mut network, nodes[3], "role", Some("leader"));
+    set_metadata(&mut network, nodes[3], "role", Some("leader"));
     network.run_for(secs(3)).unwrap();
     let id = MemberId::new("3").unwrap();
     let first = network
@@ -171,16 +178,16 @@ fn a_view_never_shows_a_new_life_with_the_metadata_of_the_old_one() {
 }
 
 #[test]
-fn a_member_that_refutes_a_suspicion_still_retires() {
+fn refutation_preserves_draining_state() {
     let (mut network, nodes) = cluster(5, true);
     let id = MemberId::new("2").unwrap();
-    network.command(nodes[2], |core, now| core.retire(now));
-    let cut = network.impose(Rule::partition(&[
+    network.command(nodes[2], |core, now| core.drain(now));
+    let cut = network.add_rule(FaultRule::partition(&[
         &[nodes[2]],
         &[nodes[0], nodes[1], nodes[3], nodes[4]],
     ]));
     network.run_for(secs(30)).unwrap();
-    network.lift(cut);
+    network.remove_rule(cut);
     network.run_for(secs(30)).unwrap();
     for observer in &nodes {
         let core = network.membership(*observer).unwrap();

@@ -25,37 +25,37 @@ use std::time::Duration;
 
 use super::network::Network;
 use super::options::{NetworkOptions, plain_options};
-use super::transcript::{Detail, Entry};
+use super::transcript::{TranscriptDetail, TranscriptEntry};
 #[cfg(feature = "scenarios")]
-use super::{CertificateAuthority, Validity, tls_options};
-use super::{Latency, Link, NodeId};
+use super::{CertValidity, CertificateAuthority, tls_options};
+use super::{Latency, LinkConfig, NodeId};
 use phalanx_gossip::event::Event;
 use phalanx_time::Timestamp;
 
 const TEN_MS: Duration = Duration::from_millis(10);
 
 /// A link with a latency of 10 ms and no faults.
-const PLAIN: Link = Link {
+const IDEAL_LINK: LinkConfig = LinkConfig {
     latency: Latency::constant(TEN_MS),
-    ..Link::LAN
+    ..LinkConfig::LAN
 };
 
 /// Returns options that record every packet, and with which connections give up after 3 s.
-fn options(link: Link) -> NetworkOptions {
+fn options(link: LinkConfig) -> NetworkOptions {
     NetworkOptions {
         link,
         stream_timeout: Duration::from_secs(3),
-        detail: Detail::Packets,
+        detail: TranscriptDetail::Packets,
         ..NetworkOptions::default()
     }
 }
 
 /// Returns two running nodes that do not know each other.
-fn strangers(link: Link) -> (Network, [NodeId; 2]) {
-    strangers_with(options(link))
+fn unjoined_pair(link: LinkConfig) -> (Network, [NodeId; 2]) {
+    unjoined_pair_with(options(link))
 }
 
-fn strangers_with(options: NetworkOptions) -> (Network, [NodeId; 2]) {
+fn unjoined_pair_with(options: NetworkOptions) -> (Network, [NodeId; 2]) {
     let mut network = Network::new(options, 1);
     let nodes = [0, 1].map(|number| network.add_node(plain_options(number), None, Vec::new()));
     network.start_all();
@@ -78,7 +78,7 @@ fn with_tls(
     count: u32,
     options: NetworkOptions,
     seed: u64,
-    validity: Validity,
+    validity: CertValidity,
 ) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(options, seed);
     let mut authority = CertificateAuthority::new(seed, "red", validity);
@@ -95,8 +95,8 @@ fn with_tls(
 
 /// Returns a validity that begins at the start of every run and lasts for this number of seconds.
 #[cfg(feature = "scenarios")]
-fn valid_for(seconds: u64) -> Validity {
-    Validity::lasting(NetworkOptions::default().start, secs(seconds))
+fn valid_for(seconds: u64) -> CertValidity {
+    CertValidity::lasting(NetworkOptions::default().start, secs(seconds))
 }
 
 const fn secs(secs: u64) -> Duration {
@@ -104,17 +104,17 @@ const fn secs(secs: u64) -> Duration {
 }
 
 /// Returns when a node first reported this event.
-fn when(network: &Network, node: NodeId, event: &Event) -> Option<Timestamp> {
+fn first_event_time(network: &Network, node: NodeId, event: &Event) -> Option<Timestamp> {
     network
         .transcript()
         .entries()
         .iter()
         .find_map(|entry| match entry {
-            Entry::Event {
+            TranscriptEntry::Event {
                 at,
-                node: who,
-                event: what,
-            } if (*who, &**what) == (node, event) => Some(*at),
+                node: reporter,
+                event: reported,
+            } if (*reporter, &**reported) == (node, event) => Some(*at),
             _ => None,
         })
 }

@@ -1,9 +1,9 @@
 //! Nodes get new addresses, new ids and new certificates.
 
 use super::*;
-use crate::{Kind, Rule};
+use crate::{FaultRule, PacketKind};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::Membership;
 
 fn cluster(count: u32) -> (Network, Vec<NodeId>) {
@@ -16,7 +16,7 @@ fn complete_within(network: &mut Network, limit: Duration) {
 }
 
 #[test]
-fn a_forgotten_node_is_gone_everywhere_and_a_live_one_comes_back() {
+fn forgotten_member_is_removed_but_can_rejoin() {
     let (mut network, nodes) = cluster(5);
     let id = MemberId::new("2").unwrap();
     network.vanish(nodes[2]);
@@ -25,8 +25,8 @@ fn a_forgotten_node_is_gone_everywhere_and_a_live_one_comes_back() {
     network.command(nodes[0], forget).unwrap().unwrap();
     let others = [0, 1, 3, 4].map(|other| nodes[other]);
     let is_gone = |network: &Network| {
-        let held = |node| network.membership(node).unwrap().member(&id);
-        others.iter().all(|node| held(*node).is_none())
+        let member = |node| network.membership(node).unwrap().member(&id);
+        others.iter().all(|node| member(*node).is_none())
     };
     let took = network.run_until(secs(10), TEN_MS, is_gone).unwrap();
     assert!(took.is_some(), "{}", network.transcript());
@@ -39,22 +39,22 @@ fn a_forgotten_node_is_gone_everywhere_and_a_live_one_comes_back() {
 /// While the node is cut off, it and the others declare each other dead. After the others have
 /// forgotten it, they no longer dial it, but it dials them.
 #[test]
-fn a_node_forgotten_while_it_was_cut_off_comes_back_by_itself() {
+fn member_forgotten_during_partition_rejoins() {
     let (mut network, nodes) = cluster(4);
     let id = MemberId::new("3").unwrap();
-    let cut = network.impose(Rule::partition(&[&nodes[3..], &nodes[..3]]));
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[3..], &nodes[..3]]));
     network.run_for(secs(30)).unwrap();
     let forget = |membership: &mut Membership, now| membership.forget(now, &id);
     network.command(nodes[1], forget).unwrap().unwrap();
     network.run_for(secs(10)).unwrap();
     assert!(network.membership(nodes[0]).unwrap().member(&id).is_none());
-    network.lift(cut);
+    network.remove_rule(cut);
     complete_within(&mut network, secs(60));
 }
 
 /// The members already know each other.
 #[test]
-fn whoever_joins_with_one_contact_does_not_tell_the_members_of_each_other() {
+fn joiner_does_not_regossip_existing_members() {
     let (mut network, nodes) = cluster(30);
     network.run_for(secs(20)).unwrap();
     let joiner = network.add_node(
@@ -71,21 +71,21 @@ fn whoever_joins_with_one_contact_does_not_tell_the_members_of_each_other() {
     complete_within(&mut network, secs(5));
     network.run_for(secs(5)).unwrap();
     // The update about the joiner is sent at most 3 · ⌈ln 32⌉ = 12 times by each node.
-    let heard = received(&network) - before;
-    assert!(heard <= 12 * 31, "{heard} updates");
-    let sent = network.traffic(joiner).sent(Kind::PushPull);
+    let updates = received(&network) - before;
+    assert!(updates <= 12 * 31, "{updates} updates");
+    let sent = network.traffic(joiner).sent(PacketKind::Sync);
     assert!(sent.bytes < 200, "{sent:?}");
 }
 
 #[cfg(feature = "scenarios")]
 mod with_tls {
     use super::*;
-    use crate::{ClockChange, Clocks, NodeCertificate, Path, Rule};
+    use crate::{ClockChange, ClockSelection, FaultRule, LinkSet, NodeCertificate};
 
     /// Certificates are often only minutes old. If a clock is set back, they seem not to be valid
     /// yet. If it is set ahead, they seem to have expired.
     #[test]
-    fn a_clock_that_is_set_loses_no_member() {
+    fn wall_clock_step_loses_no_tls_member() {
         let hours = secs(7_200);
         for (change, back) in [
             (ClockChange::Back(hours), ClockChange::Ahead(hours)),
@@ -94,10 +94,10 @@ mod with_tls {
             let (mut network, nodes) = with_tls(3, NetworkOptions::default(), 5, valid_for(3_600));
             network.start_all();
             complete_within(&mut network, secs(30));
-            network.set_clock(nodes[1], Clocks::Wall, change);
+            network.set_clock(nodes[1], ClockSelection::Wall, change);
             let before = network.transcript().changes_len();
             network.run_for(secs(60)).unwrap();
-            network.set_clock(nodes[1], Clocks::Wall, back);
+            network.set_clock(nodes[1], ClockSelection::Wall, back);
             network.run_for(secs(60)).unwrap();
             let has_changed = network.transcript().changes_len() > before;
             assert!(!has_changed, "{change}: {}", network.transcript());
@@ -107,7 +107,7 @@ mod with_tls {
     /// Returns the certificates of three nodes, made with openssl as in Zeebe's instructions. They
     /// have RSA keys, version 1 and one common subject, and are valid from 25 November 2026 for a
     /// year.
-    fn recipe() -> [NodeCertificate; 3] {
+    fn openssl_certificates() -> [NodeCertificate; 3] {
         let files = [
             (
                 include_str!("../fixtures/chainNodeA.pem"),
@@ -130,15 +130,15 @@ mod with_tls {
 
     /// RSA signatures are random. Nevertheless, the transcripts of two runs must be equal.
     #[test]
-    fn nodes_with_the_recipes_certificates_form_a_cluster_and_leave_no_randomness_behind() {
+    fn rsa_certificate_cluster_runs_deterministically() {
         let run = || {
             let options = NetworkOptions {
-                detail: Detail::Packets,
+                detail: TranscriptDetail::Packets,
                 ..NetworkOptions::default()
             };
             let mut network = Network::new(options, 5);
             let now = network.now();
-            for (certificate, number) in recipe().into_iter().zip(0..) {
+            for (certificate, number) in openssl_certificates().into_iter().zip(0..) {
                 let trust = certificate.load(None, now).unwrap();
                 let contact = plain_options(0).local.advertised;
                 let options = tls_options(number, &trust);
@@ -146,13 +146,13 @@ mod with_tls {
             }
             network.start_all();
             complete_within(&mut network, secs(30));
-            let cut = network.impose(Rule {
-                path: Path::Into(network.nodes()[2].into()),
+            let cut = network.add_rule(FaultRule {
+                links: LinkSet::Into(network.nodes()[2].into()),
                 protocol: None,
-                effect: crate::Effect::Cut,
+                effect: crate::FaultEffect::Cut,
             });
             network.run_for(secs(30)).unwrap();
-            network.lift(cut);
+            network.remove_rule(cut);
             complete_within(&mut network, secs(60));
             network.transcript().to_string()
         };
@@ -163,11 +163,11 @@ mod with_tls {
 /// A member that was cut off has declared others dead, and closes its connections to them. The
 /// others learn that after the cut has ended.
 #[test]
-fn no_goodbye_is_taken_for_a_breach_of_the_protocol() {
-    let (mut network, nodes) = formed(5, options(PLAIN), 6);
-    let cut = network.impose(Rule::partition(&[&nodes[..2], &nodes[2..]]));
+fn graceful_close_is_not_protocol_violation() {
+    let (mut network, nodes) = formed(5, options(IDEAL_LINK), 6);
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
     network.run_for(secs(15)).unwrap();
-    network.lift(cut);
+    network.remove_rule(cut);
     network.run_for(secs(60)).unwrap();
     assert!(network.views_are_complete(), "{}", network.transcript());
     network.leave(nodes[4]);
@@ -177,7 +177,7 @@ fn no_goodbye_is_taken_for_a_breach_of_the_protocol() {
         .entries()
         .iter()
         .filter(|entry| {
-            matches!(entry, Entry::Refusal(refusal) if refusal.code == Code::ProtocolViolation)
+            matches!(entry, TranscriptEntry::Refusal(refusal) if refusal.code == RefusalCode::ProtocolViolation)
         })
         .collect();
     assert!(refusals.is_empty(), "{refusals:#?}");
@@ -186,7 +186,7 @@ fn no_goodbye_is_taken_for_a_breach_of_the_protocol() {
 /// Returns a network of nodes that differ only in their cluster names. Each has all nodes as
 /// contact points.
 fn clusters(names: &[&str]) -> (Network, Vec<NodeId>) {
-    let mut network = Network::new(options(PLAIN), 1);
+    let mut network = Network::new(options(IDEAL_LINK), 1);
     let numbers = 0..u32::try_from(names.len()).unwrap();
     let contacts = numbers
         .clone()
@@ -202,7 +202,7 @@ fn clusters(names: &[&str]) -> (Network, Vec<NodeId>) {
 }
 
 #[test]
-fn a_node_that_is_ready_outlives_a_newcomer_of_another_cluster() {
+fn ready_node_survives_joiner_from_other_cluster() {
     let (mut network, nodes) = clusters(&["blue", "red"]);
     network.start(nodes[0]);
     network.run_for(secs(3)).unwrap();
@@ -217,13 +217,17 @@ fn a_node_that_is_ready_outlives_a_newcomer_of_another_cluster() {
         .connections()
         .refusals();
     let codes: Vec<_> = refusals.iter().map(|refusal| refusal.code).collect();
-    assert_eq!(codes, [Code::ClusterNameMismatch], "it counts and says it");
+    assert_eq!(
+        codes,
+        [RefusalCode::ClusterNameMismatch],
+        "it counts and says it"
+    );
 }
 
 /// The node that starts first finds no other node, and is ready. If its cluster name differs, it
 /// must end all the same.
 #[test]
-fn of_nodes_started_together_the_one_that_differs_ends() {
+fn node_with_minority_cluster_name_stops_at_startup() {
     for (late, is_running) in [(secs(4), false), (secs(40), true)] {
         let (mut network, nodes) = clusters(&["blue", "red", "red", "red"]);
         network.start(nodes[0]);

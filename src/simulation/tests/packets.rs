@@ -1,19 +1,22 @@
 //! The fate of datagrams.
 
 use super::*;
-use crate::fabric::{Outcome, Packet};
-use crate::{Bandwidth, Effect, Fate, Loss, Protocol, Rate, Rule, Sent};
+use crate::fabric::{Packet, PacketDelivery};
+use crate::{
+    Bandwidth, FaultEffect, FaultRule, IpProtocol, LossModel, PacketOutcome, Probability,
+    SentPacket,
+};
 
 fn outcomes(
     network: &mut Network,
     [from, to]: [NodeId; 2],
     len: usize,
     count: usize,
-) -> Vec<Outcome> {
+) -> Vec<PacketDelivery> {
     let packet = Packet {
         from,
         to,
-        protocol: Protocol::Udp,
+        protocol: IpProtocol::Udp,
         len,
     };
     let now = network.now();
@@ -22,18 +25,18 @@ fn outcomes(
 }
 
 /// Returns a link that has this effect by itself, if links can have it.
-fn link_with(effect: Effect) -> Option<Link> {
-    let plain = PLAIN;
+fn link_with(effect: FaultEffect) -> Option<LinkConfig> {
+    let plain = IDEAL_LINK;
     Some(match effect {
-        Effect::Delay(latency) => Link { latency, ..plain },
-        Effect::Duplicate(duplicate) => Link { duplicate, ..plain },
-        Effect::Lose(loss) => Link { loss, ..plain },
-        Effect::Mtu(mtu) => Link {
+        FaultEffect::Delay(latency) => LinkConfig { latency, ..plain },
+        FaultEffect::Duplicate(duplicate) => LinkConfig { duplicate, ..plain },
+        FaultEffect::Lose(loss) => LinkConfig { loss, ..plain },
+        FaultEffect::Mtu(mtu) => LinkConfig {
             mtu: Some(mtu),
             ..plain
         },
-        Effect::Reorder(reorder) => Link { reorder, ..plain },
-        Effect::Throttle(bandwidth) => Link {
+        FaultEffect::Reorder(reorder) => LinkConfig { reorder, ..plain },
+        FaultEffect::Throttle(bandwidth) => LinkConfig {
             bandwidth: Some(bandwidth),
             ..plain
         },
@@ -44,30 +47,34 @@ fn link_with(effect: Effect) -> Option<Link> {
 /// Each row has an effect, and how many packets of a thousand are lost, doubled and late. A rule
 /// and a link must have the same rates.
 #[test]
-fn links_and_rules_do_what_they_say_at_the_rates_they_say() {
-    let quarter = Rate::percent(25);
+fn link_and_rule_effects_match_configured_rates() {
+    let quarter = Probability::percent(25);
     let narrow = Bandwidth {
         bits_per_second: 8,
         queue: 250,
     };
     for (effect, expected) in [
-        (Effect::Lose(Loss::percent(25)), [250, 0, 0]),
-        (Effect::Duplicate(quarter), [0, 250, 0]),
-        (Effect::Reorder(quarter), [0, 0, 250]),
-        (Effect::Mtu(100), [0, 0, 0]),
-        (Effect::Mtu(99), [1_000, 0, 0]),
-        (Effect::Delay(Latency::constant(3 * TEN_MS)), [0, 0, 1_000]),
-        (Effect::Throttle(narrow), [998, 0, 2]),
-        (Effect::Cut, [1_000, 0, 0]),
-        (Effect::Reject, [1_000, 0, 0]),
+        (FaultEffect::Lose(LossModel::percent(25)), [250, 0, 0]),
+        (FaultEffect::Duplicate(quarter), [0, 250, 0]),
+        (FaultEffect::Reorder(quarter), [0, 0, 250]),
+        (FaultEffect::Mtu(100), [0, 0, 0]),
+        (FaultEffect::Mtu(99), [1_000, 0, 0]),
+        (
+            FaultEffect::Delay(Latency::constant(3 * TEN_MS)),
+            [0, 0, 1_000],
+        ),
+        (FaultEffect::Throttle(narrow), [998, 0, 2]),
+        (FaultEffect::Cut, [1_000, 0, 0]),
+        (FaultEffect::Reject, [1_000, 0, 0]),
     ] {
-        let (mut by_rule, nodes) = strangers(PLAIN);
-        by_rule.impose(Rule::everywhere(None, effect));
-        let by_link = link_with(effect).map(|link| strangers(link).0);
+        let (mut by_rule, nodes) = unjoined_pair(IDEAL_LINK);
+        by_rule.add_rule(FaultRule::everywhere(None, effect));
+        let by_link = link_with(effect).map(|link| unjoined_pair(link).0);
         for mut network in std::iter::once(by_rule).chain(by_link) {
             let on_time = network.now() + TEN_MS;
             let seen = outcomes(&mut network, nodes, 100, 1_000);
-            let count = |is: &dyn Fn(&Outcome) -> bool| seen.iter().filter(|one| is(one)).count();
+            let count =
+                |is: &dyn Fn(&PacketDelivery) -> bool| seen.iter().filter(|one| is(one)).count();
             let counts = [
                 count(&|one| one.arrivals[0].is_none()),
                 count(&|one| one.arrivals[1].is_some()),
@@ -82,14 +89,17 @@ fn links_and_rules_do_what_they_say_at_the_rates_they_say() {
 }
 
 #[test]
-fn the_first_rule_to_delay_decides_and_losses_add_up() {
-    let (mut network, nodes) = strangers(PLAIN);
+fn first_delay_rule_wins_and_losses_compound() {
+    let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
     for millis in [70, 30] {
         let latency = Latency::constant(Duration::from_millis(millis));
-        network.impose(Rule::everywhere(None, Effect::Delay(latency)));
+        network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
     }
     for _ in 0..2 {
-        network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(50))));
+        network.add_rule(FaultRule::everywhere(
+            None,
+            FaultEffect::Lose(LossModel::percent(50)),
+        ));
     }
     let seen = outcomes(&mut network, nodes, 100, 1_000);
     let arrived: Vec<_> = seen.iter().filter_map(|one| one.arrivals[0]).collect();
@@ -101,19 +111,22 @@ fn the_first_rule_to_delay_decides_and_losses_add_up() {
 /// A fault has its own random generators. Therefore packets that it does not affect have the same
 /// fate as without it.
 #[test]
-fn a_fault_does_not_shift_the_fate_of_what_it_spares() {
-    let random = Link {
+fn loss_does_not_change_other_packet_latencies() {
+    let random = LinkConfig {
         latency: Latency::between(TEN_MS, 9 * TEN_MS),
-        ..PLAIN
+        ..IDEAL_LINK
     };
-    let (mut without, nodes) = strangers(random);
-    let (mut with, _) = strangers(Link {
-        loss: Loss::percent(20),
-        duplicate: Rate::percent(20),
+    let (mut without, nodes) = unjoined_pair(random);
+    let (mut with, _) = unjoined_pair(LinkConfig {
+        loss: LossModel::percent(20),
+        duplicate: Probability::percent(20),
         ..random
     });
-    with.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(20))));
-    let arrivals = |seen: Vec<Outcome>| seen.into_iter().map(|one| one.arrivals[0]);
+    with.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(20)),
+    ));
+    let arrivals = |seen: Vec<PacketDelivery>| seen.into_iter().map(|one| one.arrivals[0]);
     let without = arrivals(outcomes(&mut without, nodes, 100, 1_000));
     let with = arrivals(outcomes(&mut with, nodes, 100, 1_000));
     let mut spared = 0;
@@ -125,9 +138,12 @@ fn a_fault_does_not_shift_the_fate_of_what_it_spares() {
 }
 
 #[test]
-fn a_jam_holds_datagrams_and_delivers_them_when_it_is_lifted() {
-    let (mut network, nodes) = formed(2, options(PLAIN), 1);
-    let jam = network.impose(Rule::everywhere(Some(Protocol::Udp), Effect::Jam));
+fn hold_rule_delivers_datagrams_when_removed() {
+    let (mut network, nodes) = formed(2, options(IDEAL_LINK), 1);
+    let hold = network.add_rule(FaultRule::everywhere(
+        Some(IpProtocol::Udp),
+        FaultEffect::Hold,
+    ));
     let start = network.now();
     let received = |network: &Network| -> u64 {
         let stats = network.membership(nodes[0]).unwrap().stats().datagrams;
@@ -139,11 +155,11 @@ fn a_jam_holds_datagrams_and_delivers_them_when_it_is_lifted() {
     network.run_for(secs(1)).unwrap();
     assert_eq!(received(&network), before);
     let waits = network.transcript().entries().iter().filter(
-        |entry| matches!(entry, Entry::Sent(Sent { at, fate: Fate::Waits, .. }) if *at >= start),
+        |entry| matches!(entry, TranscriptEntry::Sent(SentPacket { at, outcome: PacketOutcome::Held, .. }) if *at >= start),
     );
     let waits = waits.count();
     assert!(waits >= 2, "{waits}");
-    network.lift(jam);
+    network.remove_rule(hold);
     network.run_for(TEN_MS).unwrap();
     assert!(received(&network) > before);
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::input::Input;
-use crate::{Kind, Network, NetworkOptions, NodeId};
+use crate::input::NodeInput;
+use crate::{Network, NetworkOptions, NodeId, PacketKind};
 use phalanx_gossip::member::MemberState;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,10 +17,10 @@ fn formed(count: u32) -> (Network, Vec<NodeId>) {
     (network, nodes)
 }
 
-fn datagram(number: u8) -> Input {
-    Input::Datagram {
+fn datagram(number: u8) -> NodeInput {
+    NodeInput::Datagram {
         from: ([10, 0, 0, number], 26_502).into(),
-        kind: Kind::Garbled,
+        kind: PacketKind::Malformed,
         payload: vec![number; 96],
     }
 }
@@ -31,12 +31,12 @@ fn probes_started(network: &Network, node: NodeId) -> u64 {
 }
 
 #[test]
-fn messages_take_their_time_one_after_the_other() {
+fn service_time_serializes_message_processing() {
     let (mut network, nodes) = formed(2);
-    network.world.hosts[nodes[0]].service_time.each = SECOND / 2;
+    network.world.hosts[nodes[0]].service_time.per_message = SECOND / 2;
     let start = network.now();
-    network.world.give(nodes[0], datagram(1));
-    network.world.give(nodes[0], datagram(2));
+    network.world.enqueue_input(nodes[0], datagram(1));
+    network.world.enqueue_input(nodes[0], datagram(2));
     let processor = &network.world.hosts.process(nodes[0]).unwrap().processor;
     assert_eq!(processor.waiting(), 2);
     assert!(processor.is_done(start + SECOND / 2));
@@ -46,7 +46,7 @@ fn messages_take_their_time_one_after_the_other() {
 }
 
 #[test]
-fn a_blocked_node_probes_once_at_most_and_declares_nobody_dead() {
+fn blocked_node_stops_probing_and_declaring_deaths() {
     let (mut network, nodes) = formed(3);
     network.vanish(nodes[2]);
     let suspects =
@@ -58,8 +58,8 @@ fn a_blocked_node_probes_once_at_most_and_declares_nobody_dead() {
     network.run_for(12 * SECOND).unwrap();
     let stuck = probes_started(&network, nodes[0]);
     assert!(stuck <= before + 1);
-    let held = network.state_seen_by(nodes[0], nodes[2]);
-    assert_eq!(held, Some(MemberState::Suspect));
+    let state = network.state_seen_by(nodes[0], nodes[2]);
+    assert_eq!(state, Some(MemberState::Suspect));
     network.unblock(nodes[0]);
     network.run_for(SECOND * 3 / 2).unwrap();
     assert!(probes_started(&network, nodes[0]) > stuck);

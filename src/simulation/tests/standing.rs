@@ -8,27 +8,27 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::secs;
-use crate::{Testbed, each_seed};
-use phalanx_node::{Node, Operator};
-use phalanx_protocol::membership::Standing::{self, Majority, Minority, Unsure};
+use crate::{Testbed, for_each_seed};
+use phalanx_node::{AdminHandle, Node};
+use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unsure};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The longest time until a node knows that it is cut off, plus one tick of the simulated clock.
-const KNOWN_AFTER: Duration = Duration::from_millis(4_510);
+const QUORUM_LOSS_DELAY: Duration = Duration::from_millis(4_510);
 /// The time after which all voters must answer all nodes again.
-const RECOVERS_WITHIN: Duration = secs(40);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const RECOVERY_TIMEOUT: Duration = secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-struct Cluster {
+struct VoterCluster {
     network: Testbed,
     ids: Vec<String>,
     has_tls: bool,
 }
 
-impl Cluster {
-    async fn start(&self, place: usize) -> Result<Node> {
-        let node = self.network.node(&self.ids[place]).voters(&self.ids);
+impl VoterCluster {
+    async fn start(&self, index: usize) -> Result<Node> {
+        let node = self.network.node(&self.ids[index]).voters(&self.ids);
         let mut config = node.config()?;
         if !self.has_tls {
             config.security = None;
@@ -38,33 +38,33 @@ impl Cluster {
 }
 
 /// Waits until all voters answer each of these nodes.
-async fn recover(nodes: &[&Node]) -> Result<()> {
+async fn wait_for_all_voters(nodes: &[&Node]) -> Result<()> {
     let has_all = |node: &&Node| {
-        let tally = Operator::new(node).tally();
-        tally.is_some_and(|tally| tally.answering == tally.voters)
+        let count = AdminHandle::new(node).quorum_count();
+        count.is_some_and(|count| count.responding == count.voters)
     };
     let recovered = async {
         while !nodes.iter().all(has_all) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    Ok(timeout(RECOVERS_WITHIN, recovered).await?)
+    Ok(timeout(RECOVERY_TIMEOUT, recovered).await?)
 }
 
 /// Checks again and again for this time that these nodes have the expected standing.
-async fn stay(nodes: &[&Node], expected: Standing, lasts: Duration) {
+async fn assert_quorum_stays(nodes: &[&Node], expected: QuorumStatus, lasts: Duration) {
     let began = Instant::now();
     while began.elapsed() < lasts {
         for node in nodes {
             let (id, after) = (node.local().id().clone(), began.elapsed());
-            assert_eq!(node.standing(), expected, "{id} after {after:?}");
+            assert_eq!(node.quorum(), expected, "{id} after {after:?}");
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn play(network: Testbed, voters: usize) -> Result<()> {
-    let cluster = Cluster {
+async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
+    let cluster = VoterCluster {
         ids: (0..voters).map(|id| id.to_string()).collect(),
         has_tls: network.random(2) == 0,
         network: network.clone(),
@@ -72,38 +72,38 @@ async fn play(network: Testbed, voters: usize) -> Result<()> {
 
     // A node starts alone.
     let first = cluster.start(0).await?;
-    stay(&[&first], Unsure, Duration::from_millis(4_400)).await;
+    assert_quorum_stays(&[&first], Unsure, Duration::from_millis(4_400)).await;
     sleep(Duration::from_millis(110)).await;
-    assert_eq!(first.standing(), Minority, "it is alone");
+    assert_eq!(first.quorum(), Minority, "it is alone");
     let mut nodes = vec![first];
-    for place in 1..voters {
-        nodes.push(cluster.start(place).await?);
+    for index in 1..voters {
+        nodes.push(cluster.start(index).await?);
     }
-    recover(&nodes.iter().collect::<Vec<_>>()).await?;
+    wait_for_all_voters(&nodes.iter().collect::<Vec<_>>()).await?;
 
     // A rolling restart changes nothing for the others.
-    for place in 0..voters {
+    for index in 0..voters {
         let others = nodes.iter().enumerate();
-        let others = others.filter(|(other, _)| *other != place);
+        let others = others.filter(|(other, _)| *other != index);
         let others: Vec<_> = others.map(|(_, node)| node).collect();
         let restart = async {
             match network.random(2) {
-                0 => nodes[place].abort().await,
-                _ => nodes[place].leave(secs(1)).await,
+                0 => nodes[index].abort().await,
+                _ => nodes[index].leave(secs(1)).await,
             };
-            assert_eq!(nodes[place].standing(), Minority, "it has ended");
+            assert_eq!(nodes[index].quorum(), Minority, "it has ended");
             sleep(secs(network.random(10))).await;
-            let restarted = cluster.start(place).await?;
-            recover(&[&restarted]).await?;
+            let restarted = cluster.start(index).await?;
+            wait_for_all_voters(&[&restarted]).await?;
             Ok::<_, Box<dyn Error + Send + Sync>>(restarted)
         };
         let restarted = tokio::select! {
             biased;
             restarted = restart => restarted?,
-            () = stay(&others, Majority, secs(1_000)) => unreachable!("it is back by then"),
+            () = assert_quorum_stays(&others, Majority, secs(1_000)) => unreachable!("it is back by then"),
         };
-        nodes[place] = restarted;
-        recover(&nodes.iter().collect::<Vec<_>>()).await?;
+        nodes[index] = restarted;
+        wait_for_all_voters(&nodes.iter().collect::<Vec<_>>()).await?;
     }
 
     // The network splits, and heals.
@@ -115,33 +115,33 @@ async fn play(network: Testbed, voters: usize) -> Result<()> {
     let lasts = secs(5 + network.random(60));
     let is_even = few.len() == many.len();
     let minority = async {
-        sleep(KNOWN_AFTER).await;
-        stay(few, Minority, lasts).await;
+        sleep(QUORUM_LOSS_DELAY).await;
+        assert_quorum_stays(few, Minority, lasts).await;
     };
     let others = async {
         match is_even {
             true => {
-                sleep(KNOWN_AFTER).await;
-                stay(many, Minority, lasts).await;
+                sleep(QUORUM_LOSS_DELAY).await;
+                assert_quorum_stays(many, Minority, lasts).await;
             }
-            false => stay(many, Majority, KNOWN_AFTER + lasts).await,
+            false => assert_quorum_stays(many, Majority, QUORUM_LOSS_DELAY + lasts).await,
         }
     };
     tokio::join!(minority, others);
-    network.lift(cut);
-    recover(&all).await?;
+    network.remove_rule(cut);
+    wait_for_all_voters(&all).await?;
 
     // A process is paused.
     nodes.pop().expect("there are voters").leave(secs(1)).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let (last, noted) = (cluster.ids[voters - 1].clone(), Arc::clone(&seen));
+    let (last, recorded) = (cluster.ids[voters - 1].clone(), Arc::clone(&seen));
     let others: Vec<_> = nodes.iter().collect();
     let program = async move {
         let node = cluster.start(voters - 1).await?;
-        recover(&[&node]).await?;
+        wait_for_all_voters(&[&node]).await?;
         loop {
-            noted.lock().expect("nobody panics").push(node.standing());
-            sleep(LOOK_INTERVAL).await;
+            recorded.lock().expect("nobody panics").push(node.quorum());
+            sleep(POLL_INTERVAL).await;
         }
         #[expect(unreachable_code, reason = "it gives the program a type")]
         Ok::<_, Box<dyn Error + Send + Sync>>(())
@@ -149,35 +149,37 @@ async fn play(network: Testbed, voters: usize) -> Result<()> {
     network.spawn(&last, program);
     let is_back = async || {
         while seen.lock().expect("nobody panics").last() != Some(&Majority) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    timeout(RECOVERS_WITHIN, is_back()).await?;
-    recover(&others).await?;
+    timeout(RECOVERY_TIMEOUT, is_back()).await?;
+    wait_for_all_voters(&others).await?;
     network.pause(&last);
     seen.lock().expect("nobody panics").clear();
-    stay(&others, Majority, secs(5 + network.random(60))).await;
+    assert_quorum_stays(&others, Majority, secs(5 + network.random(60))).await;
     network.resume(&last);
-    timeout(RECOVERS_WITHIN, is_back()).await?;
+    timeout(RECOVERY_TIMEOUT, is_back()).await?;
     let first_seen = seen.lock().expect("nobody panics").first().copied();
     assert_eq!(first_seen, Some(Unsure), "right after the pause");
     Ok(())
 }
 
-fn play_all(seeds: &RangeInclusive<u64>) {
+fn run_for_cluster_sizes(seeds: &RangeInclusive<u64>) {
     for voters in [3, 4, 5, 7] {
-        each_seed(seeds.clone(), async |network| play(network, voters).await);
+        for_each_seed(seeds.clone(), async |network| {
+            run_quorum_faults(network, voters).await
+        });
     }
 }
 
 #[test]
-fn the_standing_is_right_in_every_case() {
-    play_all(&(1..=2));
+fn quorum_status_is_correct_under_faults() {
+    run_for_cluster_sizes(&(1..=2));
 }
 
-/// `cargo test --release -p phalanx-simulation --lib tests::standing -- --ignored`
+/// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]
-fn the_standing_is_right_in_every_case_with_200_seeds() {
-    play_all(&(1..=200));
+fn quorum_status_is_correct_for_200_seeds() {
+    run_for_cluster_sizes(&(1..=200));
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::*;
-use crate::{Kind, TlsFlights};
+use crate::{PacketKind, TlsFlights};
 
 const NODES: u16 = 20;
 
 /// Each node is at first a cluster of its own, with its own gossip key. There are more of these
 /// keys than a node can keep.
 #[test]
-fn they_say_little_and_refuse_nobody() {
-    let mut network = Network::new(options(Link::LAN), 1);
+fn concurrent_start_has_bounded_traffic_without_refusals() {
+    let mut network = Network::new(options(LinkConfig::LAN), 1);
     let validity = valid_for(3_600);
     let mut authority = CertificateAuthority::new(1, "red", validity);
     let addr = |node| SocketAddr::from(([127, 0, 0, 1], 30_000 + node));
@@ -30,11 +30,11 @@ fn they_say_little_and_refuse_nobody() {
     network.run_for(secs(5)).unwrap();
 
     let flights = TlsFlights::of(network.world.hosts[network.nodes()[0]].trust());
-    let (mut handshakes, mut sent) = (0, BTreeMap::<Kind, u32>::new());
+    let (mut handshakes, mut sent) = (0, BTreeMap::<PacketKind, u32>::new());
     for entry in network.transcript().entries() {
         match entry {
-            Entry::Refusal(refusal) => panic!("{refusal:?}"),
-            Entry::Sent(packet) => {
+            TranscriptEntry::Refusal(refusal) => panic!("{refusal:?}"),
+            TranscriptEntry::Sent(packet) => {
                 *sent.entry(packet.kind).or_default() += 1;
                 handshakes += u32::from(packet.len == flights.client_hello);
             }
@@ -44,12 +44,12 @@ fn they_say_little_and_refuse_nobody() {
     let each = |count| count / u32::from(NODES);
     // A contact point is dialled unless this node has already reached the member at that address.
     assert!(each(handshakes) <= 24, "{handshakes} handshakes");
-    assert!(each(sent[&Kind::Keys]) <= 50, "{sent:?}");
+    assert!(each(sent[&PacketKind::Keys]) <= 50, "{sent:?}");
 }
 
 #[test]
-fn a_node_is_ready_once_it_knows_enough_members_and_stays_ready() {
-    let mut network = Network::new(options(Link::LAN), 5);
+fn readiness_latches_at_minimum_member_count() {
+    let mut network = Network::new(options(LinkConfig::LAN), 5);
     let contact = plain_options(0).local.advertised;
     let nodes: Vec<_> = (0..3)
         .map(|number| {
@@ -78,7 +78,7 @@ fn a_node_is_ready_once_it_knows_enough_members_and_stays_ready() {
 /// orchestrators do. No node accepts both. If contact points tell a node about the others, it must
 /// know all of them before it is ready.
 #[test]
-fn a_rolling_update_goes_from_plaintext_to_tls_and_back() {
+fn rolling_update_enables_and_disables_tls() {
     let all = |_: u32, count: u32| (0..count).collect();
     let first = |_: u32, _: u32| vec![0];
     let next = |node: u32, count: u32| vec![(node + 1) % count];
@@ -92,12 +92,12 @@ fn a_rolling_update_goes_from_plaintext_to_tls_and_back() {
     let cases = cases.flat_map(|count| contacts.map(|contacts| (count, contacts)));
     for ((count, (name, contacts, waits_for_all)), seed) in cases.zip(1..) {
         let case = format!("{count} nodes with {name} as contact points");
-        let mut network = Network::new(options(Link::LAN), seed);
+        let mut network = Network::new(options(LinkConfig::LAN), seed);
         let validity = valid_for(36_000);
         let mut authority = CertificateAuthority::new(1, "red", validity);
-        let prudent = |mut options: phalanx_protocol::membership::Options| {
+        let for_rolling_update = |mut options: phalanx_protocol::membership::MembershipOptions| {
             options.join_retry_refused = true;
-            options.ready_apart = true;
+            options.ready_on_tls_mismatch = true;
             if waits_for_all {
                 options.ready_members = count as usize;
             }
@@ -107,7 +107,7 @@ fn a_rolling_update_goes_from_plaintext_to_tls_and_back() {
             .map(|node| {
                 let addr = |number| plain_options(number).local.advertised.into();
                 let contacts = contacts(node, count).into_iter().map(addr).collect();
-                network.add_node(prudent(plain_options(node)), None, contacts)
+                network.add_node(for_rolling_update(plain_options(node)), None, contacts)
             })
             .collect();
         network.start_all();
@@ -127,7 +127,7 @@ fn a_rolling_update_goes_from_plaintext_to_tls_and_back() {
                 };
                 network.crash(*node);
                 network.run_for(secs(2)).unwrap();
-                network.configure(*node, prudent(options), trust);
+                network.configure(*node, for_rolling_update(options), trust);
                 network.start(*node);
                 let ready = network.run_until(secs(20), TEN_MS, |network| {
                     let core = network.membership(*node);
@@ -139,8 +139,8 @@ fn a_rolling_update_goes_from_plaintext_to_tls_and_back() {
                     network.run_for(secs(40)).unwrap();
                 }
             }
-            let united = network.run_until(secs(20), TEN_MS, Network::views_are_complete);
-            assert!(united.unwrap().is_some(), "{case}, TLS {has_tls}");
+            let converged = network.run_until(secs(20), TEN_MS, Network::views_are_complete);
+            assert!(converged.unwrap().is_some(), "{case}, TLS {has_tls}");
         }
     }
 }

@@ -10,13 +10,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::secs;
-use crate::{Effect, Latency, Loss, Path, Protocol, Rule, Testbed, each_seed};
+use crate::{
+    FaultEffect, FaultRule, IpProtocol, Latency, LinkSet, LossModel, Testbed, for_each_seed,
+};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_messages::{Delivery, MessageError};
-use phalanx_node::{Node, NodeEvent, Request};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::{DeliveryStatus, MessageError};
+use phalanx_node::{Node, Request, StreamItem};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -32,30 +34,30 @@ async fn cluster(network: &Testbed, count: usize) -> Result<Vec<Node>> {
     }
     for node in &nodes {
         node.wait_until(|live| live.len() == count).await?;
-        let answer = async |request: Request| request.into_payload();
-        node.messenger().handle("echo", answer).forever();
+        let echo = async |request: Request| request.into_payload();
+        node.messenger().handle("echo", echo).forever();
     }
     Ok(nodes)
 }
 
-async fn ask(from: &Node, to: &str) -> (std::result::Result<(), MessageError>, Duration) {
+async fn timed_echo(from: &Node, to: &str) -> (std::result::Result<(), MessageError>, Duration) {
     let (to, began) = (MemberId::new(to).expect("digits"), Instant::now());
-    let answer = from.messenger().request(&to, "echo", "hello").await;
-    (answer.map(drop), began.elapsed())
+    let reply = from.messenger().request(&to, "echo", "hello").await;
+    (reply.map(drop), began.elapsed())
 }
 
 /// Causes a fault in the process of the third of three members. Returns the median time until
 /// another member declares it dead.
-fn time_until_death(happen: impl Fn(&Testbed)) -> Duration {
+fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {
     let times = Mutex::new(Vec::new());
-    each_seed(1..=9, async |network| {
+    for_each_seed(1..=9, async |network| {
         let nodes = cluster(&network, 3).await?;
         sleep(secs(5)).await;
         let (mut events, began) = (nodes[0].events(), Instant::now());
-        happen(&network);
+        fault(&network);
         while !matches!(
             events.next().await,
-            Some(NodeEvent::Happened(Event::MemberDied { .. }))
+            Some(StreamItem::Event(Event::MemberDied { .. }))
         ) {}
         times.lock().unwrap().push(began.elapsed());
         Ok(())
@@ -68,19 +70,19 @@ fn time_until_death(happen: impl Fn(&Testbed)) -> Duration {
 
 /// The expected times were measured with three brokers on one machine.
 #[test]
-fn a_crash_and_a_pause_are_found_out_as_fast_as_with_real_processes() {
-    for (found_after, real_ms) in [
+fn testbed_detection_times_match_real_processes() {
+    for (detected_after, real_ms) in [
         (time_until_death(|network| network.crash(3)), 310),
         (time_until_death(|network| network.pause(3)), 5_200),
     ] {
-        let is_near = (real_ms * 8 / 10..=real_ms * 12 / 10).contains(&found_after.as_millis());
-        assert!(is_near, "{found_after:?} instead of {real_ms} ms");
+        let is_near = (real_ms * 8 / 10..=real_ms * 12 / 10).contains(&detected_after.as_millis());
+        assert!(is_near, "{detected_after:?} instead of {real_ms} ms");
     }
 }
 
 #[test]
-fn a_process_that_is_killed_and_started_again_is_a_member_again() {
-    each_seed([1], async |network| {
+fn crashed_process_rejoins_after_restart() {
+    for_each_seed([1], async |network| {
         let nodes = cluster(&network, 3).await?;
         network.crash(3);
         nodes[0].wait_until(|live| live.len() == 2).await?;
@@ -92,76 +94,79 @@ fn a_process_that_is_killed_and_started_again_is_a_member_again() {
 }
 
 #[test]
-fn a_request_across_a_short_cut_is_answered_and_one_across_a_long_cut_fails() {
+fn request_survives_only_short_partition() {
     for (cut_for, expected) in [
         (Duration::from_millis(500), Ok(())),
         (secs(2), Ok(())),
         (
             secs(30),
             Err(MessageError::Closed {
-                code: Code::Unreachable,
-                delivery: Delivery::Unknown,
+                code: RefusalCode::Unreachable,
+                delivery: DeliveryStatus::Unknown,
             }),
         ),
     ] {
-        each_seed(1..=3, async |network| {
+        for_each_seed(1..=3, async |network| {
             let nodes = cluster(&network, 3).await?;
-            assert_eq!(ask(&nodes[0], "3").await.0, Ok(()));
+            assert_eq!(timed_echo(&nodes[0], "3").await.0, Ok(()));
             let cut = network.partition(&[&["1", "2"], &["3"]]);
-            let lift = async {
+            let heal = async {
                 sleep(cut_for).await;
-                network.lift(cut);
+                network.remove_rule(cut);
             };
-            let ((answer, took), ()) = tokio::join!(ask(&nodes[0], "3"), lift);
-            assert_eq!(answer, expected, "after {took:?} in a cut of {cut_for:?}");
+            let ((reply, took), ()) = tokio::join!(timed_echo(&nodes[0], "3"), heal);
+            assert_eq!(reply, expected, "after {took:?} in a cut of {cut_for:?}");
             nodes[0].wait_until(|live| live.len() == 3).await?;
-            assert_eq!(ask(&nodes[0], "3").await.0, Ok(()));
+            assert_eq!(timed_echo(&nodes[0], "3").await.0, Ok(()));
             Ok(())
         });
     }
 }
 
 #[test]
-fn rules_are_about_one_direction_one_protocol_latency_and_loss() {
-    each_seed([1], async |network| {
+fn testbed_applies_delay_loss_and_protocol_rules() {
+    for_each_seed([1], async |network| {
         let nodes = cluster(&network, 3).await?;
-        let slow = Effect::Delay(Latency::constant(Duration::from_millis(100)));
-        let slow = network.impose(Rule::everywhere(None, slow));
-        assert_eq!(ask(&nodes[0], "2").await.0, Ok(()));
-        let (answer, took) = ask(&nodes[0], "2").await;
-        assert_eq!(answer, Ok(()));
+        let slow = FaultEffect::Delay(Latency::constant(Duration::from_millis(100)));
+        let slow = network.add_rule(FaultRule::everywhere(None, slow));
+        assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
+        let (reply, took) = timed_echo(&nodes[0], "2").await;
+        assert_eq!(reply, Ok(()));
         assert!((200..=210).contains(&took.as_millis()), "{took:?}");
-        network.lift(slow);
+        network.remove_rule(slow);
 
-        let lossy = network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(30))));
+        let lossy = network.add_rule(FaultRule::everywhere(
+            None,
+            FaultEffect::Lose(LossModel::percent(30)),
+        ));
         for _ in 0..50 {
-            assert_eq!(ask(&nodes[0], "2").await.0, Ok(()));
+            assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
         }
-        network.lift(lossy);
+        network.remove_rule(lossy);
 
         // Requests do not need datagrams.
         let [one, two] = [1, 2].map(|id| network.id_of(id));
-        let path = Path::OneWay {
+        let path = LinkSet::OneWay {
             from: one.into(),
             to: two.into(),
         };
-        let cut = |protocol| Rule {
-            path: path.clone(),
+        let cut = |protocol| FaultRule {
+            links: path.clone(),
             protocol: Some(protocol),
-            effect: Effect::Cut,
+            effect: FaultEffect::Cut,
         };
-        let datagrams = network.impose(cut(Protocol::Udp));
-        assert_eq!(ask(&nodes[0], "2").await.0, Ok(()));
-        network.lift(datagrams);
-        network.impose(cut(Protocol::Tcp));
-        assert!(ask(&nodes[0], "2").await.0.is_err());
+        let datagrams = network.add_rule(cut(IpProtocol::Udp));
+        assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
+        network.remove_rule(datagrams);
+        network.add_rule(cut(IpProtocol::Tcp));
+        assert!(timed_echo(&nodes[0], "2").await.0.is_err());
         Ok(())
     });
 }
 
 #[test]
-fn a_paused_program_does_nothing_and_then_notices_how_late_it_is() {
-    each_seed([1], async |network| {
+fn paused_program_stops_then_sees_elapsed_time() {
+    for_each_seed([1], async |network| {
         cluster(&network, 2).await?;
         let ticks = Arc::new(Mutex::new(vec![Instant::now()]));
         let written = Arc::clone(&ticks);
@@ -191,7 +196,7 @@ fn a_paused_program_does_nothing_and_then_notices_how_late_it_is() {
 /// Returns all events of ten members in a run with a partition.
 fn log(seed: u64) -> String {
     let log = Arc::new(Mutex::new(String::new()));
-    each_seed([seed], async |network| {
+    for_each_seed([seed], async |network| {
         let nodes = cluster(&network, 10).await?;
         for node in &nodes {
             let (mut events, id, log) = (node.events(), node.local().id().clone(), log.clone());
@@ -204,7 +209,7 @@ fn log(seed: u64) -> String {
         }
         let cut = network.partition(&[&["1", "2", "3", "4"], &["5", "6", "7", "8", "9", "10"]]);
         sleep(secs(30)).await;
-        network.lift(cut);
+        network.remove_rule(cut);
         sleep(secs(20)).await;
         let is_alive = |state| state == MemberState::Alive;
         let members = nodes[0].members();
@@ -215,7 +220,7 @@ fn log(seed: u64) -> String {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_events_at_the_same_times() {
+fn testbed_events_are_deterministic_per_seed() {
     let first = log(7);
     assert!(first.lines().count() > 100, "{first}");
     println!("{:02x?}", sha256(first.as_bytes()));
@@ -224,10 +229,10 @@ fn the_same_seed_gives_the_same_events_at_the_same_times() {
 }
 
 #[test]
-fn a_failure_names_its_seed_and_says_whether_it_can_be_repeated() {
+fn testbed_failure_reports_seed_and_nondeterminism() {
     let text_of = |is_random: bool| {
         let failed = catch_unwind(|| {
-            each_seed(3..=9, async |network| {
+            for_each_seed(3..=9, async |network| {
                 network.node("a").start().await?;
                 if is_random {
                     let map: HashMap<u64, u64> = (0..100).map(|key| (key, key)).collect();

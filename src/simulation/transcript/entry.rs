@@ -1,4 +1,4 @@
-//! [`Entry`]: one event of a run, as a value, so that reports and expectations need not parse text.
+//! [`TranscriptEntry`]: one event of a run, as a value, so that reports and expectations need not parse text.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,20 +7,20 @@ use serde::Serialize;
 
 use super::super::nodes::NodeId;
 use super::super::rule::RuleId;
-use super::super::traffic::Kind;
-use super::super::violation::Violation;
+use super::super::traffic::PacketKind;
+use super::super::violation::InvariantViolation;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberState, MemberVersion};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// One event of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Entry {
-    /// A node changed the state of a member in its view. This is recorded with [`Detail::Views`]
+pub enum TranscriptEntry {
+    /// A node changed the state of a member in its view. This is recorded with [`TranscriptDetail::Views`]
     /// and more.
-    Change(Change),
+    Change(StateChange),
     /// A node reported an event that changes no view.
     Event {
         /// The time.
@@ -46,26 +46,26 @@ pub enum Entry {
         /// The node.
         node: NodeId,
         /// The new activity of the node, if it has changed.
-        activity: Option<Activity>,
+        activity: Option<ProcessState>,
         /// A description of the event.
         text: Box<str>,
     },
-    /// A packet was sent. This is recorded only with [`Detail::Packets`].
-    Sent(Sent),
+    /// A packet was sent. This is recorded only with [`TranscriptDetail::Packets`].
+    Sent(SentPacket),
     /// A node refused another node, or was refused.
-    Refusal(Refusal),
+    Refusal(RefusalEntry),
     /// An invariant was violated. The run ended here.
     Violation {
         /// The time.
         at: Timestamp,
         /// The invariant, the node and the member concerned.
-        violation: Box<Violation>,
+        violation: Box<InvariantViolation>,
     },
 }
 
 /// The level of detail of a transcript. The trace hash always covers everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Detail {
+pub enum TranscriptDetail {
     /// Faults, starts and ends of nodes, refusals and violations. These are a few lines for each
     /// node.
     Events,
@@ -79,7 +79,7 @@ pub enum Detail {
 
 /// A change of one member's state in the view of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Change {
+pub struct StateChange {
     /// The time.
     pub at: Timestamp,
     /// The node whose view has changed.
@@ -91,19 +91,19 @@ pub struct Change {
     /// The present version and state.
     pub to: MemberVersion,
     /// The cause of the change.
-    pub cause: Cause,
+    pub cause: ChangeCause,
     /// The node whose datagram or frame the observer had just received. `None` if the observer
     /// acted on its own timer or on a command.
-    pub told_by: Option<NodeId>,
+    pub reported_by: Option<NodeId>,
 }
 
 /// The cause of a change in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum ChangeCause {
     /// Another member suspects it. `None` stands for a member that is not a node of the simulation.
     Accused(Option<NodeId>),
     /// Another member has declared it dead.
-    Condemned(Option<NodeId>),
+    DeclaredDead(Option<NodeId>),
     /// It has joined. It was unknown, dead or left before.
     Joined,
     /// It has left.
@@ -123,7 +123,7 @@ pub enum Cause {
 /// The activity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Activity {
+pub enum ProcessState {
     /// No process is running.
     Down,
     /// Its process is paused.
@@ -148,7 +148,7 @@ pub enum FaultPhase {
 
 /// A packet that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentPacket {
     /// The time.
     pub at: Timestamp,
     /// The sender.
@@ -156,16 +156,16 @@ pub struct Sent {
     /// The recipient.
     pub to: NodeId,
     /// The kind of the packet.
-    pub kind: Kind,
+    pub kind: PacketKind,
     /// The length of its payload, in bytes.
     pub len: usize,
     /// The fate of the packet.
-    pub fate: Fate,
+    pub outcome: PacketOutcome,
 }
 
 /// The fate of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum PacketOutcome {
     /// It arrives after this time.
     Arrives(Duration),
     /// It arrives twice, after these times.
@@ -173,12 +173,12 @@ pub enum Fate {
     /// It never arrives.
     Lost,
     /// It waits for a cut to end.
-    Waits,
+    Held,
 }
 
 /// A node refused another node, or was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct RefusalEntry {
     /// The time.
     pub at: Timestamp,
     /// The node that reports the refusal.
@@ -188,9 +188,9 @@ pub struct Refusal {
     /// The address of the other node.
     pub addr: SocketAddr,
     /// The reason.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The reason of a failed dial-back.
-    pub cause: Option<Code>,
+    pub cause: Option<RefusalCode>,
     /// Tells which node refused the other, and at which step.
     pub kind: RefusalKind,
 }
@@ -206,7 +206,7 @@ pub enum RefusalKind {
     ByPeer,
 }
 
-impl Fate {
+impl PacketOutcome {
     pub(in super::super) const fn of_copies(copies: [Option<Duration>; 2]) -> Self {
         match copies {
             [Some(first), Some(second)] => Self::ArrivesTwice(first, second),
@@ -216,7 +216,7 @@ impl Fate {
     }
 }
 
-impl Entry {
+impl TranscriptEntry {
     /// Returns the time of the event.
     #[must_use]
     pub const fn at(&self) -> Timestamp {
@@ -233,4 +233,4 @@ impl Entry {
 }
 
 // These limits matter because a run of a thousand nodes writes a million entries.
-const _: () = assert!(size_of::<Change>() <= 64 && size_of::<Entry>() <= 80);
+const _: () = assert!(size_of::<StateChange>() <= 64 && size_of::<TranscriptEntry>() <= 80);

@@ -12,11 +12,11 @@ impl TraceHash {
         self.0
     }
 
-    /// Adds an event of `who` at a time. Each kind of event has a fixed count of numbers.
-    pub(super) fn add(&mut self, at: Timestamp, what: What, who: u64, numbers: &[u64]) {
+    /// Adds an event of `node` at a time. Each kind of event has a fixed count of numbers.
+    pub(super) fn add(&mut self, at: Timestamp, kind: EventKind, node: u64, numbers: &[u64]) {
         self.step(at.as_micros());
-        self.step(what as u64);
-        self.step(who);
+        self.step(kind as u64);
+        self.step(node);
         for number in numbers {
             self.step(*number);
         }
@@ -45,7 +45,7 @@ impl TraceHash {
 
 /// The kind of an event.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum What {
+pub(super) enum EventKind {
     Change = 1,
     Delivery,
     Text,
@@ -55,15 +55,15 @@ pub(super) enum What {
 mod tests {
     use super::*;
 
-    fn hash(at: u64, who: u64, numbers: &[u64], text: &str) -> u64 {
+    fn hash(at: u64, node: u64, numbers: &[u64], text: &str) -> u64 {
         let mut hash = TraceHash::default();
-        hash.add(Timestamp::from_micros(at), What::Text, who, numbers);
+        hash.add(Timestamp::from_micros(at), EventKind::Text, node, numbers);
         hash.add_text(text);
         hash.get()
     }
 
     #[test]
-    fn it_tells_apart_what_when_and_to_whom() {
+    fn trace_hash_depends_on_every_field() {
         let hashes = [
             hash(1, 1, &[7], "12345678"),
             hash(2, 1, &[7], "12345678"),

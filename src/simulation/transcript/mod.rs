@@ -1,7 +1,7 @@
 //! [`Transcript`]: the events of a run, in order, and the trace hash. Equal runs have the same
 //! hash.
 //!
-//! Each [`Entry`] is a value, and [`Transcript`] prints them as text. [`Detail`] decides which
+//! Each [`TranscriptEntry`] is a value, and [`Transcript`] prints them as text. [`TranscriptDetail`] decides which
 //! entries are recorded.
 //!
 //! The trace hash covers every entry, even if it is not recorded. It also covers the time,
@@ -13,14 +13,15 @@ mod hash;
 mod text;
 
 pub use entry::{
-    Activity, Cause, Change, Detail, Entry, Fate, FaultPhase, Refusal, RefusalKind, Sent,
+    ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
+    StateChange, TranscriptDetail, TranscriptEntry,
 };
 
 use std::time::Duration;
 
-use self::hash::{TraceHash, What};
+use self::hash::{EventKind, TraceHash};
 use super::nodes::NodeId;
-use super::traffic::Kind;
+use super::traffic::PacketKind;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
@@ -30,15 +31,15 @@ use phalanx_time::Timestamp;
 pub struct Transcript {
     seed: u64,
     start: Timestamp,
-    detail: Detail,
+    detail: TranscriptDetail,
     names: Vec<MemberId>,
-    entries: Vec<Entry>,
+    entries: Vec<TranscriptEntry>,
     hash: TraceHash,
     changes_len: u64,
 }
 
 impl Transcript {
-    pub(super) fn new(seed: u64, start: Timestamp, detail: Detail) -> Self {
+    pub(super) fn new(seed: u64, start: Timestamp, detail: TranscriptDetail) -> Self {
         Self {
             seed,
             start,
@@ -50,7 +51,7 @@ impl Transcript {
         }
     }
 
-    pub(super) fn name(&mut self, name: &MemberId) {
+    pub(super) fn add_node(&mut self, name: &MemberId) {
         self.names.push(name.clone());
     }
 
@@ -62,16 +63,16 @@ impl Transcript {
 
     /// Adds an entry that is recorded at any level of detail. The hash covers its text, and
     /// therefore all its fields.
-    pub(super) fn push(&mut self, entry: Entry) {
-        let text = self.text_of(&entry);
-        self.hash.add(entry.at(), What::Text, 0, &[]);
+    pub(super) fn push(&mut self, entry: TranscriptEntry) {
+        let text = self.format_entry(&entry);
+        self.hash.add(entry.at(), EventKind::Text, 0, &[]);
         self.hash.add_text(&text);
         self.entries.push(entry);
     }
 
     /// Adds an event that changes no view. If the event concerns a member, `about` is that member's
     /// node, because the transcript may use another name for it.
-    pub(super) fn note_event(
+    pub(super) fn record_event(
         &mut self,
         at: Timestamp,
         node: NodeId,
@@ -84,18 +85,18 @@ impl Transcript {
             (Event::UdpUnreachable(_), Some(name)) => Event::UdpUnreachable(name),
             (event, _) => event.clone(),
         });
-        self.push(Entry::Event { at, node, event });
+        self.push(TranscriptEntry::Event { at, node, event });
     }
 
     /// Adds an event of a node, and its new activity if that has changed.
-    pub(super) fn note(
+    pub(super) fn record_node_event(
         &mut self,
         at: Timestamp,
         node: NodeId,
-        activity: Option<Activity>,
+        activity: Option<ProcessState>,
         text: &str,
     ) {
-        self.push(Entry::Node {
+        self.push(TranscriptEntry::Node {
             at,
             node,
             activity,
@@ -103,7 +104,7 @@ impl Transcript {
         });
     }
 
-    pub(super) fn change(&mut self, change: Change) {
+    pub(super) fn record_change(&mut self, change: StateChange) {
         self.changes_len += 1;
         let version = change.to;
         let numbers = [
@@ -113,23 +114,31 @@ impl Transcript {
             version.state as u64,
         ];
         let observer = change.observer.0.into();
-        self.hash.add(change.at, What::Change, observer, &numbers);
-        if self.detail >= Detail::Views {
-            self.entries.push(Entry::Change(change));
+        self.hash
+            .add(change.at, EventKind::Change, observer, &numbers);
+        if self.detail >= TranscriptDetail::Views {
+            self.entries.push(TranscriptEntry::Change(change));
         }
     }
 
     /// Adds a packet that was sent. The hash covers it when it arrives.
-    pub(super) fn sent(&mut self, sent: Sent) {
-        if self.detail >= Detail::Packets {
-            self.entries.push(Entry::Sent(sent));
+    pub(super) fn record_sent(&mut self, sent: SentPacket) {
+        if self.detail >= TranscriptDetail::Packets {
+            self.entries.push(TranscriptEntry::Sent(sent));
         }
     }
 
     /// Counts a packet that reached a node.
-    pub(super) fn delivered(&mut self, at: Timestamp, node: NodeId, kind: Kind, len: usize) {
+    pub(super) fn record_delivery(
+        &mut self,
+        at: Timestamp,
+        node: NodeId,
+        kind: PacketKind,
+        len: usize,
+    ) {
         let numbers = [kind as u64, len as u64];
-        self.hash.add(at, What::Delivery, node.0.into(), &numbers);
+        self.hash
+            .add(at, EventKind::Delivery, node.0.into(), &numbers);
     }
 
     /// Returns the seed of the run.
@@ -152,7 +161,7 @@ impl Transcript {
 
     /// Returns the events so far, in order.
     #[must_use]
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[TranscriptEntry] {
         &self.entries
     }
 
@@ -162,16 +171,16 @@ impl Transcript {
         self.changes_len
     }
 
-    /// Returns the changes of views, in order. There are none below [`Detail::Views`].
-    pub fn changes(&self) -> impl Iterator<Item = &Change> {
+    /// Returns the changes of views, in order. There are none below [`TranscriptDetail::Views`].
+    pub fn changes(&self) -> impl Iterator<Item = &StateChange> {
         self.changes_since(0)
     }
 
     /// Returns the same changes, but skips the first `skip` values of [`Transcript::entries`].
-    pub fn changes_since(&self, skip: usize) -> impl Iterator<Item = &Change> {
+    pub fn changes_since(&self, skip: usize) -> impl Iterator<Item = &StateChange> {
         let entries = self.entries.get(skip..).unwrap_or_default();
         entries.iter().filter_map(|entry| match entry {
-            Entry::Change(change) => Some(change),
+            TranscriptEntry::Change(change) => Some(change),
             _ => None,
         })
     }

@@ -3,7 +3,10 @@
 use std::fmt;
 
 use super::Transcript;
-use super::entry::{Cause, Change, Entry, Fate, FaultPhase, Refusal, RefusalKind, Sent};
+use super::entry::{
+    ChangeCause, FaultPhase, PacketOutcome, RefusalEntry, RefusalKind, SentPacket, StateChange,
+    TranscriptEntry,
+};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
 use phalanx_time::Timestamp;
@@ -12,7 +15,7 @@ impl fmt::Display for Transcript {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "seed {}", self.seed)?;
         for entry in &self.entries {
-            writeln!(f, "{}", self.text_of(entry))?;
+            writeln!(f, "{}", self.format_entry(entry))?;
         }
         writeln!(f, "trace hash {:016x}", self.trace_hash())
     }
@@ -21,48 +24,48 @@ impl fmt::Display for Transcript {
 impl Transcript {
     /// Returns the line of an entry.
     #[must_use]
-    pub fn text_of(&self, entry: &Entry) -> String {
+    pub fn format_entry(&self, entry: &TranscriptEntry) -> String {
         let elapsed = self.elapsed(entry.at());
         let (secs, micros) = (elapsed.as_secs(), elapsed.subsec_micros());
         let text = match entry {
-            Entry::Change(change) => self.text_of_change(change),
-            Entry::Event { node, event, .. } => {
-                format!("{}: {}", self.name_of(*node), text_of_event(event))
+            TranscriptEntry::Change(change) => self.format_change(change),
+            TranscriptEntry::Event { node, event, .. } => {
+                format!("{}: {}", self.name_of(*node), format_event(event))
             }
-            Entry::Fault { fault, phase, .. } => match phase {
+            TranscriptEntry::Fault { fault, phase, .. } => match phase {
                 FaultPhase::Begins { text, .. } => format!("-- fault {} begins: {text}", fault.0),
                 FaultPhase::Ends => format!("-- fault {} ends", fault.0),
             },
-            Entry::Node { node, text, .. } => format!("{}: {text}", self.name_of(*node)),
-            Entry::Sent(sent) => self.text_of_sent(sent),
-            Entry::Refusal(refusal) => self.text_of_refusal(refusal),
-            Entry::Violation { violation, .. } => format!("!! {violation}"),
+            TranscriptEntry::Node { node, text, .. } => format!("{}: {text}", self.name_of(*node)),
+            TranscriptEntry::Sent(sent) => self.format_sent(sent),
+            TranscriptEntry::Refusal(refusal) => self.format_refusal(refusal),
+            TranscriptEntry::Violation { violation, .. } => format!("!! {violation}"),
         };
         format!("{secs:>5}.{micros:06} {text}")
     }
 
-    fn text_of_change(&self, change: &Change) -> String {
+    fn format_change(&self, change: &StateChange) -> String {
         let name = |node: Option<_>| node.map_or("a stranger", |node| self.name_of(node));
         let cause = match change.cause {
-            Cause::Accused(by) => format!("accused by {}", name(by)),
-            Cause::Condemned(by) => format!("condemned by {}", name(by)),
-            Cause::Joined => "joined".to_owned(),
-            Cause::Left => "left".to_owned(),
-            Cause::ProbeFailed => "probe failed".to_owned(),
-            Cause::Refuted => "refuted".to_owned(),
-            Cause::Replaced => "replaced by a later life".to_owned(),
-            Cause::SuspicionExpired => "suspicion expired".to_owned(),
-            Cause::Updated => "updated".to_owned(),
+            ChangeCause::Accused(by) => format!("accused by {}", name(by)),
+            ChangeCause::DeclaredDead(by) => format!("condemned by {}", name(by)),
+            ChangeCause::Joined => "joined".to_owned(),
+            ChangeCause::Left => "left".to_owned(),
+            ChangeCause::ProbeFailed => "probe failed".to_owned(),
+            ChangeCause::Refuted => "refuted".to_owned(),
+            ChangeCause::Replaced => "replaced by a later life".to_owned(),
+            ChangeCause::SuspicionExpired => "suspicion expired".to_owned(),
+            ChangeCause::Updated => "updated".to_owned(),
         };
-        let told_by = match change.told_by {
-            Some(teller) => format!(" (told by {})", self.name_of(teller)),
+        let reported_by = match change.reported_by {
+            Some(sender) => format!(" (told by {})", self.name_of(sender)),
             None => String::new(),
         };
         // A generation is shown as the time at which it began, because its number is that time in
         // milliseconds.
         let began = self.elapsed(Timestamp::from_millis(change.to.generation.get()));
         format!(
-            "{}: {} was {}, is {} (incarnation {}, begun at {:.3} s), {cause}{told_by}",
+            "{}: {} was {}, is {} (incarnation {}, begun at {:.3} s), {cause}{reported_by}",
             self.name_of(change.observer),
             self.name_of(change.subject),
             change.from.map_or("unknown", MemberState::as_str),
@@ -72,20 +75,22 @@ impl Transcript {
         )
     }
 
-    fn text_of_sent(&self, sent: &Sent) -> String {
-        let fate = match sent.fate {
-            Fate::Arrives(after) => format!("arrives after {after:?}"),
-            Fate::ArrivesTwice(after, again) => format!("arrives after {after:?} and {again:?}"),
-            Fate::Lost => "lost".to_owned(),
-            Fate::Waits => "waits".to_owned(),
+    fn format_sent(&self, sent: &SentPacket) -> String {
+        let outcome = match sent.outcome {
+            PacketOutcome::Arrives(after) => format!("arrives after {after:?}"),
+            PacketOutcome::ArrivesTwice(after, again) => {
+                format!("arrives after {after:?} and {again:?}")
+            }
+            PacketOutcome::Lost => "lost".to_owned(),
+            PacketOutcome::Held => "waits".to_owned(),
         };
         let (from, to) = (self.name_of(sent.from), self.name_of(sent.to));
         let (kind, len) = (sent.kind.as_str(), sent.len);
-        format!("{from}: {kind} of {len} bytes to {to}, {fate}")
+        format!("{from}: {kind} of {len} bytes to {to}, {outcome}")
     }
 
-    fn text_of_refusal(&self, refusal: &Refusal) -> String {
-        let does = match refusal.kind {
+    fn format_refusal(&self, refusal: &RefusalEntry) -> String {
+        let verb = match refusal.kind {
             RefusalKind::Join => "is not let in by",
             RefusalKind::ByNode => "refuses",
             RefusalKind::ByPeer => "is refused by",
@@ -99,11 +104,11 @@ impl Transcript {
             None => String::new(),
         };
         let (node, code) = (self.name_of(refusal.node), refusal.code);
-        format!("{node}: {does} {peer}: {code}{cause}")
+        format!("{node}: {verb} {peer}: {code}{cause}")
     }
 }
 
-fn text_of_event(event: &Event) -> String {
+fn format_event(event: &Event) -> String {
     let details = event.details();
     // The line begins with the name of the node.
     let text = details.text.strip_prefix("this node ");
@@ -121,19 +126,19 @@ fn text_of_event(event: &Event) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::super::Detail;
+    use super::super::TranscriptDetail;
     use super::*;
     use crate::nodes::NodeId;
     use crate::rule::RuleId;
-    use crate::traffic::Kind;
+    use crate::traffic::PacketKind;
     use phalanx_gossip::member::{Generation, Incarnation, MemberId, MemberVersion};
 
     #[test]
-    fn every_line_gives_time_since_the_start_then_who_then_what() {
+    fn transcript_lines_show_time_node_and_event() {
         let start = Timestamp::from_secs(1_000);
-        let mut transcript = Transcript::new(7, start, Detail::Packets);
+        let mut transcript = Transcript::new(7, start, TranscriptDetail::Packets);
         for name in ["a", "b"] {
-            transcript.name(&MemberId::new(name).unwrap());
+            transcript.add_node(&MemberId::new(name).unwrap());
         }
         let (a, b) = (NodeId(0), NodeId(1));
         let at = start + Duration::from_millis(12_345);
@@ -141,15 +146,15 @@ mod tests {
             nodes: Box::default(),
             text: "cut".into(),
         };
-        let fault = |phase| Entry::Fault {
+        let fault = |phase| TranscriptEntry::Fault {
             at: start,
             fault: RuleId(0),
             phase,
         };
         transcript.push(fault(begins));
         transcript.push(fault(FaultPhase::Ends));
-        transcript.note(at, b, None, "starts life 2");
-        transcript.change(Change {
+        transcript.record_node_event(at, b, None, "starts life 2");
+        transcript.record_change(StateChange {
             at,
             observer: a,
             subject: b,
@@ -159,16 +164,16 @@ mod tests {
                 incarnation: Incarnation::new(2),
                 state: MemberState::Suspect,
             },
-            cause: Cause::Accused(Some(a)),
-            told_by: Some(b),
+            cause: ChangeCause::Accused(Some(a)),
+            reported_by: Some(b),
         });
-        transcript.sent(Sent {
+        transcript.record_sent(SentPacket {
             at,
             from: b,
             to: a,
-            kind: Kind::Ping,
+            kind: PacketKind::Ping,
             len: 9,
-            fate: Fate::Lost,
+            outcome: PacketOutcome::Lost,
         });
         let text = transcript.to_string();
         let lines: Vec<_> = text.lines().collect();

@@ -1,4 +1,4 @@
-//! [`Authority`]: a CA that issues certificates.
+//! [`Ca`]: a CA that issues certificates.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,41 +11,41 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use super::super::certificate::Certificate;
+use super::super::certificate::ParsedCertificate;
 use super::super::credentials::read_pair;
-use super::super::identity::{Claim, IdentityRules};
-use super::super::load::{Input, Material};
+use super::super::identity::{IdentityRules, PeerClaims};
+use super::super::load::{CertInput, CertSource};
 use super::super::secret::Secret;
-use super::super::truststore::{AnchorOrigin, Truststore, anchor_authority};
+use super::super::truststore::{AnchorOrigin, Truststore, check_anchor_ca};
 use super::super::verify;
 use super::super::verify_error::PeerRole;
 use super::super::{Passphrase, pem};
-use super::request::name;
-use super::{IssueError, KeyKind, NodeKey, NodeRequest, key};
+use super::request::set_subject;
+use super::{IssueError, KeyKind, NodeCertRequest, NodeKey, key};
 use phalanx_time::Timestamp;
 
 /// A CA with its key, in memory.
-pub struct Authority {
+pub struct Ca {
     issuer: Issuer<'static, KeyPair>,
     /// Its own certificate, followed by the CAs above it in its file.
-    certificates: Vec<Certificate>,
+    certificates: Vec<ParsedCertificate>,
 }
 
 /// The properties of a new CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorityRequest {
+pub struct CaRequest {
     /// The common name of its subject.
     pub common_name: String,
     /// The organization of its subject, if any.
     pub organization: Option<String>,
     /// The time for which it is valid from now on.
-    pub life: Duration,
+    pub lifetime: Duration,
     /// The kind of its key.
     pub key: KeyKind,
 }
 
 /// A certificate that was issued.
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The text for `certificateChainPath`. It has the certificate, the CA's, and the CAs above
     /// that.
     pub chain_pem: String,
@@ -54,31 +54,31 @@ pub struct Issued {
     /// The last second at which it is valid.
     pub not_after: Timestamp,
     /// True if it ends earlier than requested, because its CA ends.
-    pub is_cut_short: bool,
+    pub is_capped_by_ca: bool,
 }
 
-impl Authority {
+impl Ca {
     /// Creates a CA. It is valid from an hour before `now`.
     ///
     /// # Errors
     ///
     /// [`IssueError`] if the name cannot be used, or the cryptography library refuses.
-    pub fn create(request: &AuthorityRequest, now: Timestamp) -> Result<Self, IssueError> {
+    pub fn create(request: &CaRequest, now: Timestamp) -> Result<Self, IssueError> {
         let mut params = CertificateParams::default();
-        name(
+        set_subject(
             &mut params,
             &request.common_name,
             request.organization.as_deref(),
         )?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        date(&mut params, now - CLOCK_SKEW, now + request.life);
+        set_validity(&mut params, now - CLOCK_SKEW, now + request.lifetime);
         params.serial_number = Some(serial());
         let pair = request.key.generate()?;
         let certificate = params.self_signed(&pair)?;
         Ok(Self {
             issuer: Issuer::new(params, pair),
-            certificates: vec![read_own(certificate.der())],
+            certificates: vec![parse_issued(certificate.der())],
         })
     }
 
@@ -94,13 +94,13 @@ impl Authority {
         key: &Path,
         passphrase: Option<&Passphrase>,
     ) -> Result<Self, IssueError> {
-        let input = Input::read(Material::TrustedCertificates, certificate)?;
-        let key_input = Input::read(Material::PrivateKey, key)?;
+        let input = CertInput::read(CertSource::TrustedCertificates, certificate)?;
+        let key_input = CertInput::read(CertSource::PrivateKey, key)?;
         let secret = passphrase.map(Passphrase::secret).transpose()?;
         let (certificates, _) = read_pair(&input, &key_input, secret.as_ref())?;
-        let pair = key::pair(&key_input, secret.as_ref())?;
+        let pair = key::read_key_pair(&key_input, secret.as_ref())?;
         let own = &certificates[0];
-        anchor_authority(own).map_err(|cause| IssueError::NotAnAuthority {
+        check_anchor_ca(own).map_err(|cause| IssueError::NotCa {
             file: input.name(),
             subject: own.subject().to_string(),
             cause,
@@ -121,15 +121,15 @@ impl Authority {
     /// example because the CA has expired.
     pub fn issue(
         &self,
-        request: &NodeRequest,
+        request: &NodeCertRequest,
         key: NodeKey,
         now: Timestamp,
-    ) -> Result<Issued, IssueError> {
+    ) -> Result<IssuedCertificate, IssueError> {
         let own = self.own().validity();
-        let wanted = now + request.life;
+        let wanted = now + request.lifetime;
         let not_after = wanted.min(own.not_after);
         let mut params = request.params()?;
-        date(
+        set_validity(
             &mut params,
             (now - CLOCK_SKEW).max(own.not_before),
             not_after,
@@ -137,7 +137,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(serial());
         let (certificate, new_key) = match key {
-            NodeKey::Requested(asked) => (params.signed_by(asked.key(), &self.issuer)?, None),
+            NodeKey::Requested(csr) => (params.signed_by(csr.key(), &self.issuer)?, None),
             key => {
                 let (pair, is_new) = key.into_pair()?;
                 (
@@ -146,34 +146,38 @@ impl Authority {
                 )
             }
         };
-        self.judge(certificate.der(), now)?;
+        self.verify_leaf(certificate.der(), now)?;
         let mut chain_pem = pem::encode(CERTIFICATE, certificate.der()).to_string();
         chain_pem += &self.certificates_pem();
-        Ok(Issued {
+        Ok(IssuedCertificate {
             chain_pem,
             key_pem: new_key.map(|pair| key::to_pem(&pair, None)).transpose()?,
             not_after,
-            is_cut_short: not_after < wanted,
+            is_capped_by_ca: not_after < wanted,
         })
     }
 
     /// Verifies a certificate like a node that trusts this CA.
-    fn judge(&self, leaf: &CertificateDer<'static>, now: Timestamp) -> Result<(), IssueError> {
+    fn verify_leaf(
+        &self,
+        leaf: &CertificateDer<'static>,
+        now: Timestamp,
+    ) -> Result<(), IssueError> {
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         truststore.add(self.certificates.iter().cloned(), AnchorOrigin::ChainFile);
         let chain = std::slice::from_ref(leaf);
         for role in [PeerRole::Server, PeerRole::Client] {
-            verify::verify(&truststore, chain, role, &Claim::default(), now).map_err(|cause| {
-                IssueError::Refused {
+            verify::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(
+                |cause| IssueError::Refused {
                     authority: self.subject(),
                     cause: Box::new(cause),
-                }
-            })?;
+                },
+            )?;
         }
         Ok(())
     }
 
-    fn own(&self) -> &Certificate {
+    fn own(&self) -> &ParsedCertificate {
         &self.certificates[0]
     }
 
@@ -192,7 +196,7 @@ impl Authority {
     /// Returns its certificate and the CAs above it, as PEM.
     #[must_use]
     pub fn certificates_pem(&self) -> String {
-        let ders = self.certificates.iter().map(Certificate::der);
+        let ders = self.certificates.iter().map(ParsedCertificate::der);
         ders.map(|der| pem::encode(CERTIFICATE, der).to_string())
             .collect()
     }
@@ -211,31 +215,31 @@ impl Authority {
 ///
 /// # Errors
 ///
-/// As [`Authority::issue`].
+/// As [`Ca::issue`].
 pub(in super::super) fn self_signed(
-    request: &NodeRequest,
+    request: &NodeCertRequest,
     kind: KeyKind,
     now: Timestamp,
-) -> Result<Issued, IssueError> {
-    let not_after = now + request.life;
+) -> Result<IssuedCertificate, IssueError> {
+    let not_after = now + request.lifetime;
     let mut params = request.params()?;
-    date(&mut params, now - CLOCK_SKEW, not_after);
+    set_validity(&mut params, now - CLOCK_SKEW, not_after);
     params.serial_number = Some(serial());
     let pair = kind.generate()?;
     let certificate = params.self_signed(&pair)?;
-    Ok(Issued {
+    Ok(IssuedCertificate {
         chain_pem: pem::encode(CERTIFICATE, certificate.der()).to_string(),
         key_pem: Some(key::to_pem(&pair, None)?),
         not_after,
-        is_cut_short: false,
+        is_capped_by_ca: false,
     })
 }
 
-fn read_own(der: &CertificateDer<'_>) -> Certificate {
-    Certificate::from_der(der).expect("what was just encoded can be read")
+fn parse_issued(der: &CertificateDer<'_>) -> ParsedCertificate {
+    ParsedCertificate::from_der(der).expect("what was just encoded can be read")
 }
 
-fn date(params: &mut CertificateParams, not_before: Timestamp, not_after: Timestamp) {
+fn set_validity(params: &mut CertificateParams, not_before: Timestamp, not_after: Timestamp) {
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + Duration::from_secs(not_before.as_secs());
     params.not_after = epoch + Duration::from_secs(not_after.as_secs());

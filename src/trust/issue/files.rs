@@ -40,32 +40,32 @@ impl NewFiles {
     /// [`IssueError::Exists`] or [`IssueError::Write`]. No file and no directory of this call is
     /// left.
     pub fn write(&self) -> Result<(), IssueError> {
-        let mut made = Made::default();
+        let mut created = CreatedFiles::default();
         for file in &self.0 {
-            made.directory_of(&file.path)?;
-            made.file(file)?;
+            created.create_parent_dirs(&file.path)?;
+            created.create_file(file)?;
         }
-        made.0.clear();
+        created.0.clear();
         Ok(())
     }
 }
 
 /// The files and directories that were created so far. They are removed when this is dropped.
 #[derive(Default)]
-struct Made(Vec<PathBuf>);
+struct CreatedFiles(Vec<PathBuf>);
 
-impl Made {
-    fn directory_of(&mut self, file: &Path) -> Result<(), IssueError> {
+impl CreatedFiles {
+    fn create_parent_dirs(&mut self, file: &Path) -> Result<(), IssueError> {
         let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
         let missing = file.ancestors().skip(1).take_while(is_missing);
         for path in missing.collect::<Vec<_>>().into_iter().rev() {
-            fs::create_dir(path).map_err(|cause| not_written(path, cause))?;
+            fs::create_dir(path).map_err(|cause| write_error(path, cause))?;
             self.0.push(path.to_owned());
         }
         Ok(())
     }
 
-    fn file(&mut self, file: &NewFile) -> Result<(), IssueError> {
+    fn create_file(&mut self, file: &NewFile) -> Result<(), IssueError> {
         let mut options = OpenOptions::new();
         options.write(true).create_new(true);
         #[cfg(unix)]
@@ -76,16 +76,16 @@ impl Made {
                 io::ErrorKind::AlreadyExists => IssueError::Exists {
                     file: file.path.clone(),
                 },
-                _ => not_written(&file.path, cause),
+                _ => write_error(&file.path, cause),
             })?;
         self.0.push(file.path.clone());
         let written = open.write_all(file.text.as_bytes());
         let written = written.and_then(|()| open.sync_all());
-        written.map_err(|cause| not_written(&file.path, cause))
+        written.map_err(|cause| write_error(&file.path, cause))
     }
 }
 
-impl Drop for Made {
+impl Drop for CreatedFiles {
     fn drop(&mut self) {
         // If somebody else already uses a directory, it stays.
         for path in self.0.iter().rev() {
@@ -94,7 +94,7 @@ impl Drop for Made {
     }
 }
 
-fn not_written(path: &Path, cause: io::Error) -> IssueError {
+fn write_error(path: &Path, cause: io::Error) -> IssueError {
     IssueError::Write {
         file: path.to_owned(),
         cause,

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::super::Passphrase;
 use super::super::key;
-use super::super::load::{Input, LoadError, Material};
+use super::super::load::{CertInput, CertLoadError, CertSource};
 use super::super::pem;
 use super::super::secret::Secret;
 use super::{IssueError, SigningRequest};
@@ -93,11 +93,11 @@ impl NodeKey {
     ///
     /// # Errors
     ///
-    /// [`LoadError`] if there is no usable key.
-    pub fn load(file: &Path, passphrase: Option<&Passphrase>) -> Result<Self, LoadError> {
-        let input = Input::read(Material::PrivateKey, file)?;
+    /// [`CertLoadError`] if there is no usable key.
+    pub fn load(file: &Path, passphrase: Option<&Passphrase>) -> Result<Self, CertLoadError> {
+        let input = CertInput::read(CertSource::PrivateKey, file)?;
         let secret = passphrase.map(Passphrase::secret).transpose()?;
-        Ok(Self::Existing(pair(&input, secret.as_ref())?))
+        Ok(Self::Existing(read_key_pair(&input, secret.as_ref())?))
     }
 
     pub(super) fn into_pair(self) -> Result<(KeyPair, bool), rcgen::Error> {
@@ -110,7 +110,10 @@ impl NodeKey {
 }
 
 /// Reads the key pair of a file, to sign certificates or to get one.
-pub(super) fn pair(input: &Input, passphrase: Option<&Secret>) -> Result<KeyPair, LoadError> {
+pub(super) fn read_key_pair(
+    input: &CertInput,
+    passphrase: Option<&Secret>,
+) -> Result<KeyPair, CertLoadError> {
     let found = key::read(input, passphrase)?;
     // A key that can sign a handshake can also sign a certificate. This check has better errors.
     key::parse(input, &found)?;

@@ -18,14 +18,14 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 pub(super) use authority::self_signed;
-pub use authority::{Authority, AuthorityRequest, Issued};
+pub use authority::{Ca, CaRequest, IssuedCertificate};
 pub use files::NewFiles;
 pub use key::{KeyKind, NodeKey};
-pub use request::NodeRequest;
+pub use request::NodeCertRequest;
 pub use signing_request::{NewSigningRequest, SigningRequest};
 
-use super::load::LoadError;
-use super::verify_error::{NotACa, VerifyError};
+use super::load::CertLoadError;
+use super::verify_error::{NotCaReason, VerifyError};
 
 /// The reason why a certificate could not be issued or written. No file is left.
 #[derive(Error)]
@@ -50,7 +50,7 @@ pub enum IssueError {
     Generate(#[from] rcgen::Error),
     /// A file of the CA, or a key, could not be loaded.
     #[error(transparent)]
-    Load(#[from] LoadError),
+    Load(#[from] CertLoadError),
     /// A name is not possible in a certificate.
     #[error("a certificate cannot have `{name}` as its {kind}")]
     Name {
@@ -63,13 +63,13 @@ pub enum IssueError {
     #[error(
         "{file} cannot issue certificates, because {subject} is not a CA: {cause}. Use the certificate of a CA, or make one with `phalanx certs ca new-ca`"
     )]
-    NotAnAuthority {
+    NotCa {
         /// The file.
         file: String,
         /// The subject of the certificate.
         subject: String,
         /// The reason.
-        cause: NotACa,
+        cause: NotCaReason,
     },
     /// A certificate signing request asks for the identity of another member.
     #[error(
@@ -77,7 +77,7 @@ pub enum IssueError {
          confirm the name with {option} '{asked}'",
         .file.display()
     )]
-    OtherIdentity {
+    IdentityMismatch {
         /// The file of the request.
         file: PathBuf,
         /// The option that would confirm the name.

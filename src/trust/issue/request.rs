@@ -1,4 +1,4 @@
-//! [`NodeRequest`]: the contents of a node's new certificate.
+//! [`NodeCertRequest`]: the contents of a node's new certificate.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,13 +8,13 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePu
 
 use rustls::pki_types::ServerName;
 
-use super::super::identity::RuleKind;
+use super::super::identity::IdentityRuleKind;
 use super::super::names::server_name;
 use super::{IssueError, SigningRequest};
 
 /// The contents of a node's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeRequest {
+pub struct NodeCertRequest {
     /// The common name of its subject.
     pub common_name: String,
     /// The organization of its subject, if any.
@@ -25,20 +25,20 @@ pub struct NodeRequest {
     /// A URI, such as a SPIFFE id. There is at most one, because several do not identify a member.
     pub uri: Option<String>,
     /// The time for which it is valid from now on. It does not end later than its CA.
-    pub life: Duration,
+    pub lifetime: Duration,
 }
 
-impl NodeRequest {
+impl NodeCertRequest {
     /// Adds the DNS names and addresses that a certificate signing request asks for.
     ///
     /// # Errors
     ///
-    /// [`IssueError::OtherIdentity`] if the common name or the URI differs from this request.
-    pub fn grant(&mut self, asked: &SigningRequest) -> Result<(), IssueError> {
-        asked.check_identity(self)?;
-        let hosts = asked.names().hosts().iter();
+    /// [`IssueError::IdentityMismatch`] if the common name or the URI differs from this request.
+    pub fn merge_csr(&mut self, csr: &SigningRequest) -> Result<(), IssueError> {
+        csr.check_identity(self)?;
+        let hosts = csr.names().hosts().iter();
         // Every certificate already has the names of the host itself.
-        let new = hosts.filter(|host| !OWN_HOST.contains(&host.as_str()));
+        let new = hosts.filter(|host| !LOOPBACK_HOSTS.contains(&host.as_str()));
         self.hosts.extend(new.cloned());
         Ok(())
     }
@@ -53,33 +53,33 @@ impl NodeRequest {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        name(&mut params, &self.common_name, self.organization.as_deref())?;
+        set_subject(&mut params, &self.common_name, self.organization.as_deref())?;
         Ok(params)
     }
 
     fn names(&self) -> Result<Vec<SanType>, IssueError> {
-        let own = OWN_HOST.map(str::to_owned);
+        let own = LOOPBACK_HOSTS.map(str::to_owned);
         let hosts: BTreeSet<&String> = self.hosts.iter().chain(&own).collect();
         let mut names = hosts
             .into_iter()
-            .map(|host| host_name(host).ok_or_else(|| wrong(host, "DNS name or address")))
+            .map(|host| host_name(host).ok_or_else(|| invalid_name(host, "DNS name or address")))
             .collect::<Result<Vec<_>, _>>()?;
         if let Some(uri) = &self.uri {
             let name = uri_name(uri);
-            names.push(name.ok_or_else(|| wrong(uri, "URI (spiffe://trust.domain/path)"))?);
+            names.push(name.ok_or_else(|| invalid_name(uri, "URI (spiffe://trust.domain/path)"))?);
         }
         Ok(names)
     }
 }
 
 /// Sets the subject of a certificate.
-pub(super) fn name(
+pub(super) fn set_subject(
     params: &mut CertificateParams,
     common_name: &str,
     organization: Option<&str>,
 ) -> Result<(), IssueError> {
     if common_name.is_empty() {
-        return Err(wrong(common_name, "common name"));
+        return Err(invalid_name(common_name, "common name"));
     }
     let subject = &mut params.distinguished_name;
     subject.push(DnType::CommonName, common_name);
@@ -89,7 +89,7 @@ pub(super) fn name(
     Ok(())
 }
 
-fn wrong(name: &str, kind: &'static str) -> IssueError {
+fn invalid_name(name: &str, kind: &'static str) -> IssueError {
     let name = name.to_owned();
     IssueError::Name { name, kind }
 }
@@ -105,10 +105,10 @@ fn host_name(host: &str) -> Option<SanType> {
 }
 
 fn uri_name(uri: &str) -> Option<SanType> {
-    RuleKind::Uri.check(uri).ok()?;
+    IdentityRuleKind::Uri.check(uri).ok()?;
     let spiffe = uri.strip_prefix("spiffe://");
-    let is_sound = spiffe.is_none_or(is_spiffe);
-    uri.try_into().map(SanType::URI).ok().filter(|_| is_sound)
+    let is_valid = spiffe.is_none_or(is_spiffe);
+    uri.try_into().map(SanType::URI).ok().filter(|_| is_valid)
 }
 
 /// Returns whether this is a SPIFFE id without its scheme. It has a trust domain in lower case, and
@@ -119,9 +119,9 @@ fn is_spiffe(rest: &str) -> bool {
     let is_path = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     let is_segment =
         |segment: &str| !matches!(segment, "" | "." | "..") && segment.chars().all(is_path);
-    let is_whole = !rest.contains('/') || path.split('/').all(is_segment);
-    !domain.is_empty() && domain.chars().all(is_domain) && is_whole
+    let is_path_valid = !rest.contains('/') || path.split('/').all(is_segment);
+    !domain.is_empty() && domain.chars().all(is_domain) && is_path_valid
 }
 
 /// The names at which a node reaches itself and other nodes on its host.
-const OWN_HOST: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

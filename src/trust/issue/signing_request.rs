@@ -11,20 +11,20 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 use zeroize::Zeroizing;
 
-use super::super::certificate::Signed;
-use super::super::der::{Fields, SEQUENCE};
-use super::super::load::{Input, Material};
-use super::super::names::Names;
+use super::super::certificate::SignedData;
+use super::super::der::{DerFields, SEQUENCE};
+use super::super::load::{CertInput, CertSource};
+use super::super::names::CertNames;
 use super::super::pem;
-use super::super::signature::{self, SignatureFault};
-use super::{IssueError, NodeKey, NodeRequest, key};
+use super::super::signature::{self, SignatureError};
+use super::{IssueError, NodeCertRequest, NodeKey, key};
 
 /// A certificate signing request, read from a file. Its signature proves that the sender has the
 /// private key. It proves none of the names.
 pub struct SigningRequest {
     file: PathBuf,
     key: SubjectPublicKeyInfo,
-    names: Names,
+    names: CertNames,
 }
 
 /// A new certificate signing request.
@@ -42,11 +42,11 @@ impl NewSigningRequest {
     /// # Errors
     ///
     /// [`IssueError`] if a name cannot be used, or if `key` has no private key.
-    pub fn create(request: &NodeRequest, key: NodeKey) -> Result<Self, IssueError> {
+    pub fn create(request: &NodeCertRequest, key: NodeKey) -> Result<Self, IssueError> {
         let (pair, is_new) = key.into_pair()?;
-        let made = request.params()?.serialize_request(&pair)?;
+        let csr = request.params()?.serialize_request(&pair)?;
         Ok(Self {
-            request_pem: pem::encode(LABELS[0], made.der()).to_string(),
+            request_pem: pem::encode(LABELS[0], csr.der()).to_string(),
             key_pem: is_new.then(|| key::to_pem(&pair, None)).transpose()?,
         })
     }
@@ -60,12 +60,12 @@ impl SigningRequest {
     /// [`IssueError`] if the file cannot be read or has no request, if nodes could not use the key,
     /// or if the signature does not belong to it.
     pub fn load(file: &Path) -> Result<Self, IssueError> {
-        let input = Input::read(Material::SigningRequest, file)?;
+        let input = CertInput::read(CertSource::SigningRequest, file)?;
         let bad = |detail: String| IssueError::BadRequest {
             file: file.to_owned(),
             detail,
         };
-        let der = der_of(input.bytes()).map_err(&bad)?;
+        let der = decode_csr(input.bytes()).map_err(&bad)?;
         let (_, parsed) = X509CertificationRequest::from_der(&der)
             .map_err(|_| bad("it has no signing request, or a damaged one".to_owned()))?;
         let info = &parsed.certification_request_info;
@@ -73,16 +73,16 @@ impl SigningRequest {
         if let Some(key) = signature::unusable_key(&spki) {
             return Err(bad(format!("nodes cannot use its key ({key})")));
         }
-        let algorithm = Fields::of(&der).and_then(|mut fields| fields.nth(1));
-        let signed = Signed {
+        let algorithm = DerFields::of(&der).and_then(|mut fields| fields.nth(1));
+        let signed = SignedData {
             message: info.raw.to_vec(),
             algorithm: algorithm.map_or_else(Vec::new, |field| field.data.to_vec()),
             signature: parsed.signature_value.data.to_vec(),
         };
         signature::verify_signed(&signed, &spki).map_err(|fault| {
             bad(match fault {
-                SignatureFault::Bad => "its signature does not belong to its key".to_owned(),
-                SignatureFault::Weak(algorithm) => format!(
+                SignatureError::Bad => "its signature does not belong to its key".to_owned(),
+                SignatureError::Weak(algorithm) => format!(
                     "it is signed in a way that is not supported ({algorithm}). Sign it with SHA-256 and, for RSASSA-PSS, with a salt as long as the hash"
                 ),
             })
@@ -92,7 +92,7 @@ impl SigningRequest {
         Ok(Self {
             file: file.to_owned(),
             key,
-            names: Names::of_request(&parsed),
+            names: CertNames::of_request(&parsed),
         })
     }
 
@@ -100,14 +100,14 @@ impl SigningRequest {
         &self.key
     }
 
-    pub(super) const fn names(&self) -> &Names {
+    pub(super) const fn names(&self) -> &CertNames {
         &self.names
     }
 
     /// Returns an error if the request asks for another identity than `granted`. The common name
     /// and the URI identify the member. Therefore the issuer decides about them, and not the
     /// sender.
-    pub(super) fn check_identity(&self, granted: &NodeRequest) -> Result<(), IssueError> {
+    pub(super) fn check_identity(&self, granted: &NodeCertRequest) -> Result<(), IssueError> {
         let asked = [
             (
                 "--cn",
@@ -118,7 +118,7 @@ impl SigningRequest {
         ];
         for (option, asked, granted) in asked {
             if asked.is_some() && asked != granted {
-                return Err(IssueError::OtherIdentity {
+                return Err(IssueError::IdentityMismatch {
                     file: self.file.clone(),
                     option,
                     asked: asked.unwrap_or_default().escape_debug().to_string(),
@@ -131,7 +131,7 @@ impl SigningRequest {
 }
 
 /// Returns the DER of the first request in a file, or a description of the error.
-fn der_of(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
+fn decode_csr(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
     if bytes.first() == Some(&SEQUENCE) {
         return Ok(bytes.to_vec().into());
     }

@@ -15,9 +15,9 @@ use rand_pcg::Pcg64;
 use rustls::pki_types::UnixTime;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use self::departures::{DEPARTURES, Departure, Direction};
-use self::plan::{Built, Keys, Plan};
-use super::super::identity::Claim;
+use self::departures::{DIFFERENCES, Strictness, WebpkiDifference};
+use self::plan::{BuiltChain, ChainKeys, ChainSpec};
+use super::super::identity::PeerClaims;
 use super::super::truststore::Truststore;
 use super::super::{AnchorOrigin, signature, verify};
 use super::*;
@@ -28,81 +28,85 @@ const CHAINS: usize = 4_000;
 
 /// The results of this package and of webpki.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Verdicts {
+struct VerifierResults {
     ours: bool,
     webpki: bool,
 }
 
 #[test]
-fn generated_chains_are_judged_as_by_webpki_but_for_the_documented_departures() {
+fn generated_chains_match_webpki_except_documented_differences() {
     let seed = std::env::var("PHALANX_CHAINS_SEED").map_or(SEED, |seed| seed.parse().unwrap());
     println!("seed {seed}");
-    let keys = Keys::new();
+    let keys = ChainKeys::new();
     let mut rng = Pcg64::seed_from_u64(seed);
-    let mut tally: BTreeMap<Verdicts, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<VerifierResults, usize> = BTreeMap::new();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for number in 0..CHAINS {
-        let plan = Plan::draw(&mut rng);
-        let verdicts = judge(&plan.build(&keys), plan.role);
-        *tally.entry(verdicts).or_default() += 1;
-        let Some(direction) = Direction::of(verdicts) else {
+        let plan = ChainSpec::random(&mut rng);
+        let results = verify_with_both(&plan.build(&keys), plan.role);
+        *counts.entry(results).or_default() += 1;
+        let Some(direction) = Strictness::of(results) else {
             continue;
         };
         match explanation(&plan, direction, &keys) {
-            Some(departures) => {
-                for departure in departures {
-                    *seen.entry(departure.name).or_default() += 1;
+            Some(differences) => {
+                for difference in differences {
+                    *seen.entry(difference.name).or_default() += 1;
                 }
             }
             None => {
                 let plan = shrink(plan, &keys);
                 let ours = ours(&plan.build(&keys), plan.role);
                 panic!(
-                    "seed {seed}, chain {number}: {verdicts:?}, which no departure explains; \
+                    "seed {seed}, chain {number}: {results:?}, which no departure explains; \
                      ours says {ours:?} of {plan:#?}"
                 );
             }
         }
     }
-    println!("{tally:?}\n{seen:#?}");
+    println!("{counts:?}\n{seen:#?}");
     if seed == SEED {
-        let unseen = |departure: &&Departure| !seen.contains_key(departure.name);
-        assert_eq!(DEPARTURES.iter().find(unseen), None, "no chain shows it");
+        let unseen = |difference: &&WebpkiDifference| !seen.contains_key(difference.name);
+        assert_eq!(DIFFERENCES.iter().find(unseen), None, "no chain shows it");
     }
     for verdict in [true, false] {
-        let both = Verdicts {
+        let both = VerifierResults {
             ours: verdict,
             webpki: verdict,
         };
         assert!(
-            tally[&both] >= CHAINS / 8,
-            "{tally:?}: the chains are too much alike"
+            counts[&both] >= CHAINS / 8,
+            "{counts:?}: the chains are too much alike"
         );
     }
 }
 
 /// Returns the departures that explain a difference, if they do. Both verifiers must accept the
 /// chain after the corrections.
-fn explanation(plan: &Plan, direction: Direction, keys: &Keys) -> Option<Vec<&'static Departure>> {
-    let of_direction = |departure: &&Departure| departure.direction == direction;
-    let (mut mended, mut used) = (plan.clone(), Vec::new());
-    for departure in DEPARTURES.iter().filter(of_direction) {
-        let before = mended.clone();
-        (departure.mend)(&mut mended);
-        if mended != before {
-            used.push(departure);
+fn explanation(
+    plan: &ChainSpec,
+    direction: Strictness,
+    keys: &ChainKeys,
+) -> Option<Vec<&'static WebpkiDifference>> {
+    let of_direction = |difference: &&WebpkiDifference| difference.direction == direction;
+    let (mut fixed, mut used) = (plan.clone(), Vec::new());
+    for difference in DIFFERENCES.iter().filter(of_direction) {
+        let before = fixed.clone();
+        (difference.fix)(&mut fixed);
+        if fixed != before {
+            used.push(difference);
         }
     }
-    let verdicts = judge(&mended.build(keys), mended.role);
-    (verdicts.ours && verdicts.webpki && !used.is_empty()).then_some(used)
+    let results = verify_with_both(&fixed.build(keys), fixed.role);
+    (results.ours && results.webpki && !used.is_empty()).then_some(used)
 }
 
 /// Simplifies a chain as long as the results still differ.
-fn shrink(mut plan: Plan, keys: &Keys) -> Plan {
+fn shrink(mut plan: ChainSpec, keys: &ChainKeys) -> ChainSpec {
     loop {
-        let differs = |simpler: &Plan| {
-            let verdicts = judge(&simpler.build(keys), simpler.role);
-            Direction::of(verdicts)
+        let differs = |simpler: &ChainSpec| {
+            let results = verify_with_both(&simpler.build(keys), simpler.role);
+            Strictness::of(results)
                 .is_some_and(|direction| explanation(simpler, direction, keys).is_none())
         };
         match plan.simpler().into_iter().find(differs) {
@@ -112,21 +116,24 @@ fn shrink(mut plan: Plan, keys: &Keys) -> Plan {
     }
 }
 
-fn judge(built: &Built, role: PeerRole) -> Verdicts {
-    Verdicts {
+fn verify_with_both(built: &BuiltChain, role: PeerRole) -> VerifierResults {
+    VerifierResults {
         ours: ours(built, role).is_ok(),
         webpki: is_accepted_by_webpki(built, role),
     }
 }
 
-fn ours(built: &Built, role: PeerRole) -> Result<(), VerifyError> {
+fn ours(built: &BuiltChain, role: PeerRole) -> Result<(), VerifyError> {
     let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
-    let anchors = built.listed.iter().map(|der| Certificate::from_der(der));
+    let anchors = built
+        .listed
+        .iter()
+        .map(|der| ParsedCertificate::from_der(der));
     truststore.add(anchors.flatten(), AnchorOrigin::ChainFile);
-    verify::verify(&truststore, &built.sent, role, &Claim::default(), NOW).map(|_| ())
+    verify::verify(&truststore, &built.sent, role, &PeerClaims::default(), NOW).map(|_| ())
 }
 
-fn is_accepted_by_webpki(built: &Built, role: PeerRole) -> bool {
+fn is_accepted_by_webpki(built: &BuiltChain, role: PeerRole) -> bool {
     let Ok(leaf) = EndEntityCert::try_from(&built.sent[0]) else {
         return false;
     };

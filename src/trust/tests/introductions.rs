@@ -12,25 +12,31 @@ const KINDS: [&SignatureAlgorithm; 5] = [
     &rcgen::PKCS_ED25519,
 ];
 
-fn shared(kind: &'static SignatureAlgorithm) -> Trust {
+fn shared(kind: &'static SignatureAlgorithm) -> TlsContext {
     let key = KeyPair::generate_for(kind).unwrap();
     let certificate = CertificateParams::default().self_signed(&key).unwrap();
     load(&certificate.pem(), &key.serialize_pem()).unwrap().0
 }
 
 #[test]
-fn of_every_kind_of_key_are_verified_and_refused_when_altered() {
+fn identity_signature_detects_tampering_for_every_key_kind() {
     let mut schemes = Vec::new();
     for kind in KINDS {
-        let trust = shared(kind);
-        let signed = trust.sign_introduction(b"fields").unwrap();
+        let context = shared(kind);
+        let signed = context.sign_identity(b"fields").unwrap();
         schemes.push(signed.scheme);
-        let verify = |fields: &[u8], signature: &Signature| {
-            trust.verify_introduction(fields, trust.chain(), signature, &Claim::default(), NOW)
+        let verify = |fields: &[u8], signature: &IdentitySignature| {
+            context.verify_identity(
+                fields,
+                context.chain(),
+                signature,
+                &PeerClaims::default(),
+                NOW,
+            )
         };
         let proof = verify(b"fields", &signed).unwrap();
         assert!(proof.covers(b"fields") && !proof.covers(b"field"));
-        assert_eq!(*proof.peer().leaf_sha256(), trust.leaf_sha256());
+        assert_eq!(*proof.peer().leaf_sha256(), context.leaf_sha256());
         assert_eq!(
             verify(b"Fields", &signed).unwrap_err().reason(),
             "bad-signature"
@@ -48,31 +54,41 @@ fn of_every_kind_of_key_are_verified_and_refused_when_altered() {
 }
 
 #[test]
-fn do_not_pass_under_another_scheme_or_certificate() {
+fn identity_signature_fails_with_other_scheme_or_certificate() {
     let (one, other) = (
         shared(&rcgen::PKCS_RSA_SHA256),
         shared(&rcgen::PKCS_RSA_SHA256),
     );
-    let signed = one.sign_introduction(b"fields").unwrap();
+    let signed = one.sign_identity(b"fields").unwrap();
     // These are SHA-512, PKCS#1, SHA-1 and an unknown number.
     for scheme in [0x0806, 0x0401, 0x0201, 0xfefe] {
-        let altered = Signature {
+        let altered = IdentitySignature {
             scheme,
             ..signed.clone()
         };
-        let verdict =
-            one.verify_introduction(b"fields", one.chain(), &altered, &Claim::default(), NOW);
+        let verdict = one.verify_identity(
+            b"fields",
+            one.chain(),
+            &altered,
+            &PeerClaims::default(),
+            NOW,
+        );
         assert_eq!(
             verdict.unwrap_err().reason(),
             "bad-signature",
             "{scheme:#06x}"
         );
     }
-    let verdict =
-        other.verify_introduction(b"fields", other.chain(), &signed, &Claim::default(), NOW);
+    let verdict = other.verify_identity(
+        b"fields",
+        other.chain(),
+        &signed,
+        &PeerClaims::default(),
+        NOW,
+    );
     assert_eq!(verdict.unwrap_err().reason(), "bad-signature");
     let verdict =
-        other.verify_introduction(b"fields", one.chain(), &signed, &Claim::default(), NOW);
+        other.verify_identity(b"fields", one.chain(), &signed, &PeerClaims::default(), NOW);
     assert!(
         matches!(verdict, Err(VerifyError::UnknownIssuer { .. })),
         "{verdict:?}"
@@ -81,18 +97,17 @@ fn do_not_pass_under_another_scheme_or_certificate() {
 
 /// The certificates are verified as those of a server, even if the peer has dialled.
 #[test]
-fn need_a_certificate_for_servers() {
-    let cluster = Cluster::new(&Forge::ca("root", "root"));
-    let client = Forge::v3("peer", "root")
+fn signed_identity_needs_server_auth_usage() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let client = CertBuilder::v3("peer", "root")
         .with(extended_key_usage(&[2]))
-        .sign(&Key::new(), &cluster.root_key);
-    let signature = Signature {
+        .sign(&TestKey::new(), &pki.root_key);
+    let signature = IdentitySignature {
         scheme: 0x0403,
         bytes: vec![0; 70],
     };
     let verdict =
-        cluster
-            .verifier()
-            .verify_introduction(b"", &[client], &signature, &Claim::default(), NOW);
+        pki.verifier()
+            .verify_identity(b"", &[client], &signature, &PeerClaims::default(), NOW);
     assert_eq!(verdict.unwrap_err().reason(), "wrong-usage");
 }

@@ -7,24 +7,24 @@ use super::*;
 
 /// Returns a node's certificate and key. The certificate is self-signed.
 fn own() -> (String, String) {
-    let key = Key::new();
-    let own = Forge::v3("own", "own").self_signed(&key);
+    let key = TestKey::new();
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
     (chain_file(&[&own]), key.pem())
 }
 
 /// The texts of variables are PEM, or PEM in base64.
 #[test]
-fn texts_are_pem_or_base64_of_pem() {
+fn inline_pem_accepts_base64_and_escaped_newlines() {
     let (chain, key) = own();
     let load = |chain: &str, key: &str| {
-        let options = TrustOptions {
-            inline: Inline {
+        let options = TlsConfig {
+            inline: InlinePem {
                 certificate_chain: Some(chain.to_owned()),
                 private_key: Some(key.into()),
             },
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW).map(|(trust, _)| trust.subject())
+        TlsContext::load(&options, NOW).map(|(context, _)| context.subject())
     };
     let encoded = |text: &str| pem::encode_base64(text.as_bytes()).to_string();
     for (chain, key) in [
@@ -42,21 +42,21 @@ fn texts_are_pem_or_base64_of_pem() {
     }
     let error = load("not base64!", &key).unwrap_err();
     assert_eq!(
-        (error.material, error.reason()),
-        (Material::CertificateChain, "bad-text")
+        (error.cert_source, error.reason()),
+        (CertSource::CertificateChain, "bad-text")
     );
 }
 
 /// The passphrase is the first line of a file, with any line end.
 #[test]
-fn a_passphrase_may_stand_in_a_file() {
+fn passphrase_is_read_from_first_line_of_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("passphrase");
     for content in ["open sesame", "open sesame\n", "open sesame\r\nmore\n"] {
         fs::write(&file, content).unwrap();
-        let options = TrustOptions {
+        let options = TlsConfig {
             passphrase: Some(Passphrase::File(file.clone())),
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
         let passphrase = options.passphrase().unwrap().unwrap();
         assert_eq!(passphrase.expose(), "open sesame");
@@ -67,7 +67,7 @@ fn a_passphrase_may_stand_in_a_file() {
 
 #[cfg(unix)]
 #[test]
-fn a_key_that_others_can_read_is_pointed_out_or_refused() {
+fn readable_key_file_follows_permission_policy() {
     use std::os::unix::fs::PermissionsExt;
     let directory = tempfile::tempdir().unwrap();
     let (chain, key) = own();
@@ -83,21 +83,20 @@ fn a_key_that_others_can_read_is_pointed_out_or_refused() {
         (0o602, true),
     ] {
         fs::set_permissions(path("own.key"), fs::Permissions::from_mode(mode)).unwrap();
-        let load = |exposed_key| {
-            let options = TrustOptions {
+        let load = |key_permissions| {
+            let options = TlsConfig {
                 certificate_chain: path("own.pem"),
                 private_key: path("own.key"),
-                exposed_key,
-                ..TrustOptions::default()
+                key_permissions,
+                ..TlsConfig::default()
             };
-            Trust::load(&options, NOW).map(|(_, warnings)| warnings)
+            TlsContext::load(&options, NOW).map(|(_, warnings)| warnings)
         };
-        let warned = load(ExposedKey::Warn).unwrap();
-        let is_warning =
-            |warning: &TrustWarning| matches!(warning, TrustWarning::ExposedKey { .. });
+        let warned = load(KeyPermissionPolicy::Warn).unwrap();
+        let is_warning = |warning: &TlsWarning| matches!(warning, TlsWarning::ExposedKey { .. });
         assert_eq!(warned.iter().any(is_warning), is_exposed, "{mode:o}");
-        assert_eq!(load(ExposedKey::Ignore).unwrap(), []);
-        let refused = load(ExposedKey::Refuse).map_err(|error| error.reason());
+        assert_eq!(load(KeyPermissionPolicy::Ignore).unwrap(), []);
+        let refused = load(KeyPermissionPolicy::Refuse).map_err(|error| error.reason());
         assert_eq!(refused.is_err(), is_exposed, "{mode:o}");
         assert!(refused.is_ok() || refused == Err("exposed-key"));
     }
@@ -106,18 +105,18 @@ fn a_key_that_others_can_read_is_pointed_out_or_refused() {
 /// The error names the actual format of a file that should have a certificate, a key or a key
 /// store.
 #[test]
-fn a_file_of_another_format_is_named() {
+fn load_error_names_actual_file_format() {
     let directory = tempfile::tempdir().unwrap();
-    let (key, path) = (Key::new(), |name: &str| directory.path().join(name));
-    let own = Forge::v3("own", "own").self_signed(&key);
+    let (key, path) = (TestKey::new(), |name: &str| directory.path().join(name));
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
     let chain = chain_file(&[&own]);
     fs::write(path("own.pem"), &chain).unwrap();
     fs::write(path("own.key"), key.pem()).unwrap();
-    let files = || TrustOptions {
+    let files = || TlsConfig {
         certificate_chain: path("own.pem"),
         private_key: path("own.key"),
-        exposed_key: ExposedKey::Ignore,
-        ..TrustOptions::default()
+        key_permissions: KeyPermissionPolicy::Ignore,
+        ..TlsConfig::default()
     };
     let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let encoded = pem::encode_base64(chain.as_bytes());
@@ -157,7 +156,7 @@ fn a_file_of_another_format_is_named() {
             (as_key, "no-key"),
             (as_store, "bad-key-store"),
         ] {
-            if let Err(error) = Trust::load(&options, NOW) {
+            if let Err(error) = TlsContext::load(&options, NOW) {
                 assert_eq!(error.reason(), reason, "{error}");
                 assert!(error.to_string().contains(format), "{format}: {error}");
             } else {
@@ -168,7 +167,7 @@ fn a_file_of_another_format_is_named() {
     // Docker creates a directory if the file to be mounted does not exist.
     let mut options = files();
     options.certificate_chain = directory.path().to_owned();
-    let error = Trust::load(&options, NOW).unwrap_err();
+    let error = TlsContext::load(&options, NOW).unwrap_err();
     assert!(
         error
             .to_string()
@@ -178,7 +177,7 @@ fn a_file_of_another_format_is_named() {
 
 /// These keys exist, but no node can use them.
 #[test]
-fn a_key_that_cannot_be_used_says_why() {
+fn unusable_key_error_states_reason() {
     let (chain, _) = own();
     let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAEC\n-----END RSA PRIVATE KEY-----\n";
     for (key, reason, text) in [
@@ -199,13 +198,13 @@ fn a_key_that_cannot_be_used_says_why() {
         assert_eq!(error.reason(), reason, "{error}");
         assert!(error.to_string().contains(text), "{error}");
     }
-    let unset = Trust::load(&TrustOptions::default(), NOW).unwrap_err();
+    let unset = TlsContext::load(&TlsConfig::default(), NOW).unwrap_err();
     assert_eq!(unset.reason(), "missing-setting");
 }
 
 /// JSON has such line ends, and people copy them.
 #[test]
-fn files_may_have_their_line_ends_written_out() {
+fn pem_files_accept_escaped_newlines() {
     let directory = tempfile::tempdir().unwrap();
     let (chain, key) = own();
     for line_end in ["\\n", "\\r\\n"] {
@@ -214,12 +213,12 @@ fn files_may_have_their_line_ends_written_out() {
             fs::write(&file, text.replace('\n', line_end)).unwrap();
             file
         };
-        let options = TrustOptions {
+        let options = TlsConfig {
             certificate_chain: write("own.pem", &chain),
             private_key: write("own.key", &key),
-            exposed_key: ExposedKey::Ignore,
-            ..TrustOptions::default()
+            key_permissions: KeyPermissionPolicy::Ignore,
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW).unwrap();
+        TlsContext::load(&options, NOW).unwrap();
     }
 }

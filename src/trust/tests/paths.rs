@@ -7,40 +7,40 @@ use super::*;
 /// This is the most common mistake with instructions whose questions are answered with Enter. The
 /// chain files lack the CA, and all certificates have the same name.
 #[test]
-fn a_missing_authority_is_named_though_all_names_are_equal() {
-    let root_key = Key::new();
-    let (one_key, two_key) = (Key::new(), Key::new());
-    let one = Forge::v1("same", "same").sign(&one_key, &root_key);
-    let two = Forge::v1("same", "same").sign(&two_key, &root_key);
-    let (trust, warnings) = load(&chain_file(&[&one]), &one_key.pem()).unwrap();
+fn missing_ca_is_reported_despite_equal_subjects() {
+    let root_key = TestKey::new();
+    let (one_key, two_key) = (TestKey::new(), TestKey::new());
+    let one = CertBuilder::v1("same", "same").sign(&one_key, &root_key);
+    let two = CertBuilder::v1("same", "same").sign(&two_key, &root_key);
+    let (context, warnings) = load(&chain_file(&[&one]), &one_key.pem()).unwrap();
     let issuer = "CN=same".to_owned();
     assert_eq!(
         warnings,
-        [TrustWarning::OwnIssuerNotListed {
+        [TlsWarning::OwnIssuerNotListed {
             issuer: issuer.clone()
         }]
     );
     for chain in [&[&two][..], &[&two, &one], &[&two, &two]] {
-        let error = assert_refused(&trust, chain, "unknown-issuer");
+        let error = assert_refused(&context, chain, "unknown-issuer");
         assert!(
             matches!(&error, VerifyError::UnknownIssuer { issuer: named, .. } if *named == issuer)
         );
     }
     // A CA with the same name but another key is still recognized.
-    let other = Forge::v1("same", "same").self_signed(&Key::new());
+    let other = CertBuilder::v1("same", "same").self_signed(&TestKey::new());
     assert_refused(&node(&[&one, &other], &one_key), &[&two], "bad-signature");
 }
 
 /// The error must name the missing CA, and not a CA that the peer has sent.
 #[test]
-fn the_first_unknown_authority_is_named() {
-    let cluster = Cluster::new(&Forge::ca("root", "root"));
-    let (top, int) = (Key::new(), Key::new());
-    let leaf = Forge::v3("peer", "int").sign(&Key::new(), &int);
-    let int = Forge::ca("int", "top").sign(&int, &top);
-    let top = Forge::ca("top", "top").self_signed(&top);
+fn unknown_issuer_error_names_first_missing_ca() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let (top, int) = (TestKey::new(), TestKey::new());
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int);
+    let int = CertBuilder::ca("int", "top").sign(&int, &top);
+    let top = CertBuilder::ca("top", "top").self_signed(&top);
     for chain in [&[&leaf, &int][..], &[&leaf, &int, &top]] {
-        let error = assert_refused(&cluster.verifier(), chain, "unknown-issuer");
+        let error = assert_refused(&pki.verifier(), chain, "unknown-issuer");
         let text = error.to_string();
         assert!(
             text.starts_with("CN=int (above CN=peer) was signed by CN=top, which is not among"),
@@ -52,13 +52,13 @@ fn the_first_unknown_authority_is_named() {
 /// While a CA is replaced, the old CA has also signed the new CA's certificate. Members know only
 /// one of the two.
 #[test]
-fn a_node_is_believed_by_members_that_know_either_authority() {
-    let old = Cluster::new(&Forge::ca("old", "old"));
-    let new = Cluster::new(&Forge::ca("new", "new"));
-    let cross = Forge::ca("new", "old").sign(&new.root_key, &old.root_key);
-    let int_key = Key::new();
-    let int = Forge::ca("int", "new").sign(&int_key, &new.root_key);
-    let below = Forge::v3("own", "int").sign(&new.own_key, &int_key);
+fn cross_signed_chain_verifies_under_either_root() {
+    let old = TestPki::new(&CertBuilder::ca("old", "old"));
+    let new = TestPki::new(&CertBuilder::ca("new", "new"));
+    let cross = CertBuilder::ca("new", "old").sign(&new.root_key, &old.root_key);
+    let int_key = TestKey::new();
+    let int = CertBuilder::ca("int", "new").sign(&int_key, &new.root_key);
+    let below = CertBuilder::v3("own", "int").sign(&new.own_key, &int_key);
     for (own, others) in [
         (&new.own, vec![&cross, &new.root, &old.root]),
         (&below, vec![&int, &cross, &new.root]),
@@ -68,8 +68,8 @@ fn a_node_is_believed_by_members_that_know_either_authority() {
             others.rotate_left(1);
             for order in [others.clone(), others.iter().rev().copied().collect()] {
                 let files: Vec<_> = std::iter::once(own).chain(order).collect();
-                let trust = node(&files, &new.own_key);
-                let chain: Vec<_> = trust.chain().iter().collect();
+                let context = node(&files, &new.own_key);
+                let chain: Vec<_> = context.chain().iter().collect();
                 assert_accepted(&old.verifier(), &chain);
                 assert_accepted(&new.verifier(), &chain);
             }
@@ -80,7 +80,7 @@ fn a_node_is_believed_by_members_that_know_either_authority() {
 /// These are extensions that CAs of companies and clouds mark as critical. The test sets them on
 /// each certificate of the path.
 #[test]
-fn critical_extensions_of_companies_are_processed_or_refused_with_a_remedy() {
+fn critical_extensions_are_accepted_or_rejected_with_remedy() {
     let policy_mappings = extension(
         &[0x55, 0x1d, 33],
         true,
@@ -106,21 +106,20 @@ fn critical_extensions_of_companies_are_processed_or_refused_with_a_remedy() {
         ),
     ];
     for (added, remedy) in rows {
-        for place in 0..3 {
-            let with = |forge: Forge, at| match at == place {
-                true => forge.with(added.clone()),
-                false => forge,
+        for position in 0..3 {
+            let with = |builder: CertBuilder, at| match at == position {
+                true => builder.with(added.clone()),
+                false => builder,
             };
-            let cluster = Cluster::new(&with(Forge::ca("root", "root"), 0));
-            let int_key = Key::new();
-            let int = with(Forge::ca("int", "root"), 1).sign(&int_key, &cluster.root_key);
-            let leaf = with(Forge::v3("peer", "int"), 2).sign(&Key::new(), &int_key);
+            let pki = TestPki::new(&with(CertBuilder::ca("root", "root"), 0));
+            let int_key = TestKey::new();
+            let int = with(CertBuilder::ca("int", "root"), 1).sign(&int_key, &pki.root_key);
+            let leaf = with(CertBuilder::v3("peer", "int"), 2).sign(&TestKey::new(), &int_key);
             match remedy {
-                None => drop(assert_accepted(&cluster.verifier(), &[&leaf, &int])),
+                None => drop(assert_accepted(&pki.verifier(), &[&leaf, &int])),
                 Some(remedy) => {
                     let reason = "unknown-critical-extension";
-                    let text =
-                        assert_refused(&cluster.verifier(), &[&leaf, &int], reason).to_string();
+                    let text = assert_refused(&pki.verifier(), &[&leaf, &int], reason).to_string();
                     assert!(text.contains(remedy), "{text}");
                 }
             }
@@ -131,40 +130,40 @@ fn critical_extensions_of_companies_are_processed_or_refused_with_a_remedy() {
 /// The CA below the one with policyConstraints can be a trusted certificate, as the error suggests.
 /// No CA above it counts then.
 #[test]
-fn what_stands_above_a_listed_authority_does_not_count() {
-    let cluster = Cluster::new(&Forge::ca("root", "root"));
-    let (policy_key, int_key) = (Key::new(), Key::new());
+fn certificates_above_anchor_are_ignored() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let (policy_key, int_key) = (TestKey::new(), TestKey::new());
     let constraints = extension(&[0x55, 0x1d, 36], true, &[0x30, 3, 0x80, 1, 0]);
-    let policy = Forge::ca("policy", "root")
+    let policy = CertBuilder::ca("policy", "root")
         .with(constraints)
-        .sign(&policy_key, &cluster.root_key);
-    let int = Forge::ca("int", "policy").sign(&int_key, &policy_key);
-    let leaf = Forge::v3("peer", "int").sign(&Key::new(), &int_key);
+        .sign(&policy_key, &pki.root_key);
+    let int = CertBuilder::ca("int", "policy").sign(&int_key, &policy_key);
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
     assert_refused(
-        &cluster.verifier(),
+        &pki.verifier(),
         &[&leaf, &int, &policy],
         "unknown-critical-extension",
     );
-    let verifier = node(&[&cluster.own, &cluster.root, &int], &cluster.own_key);
+    let verifier = node(&[&pki.own, &pki.root, &int], &pki.own_key);
     assert_accepted(&verifier, &[&leaf, &int, &policy]);
 }
 
 /// Name constraints also apply if there are critical policies, which webpki does not know.
 #[test]
-fn name_constraints_hold_beside_critical_policies() {
-    let cluster = Cluster::new(&Forge::ca("root", "root").with(permitted_dns("good.example")));
-    let int_key = Key::new();
-    let int = Forge::ca("int", "root")
+fn name_constraints_apply_with_critical_policies() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("good.example")));
+    let int_key = TestKey::new();
+    let int = CertBuilder::ca("int", "root")
         .with(policies(&[ANY_POLICY]))
-        .sign(&int_key, &cluster.root_key);
+        .sign(&int_key, &pki.root_key);
     let leaf = |name| {
-        Forge::v3("peer", "int")
+        CertBuilder::v3("peer", "int")
             .with(dns_name(name))
-            .sign(&Key::new(), &int_key)
+            .sign(&TestKey::new(), &int_key)
     };
-    assert_accepted(&cluster.verifier(), &[&leaf("a.good.example"), &int]);
+    assert_accepted(&pki.verifier(), &[&leaf("a.good.example"), &int]);
     assert_refused(
-        &cluster.verifier(),
+        &pki.verifier(),
         &[&leaf("bad.example"), &int],
         "name-constraint",
     );
@@ -172,25 +171,25 @@ fn name_constraints_hold_beside_critical_policies() {
 
 /// The host is also found in a certificate with critical policies.
 #[test]
-fn hosts_are_found_whatever_else_is_critical() {
-    let cluster = Cluster::new(&Forge::ca("root", "root"));
-    let trust = cluster.judge(IdentityOptions {
+fn hostname_verification_works_with_critical_policies() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let context = pki.verifier_with_rules(PeerIdentityConfig {
         hostname_verification: HostnameVerification::Require,
-        ..IdentityOptions::default()
+        ..PeerIdentityConfig::default()
     });
     let leaf = |san| {
-        let forge = Forge::v3("peer", "root")
+        let builder = CertBuilder::v3("peer", "root")
             .with(policies(&[ANY_POLICY]))
             .with(san);
-        forge.sign(&Key::new(), &cluster.root_key)
+        builder.sign(&TestKey::new(), &pki.root_key)
     };
     let verdict = |leaf: CertificateDer<'static>, host: &str| {
         let hosts = [host.to_owned()];
-        let claim = Claim {
+        let claims = PeerClaims {
             member_id: None,
             hosts: &hosts,
         };
-        trust.verify_claim(&[leaf], PeerRole::Server, &claim, NOW)
+        context.verify_claims(&[leaf], PeerRole::Server, &claims, NOW)
     };
     assert!(verdict(leaf(dns_name("a.example")), "a.example").is_ok());
     assert!(verdict(leaf(ip_address(&[10, 0, 0, 1])), "10.0.0.1").is_ok());
@@ -206,7 +205,7 @@ fn hosts_are_found_whatever_else_is_critical() {
 /// Companies limit their CAs to names of their directory, and clouds to URIs. webpki refuses both
 /// completely.
 #[test]
-fn constraints_of_directory_names_and_uris_are_judged() {
+fn directory_name_and_uri_constraints_are_enforced() {
     let constraint = |subtrees: u8, base: &[u8]| {
         let subtrees = tlv(subtrees, &tlv(SEQUENCE, base));
         extension(&[0x55, 0x1d, 30], true, &tlv(SEQUENCE, &subtrees))
@@ -217,7 +216,7 @@ fn constraints_of_directory_names_and_uris_are_judged() {
     };
     let uri = |base: &str| tlv(0x86, base.as_bytes());
     let (permitted, excluded) = (0xa0, 0xa1);
-    let peer = || Forge::v3("peer", "root");
+    let peer = || CertBuilder::v3("peer", "root");
     let mut rows = vec![
         (constraint(permitted, &name("PEER")), peer(), true),
         (constraint(permitted, &name("other")), peer(), false),
@@ -239,9 +238,9 @@ fn constraints_of_directory_names_and_uris_are_judged() {
         rows.push((constraint, peer().with(san), is_permitted));
     }
     for (index, (constraint, leaf, is_permitted)) in rows.into_iter().enumerate() {
-        let cluster = Cluster::new(&Forge::ca("root", "root").with(constraint));
-        let leaf = leaf.sign(&Key::new(), &cluster.root_key);
-        let verdict = verdict(&cluster.verifier(), &[&leaf], PeerRole::Server);
+        let pki = TestPki::new(&CertBuilder::ca("root", "root").with(constraint));
+        let leaf = leaf.sign(&TestKey::new(), &pki.root_key);
+        let verdict = verify_chain(&pki.verifier(), &[&leaf], PeerRole::Server);
         assert_eq!(verdict.is_ok(), is_permitted, "row {index}: {verdict:?}");
     }
 }

@@ -7,41 +7,44 @@ use super::super::pem::certificates_to_pem;
 use super::*;
 
 /// A node with a CA and a revocation file.
-struct Revoking {
+struct RevocationFixture {
     directory: tempfile::TempDir,
-    cluster: Cluster,
+    cluster: TestPki,
 }
 
-impl Revoking {
+impl RevocationFixture {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let cluster = Cluster::new(&Forge::ca("root", "root"));
+        let cluster = TestPki::new(&CertBuilder::ca("root", "root"));
         let path = |name| directory.path().join(name);
         fs::write(path("own.pem"), chain_file(&[&cluster.own, &cluster.root])).unwrap();
         fs::write(path("own.key"), cluster.own_key.pem()).unwrap();
         Self { directory, cluster }
     }
 
-    fn load(&self, revoked: impl AsRef<[u8]>) -> Result<(Trust, Vec<TrustWarning>), LoadError> {
+    fn load(
+        &self,
+        revoked: impl AsRef<[u8]>,
+    ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
         let path = |name| self.directory.path().join(name);
         fs::write(path("revoked"), revoked).unwrap();
         self.load_as_is()
     }
 
-    fn load_as_is(&self) -> Result<(Trust, Vec<TrustWarning>), LoadError> {
+    fn load_as_is(&self) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
         let path = |name| self.directory.path().join(name);
-        let options = TrustOptions {
+        let options = TlsConfig {
             certificate_chain: path("own.pem"),
             private_key: path("own.key"),
             revoked_certificates: Some(path("revoked")),
-            exposed_key: ExposedKey::Ignore,
-            ..TrustOptions::default()
+            key_permissions: KeyPermissionPolicy::Ignore,
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW)
+        TlsContext::load(&options, NOW)
     }
 
     fn issue(&self) -> CertificateDer<'static> {
-        Forge::v3("peer", "root").sign(&Key::new(), &self.cluster.root_key)
+        CertBuilder::v3("peer", "root").sign(&TestKey::new(), &self.cluster.root_key)
     }
 }
 
@@ -52,17 +55,20 @@ fn colons(text: &str) -> String {
 }
 
 fn key_of(der: &CertificateDer<'_>) -> Fingerprint {
-    Fingerprint::of(Certificate::from_der(der).unwrap().spki())
+    Fingerprint::of(ParsedCertificate::from_der(der).unwrap().spki())
 }
 
 #[test]
-fn every_form_of_an_entry_refuses_the_certificate_and_no_other() {
-    let node = Revoking::new();
+fn every_revocation_entry_format_revokes_only_its_key() {
+    let node = RevocationFixture::new();
     let (leaked, other) = (node.issue(), node.issue());
     let key = key_of(&leaked);
     let pem = chain_file(&[&leaked]);
     let public = certificates_to_pem(std::slice::from_ref(&CertificateDer::from(
-        Certificate::from_der(&leaked).unwrap().spki().to_vec(),
+        ParsedCertificate::from_der(&leaked)
+            .unwrap()
+            .spki()
+            .to_vec(),
     )))
     .replace("CERTIFICATE", "PUBLIC KEY");
     for entry in [
@@ -81,17 +87,17 @@ fn every_form_of_an_entry_refuses_the_certificate_and_no_other() {
         // This is an unchanged chain file.
         chain_file(&[&leaked, &node.cluster.root]),
     ] {
-        let (trust, _) = node
+        let (context, _) = node
             .load(&entry)
             .unwrap_or_else(|error| panic!("{entry}: {error}"));
-        assert_refused(&trust, &[&leaked], "revoked");
-        assert_accepted(&trust, &[&other]);
+        assert_refused(&context, &[&leaked], "revoked");
+        assert_accepted(&context, &[&other]);
     }
 }
 
 #[test]
-fn a_damaged_file_is_an_error_and_an_empty_one_a_warning() {
-    let node = Revoking::new();
+fn damaged_revocation_file_is_error() {
+    let node = RevocationFixture::new();
     assert_eq!(node.load_as_is().unwrap_err().reason(), "missing-file");
     let leaked = node.issue();
     let (key, pem) = (key_of(&leaked).to_string(), chain_file(&[&leaked]));
@@ -111,50 +117,50 @@ fn a_damaged_file_is_an_error_and_an_empty_one_a_warning() {
     ] {
         let error = node.load(&file).unwrap_err();
         assert_eq!(error.reason(), reason, "{file}: {error}");
-        assert_eq!(error.material.setting(), "revokedCertificatesPath");
+        assert_eq!(error.cert_source.setting(), "revokedCertificatesPath");
     }
     for file in ["", "# nobody yet\n"] {
         let (_, warnings) = node.load(file).unwrap();
-        let is_named = |warning| matches!(warning, TrustWarning::NothingRevoked { .. });
+        let is_named = |warning| matches!(warning, TlsWarning::NothingRevoked { .. });
         assert!(warnings.into_iter().any(is_named), "{file}");
     }
 }
 
 #[test]
-fn a_revoked_authority_vouches_for_nobody_wherever_it_stands_on_the_path() {
-    let node = Revoking::new();
+fn revoked_ca_invalidates_every_path_through_it() {
+    let node = RevocationFixture::new();
     let root_key = &node.cluster.root_key;
-    let key = Key::new();
-    let middle = Forge::ca("middle", "root").sign(&key, root_key);
-    let below = Forge::v3("peer", "middle").sign(&Key::new(), &key);
+    let key = TestKey::new();
+    let middle = CertBuilder::ca("middle", "root").sign(&key, root_key);
+    let below = CertBuilder::v3("peer", "middle").sign(&TestKey::new(), &key);
     let direct = node.issue();
-    let (trust, _) = node.load(chain_file(&[&middle])).unwrap();
-    assert_refused(&trust, &[&below, &middle], "revoked");
-    assert_accepted(&trust, &[&direct]);
-    assert_eq!(trust.check_own(), Ok(()));
+    let (context, _) = node.load(chain_file(&[&middle])).unwrap();
+    assert_refused(&context, &[&below, &middle], "revoked");
+    assert_accepted(&context, &[&direct]);
+    assert_eq!(context.check_not_revoked(), Ok(()));
 
     // This revokes the CA of all nodes. It needs a line with its hash, which nobody adds by
     // accident.
-    let (trust, warnings) = node.load(key_of(&node.cluster.root).to_string()).unwrap();
-    assert_refused(&trust, &[&below, &middle], "revoked");
-    assert_refused(&trust, &[&direct], "revoked");
-    assert_eq!(trust.check_own().unwrap_err().reason(), "revoked");
-    let is_own = |warning| matches!(warning, TrustWarning::Revoked(_));
+    let (context, warnings) = node.load(key_of(&node.cluster.root).to_string()).unwrap();
+    assert_refused(&context, &[&below, &middle], "revoked");
+    assert_refused(&context, &[&direct], "revoked");
+    assert_eq!(context.check_not_revoked().unwrap_err().reason(), "revoked");
+    let is_own = |warning| matches!(warning, TlsWarning::Revoked(_));
     assert!(warnings.into_iter().any(is_own));
 }
 
 /// A trusted certificate is accepted without a path, and so is a copy of the node's own.
 #[test]
-fn a_listed_certificate_can_be_revoked_too() {
-    let node = Revoking::new();
-    let (trust, _) = node.load(chain_file(&[&node.cluster.own])).unwrap();
-    assert_refused(&trust, &[&node.cluster.own], "revoked");
-    assert_eq!(trust.check_own().unwrap_err().reason(), "revoked");
+fn pinned_certificate_can_be_revoked() {
+    let node = RevocationFixture::new();
+    let (context, _) = node.load(chain_file(&[&node.cluster.own])).unwrap();
+    assert_refused(&context, &[&node.cluster.own], "revoked");
+    assert_eq!(context.check_not_revoked().unwrap_err().reason(), "revoked");
     let chain = chain_file(&[&node.issue(), &node.cluster.root]);
-    let candidate = trust.candidate(chain.as_bytes(), NOW).unwrap();
+    let candidate = context.candidate(chain.as_bytes(), NOW).unwrap();
     let verdict = candidate.verify(
         std::slice::from_ref(&node.cluster.own),
-        &Claim::default(),
+        &PeerClaims::default(),
         NOW,
     );
     assert_eq!(verdict.unwrap_err().reason(), "revoked");

@@ -3,18 +3,18 @@
 use super::*;
 
 /// A public CA, and a node that trusts it. Its chain file is like `fullchain.pem` of certbot.
-struct Public {
-    int_key: Key,
+struct PublicCaFixture {
+    int_key: TestKey,
     int: CertificateDer<'static>,
-    own_key: Key,
+    own_key: TestKey,
     own: CertificateDer<'static>,
 }
 
-impl Public {
+impl PublicCaFixture {
     fn new() -> Self {
-        let (int_key, own_key) = (Key::new(), Key::new());
+        let (int_key, own_key) = (TestKey::new(), TestKey::new());
         Self {
-            int: Forge::ca("R12", "X1").sign(&int_key, &Key::new()),
+            int: CertBuilder::ca("R12", "X1").sign(&int_key, &TestKey::new()),
             own: leaf("own", dns_name("node-0.example")).sign(&own_key, &int_key),
             int_key,
             own_key,
@@ -27,39 +27,39 @@ impl Public {
         &self,
         chain: &[&CertificateDer<'_>],
         trusted: &[&CertificateDer<'_>],
-        (hosts, identity): (&[&str], IdentityOptions),
-    ) -> (Trust, Vec<TrustWarning>) {
+        (hosts, identity): (&[&str], PeerIdentityConfig),
+    ) -> (TlsContext, Vec<TlsWarning>) {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
         std::fs::write(path("chain.pem"), chain_file(chain)).unwrap();
         std::fs::write(path("trusted.pem"), chain_file(trusted)).unwrap();
         std::fs::write(path("own.key"), self.own_key.pem()).unwrap();
-        let options = TrustOptions {
+        let options = TlsConfig {
             certificate_chain: path("chain.pem"),
             private_key: path("own.key"),
             trusted_certificates: (!trusted.is_empty()).then(|| path("trusted.pem")),
             system_roots: SystemRoots::Off,
-            exposed_key: ExposedKey::Ignore,
+            key_permissions: KeyPermissionPolicy::Ignore,
             contact_hosts: hosts.iter().map(ToString::to_string).collect(),
             identity,
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW).unwrap()
+        TlsContext::load(&options, NOW).unwrap()
     }
 }
 
-fn leaf(subject: &'static str, san: Vec<u8>) -> Forge {
-    Forge::v3(subject, "R12")
-        .with(policies(&[ANY_POLICY, PUBLIC]))
+fn leaf(subject: &'static str, san: Vec<u8>) -> CertBuilder {
+    CertBuilder::v3(subject, "R12")
+        .with(policies(&[ANY_POLICY, PUBLIC_POLICY]))
         .with(san)
 }
 
 #[test]
-fn stay_out_whichever_file_lists_their_authority() {
-    let public = Public::new();
-    let stranger = leaf("evil", dns_name("evil.example")).sign(&Key::new(), &public.int_key);
-    let member = leaf("node", dns_name("node-1.example")).sign(&Key::new(), &public.int_key);
-    let company = Forge::v3("own", "own").self_signed(&public.own_key);
+fn publicly_trusted_certificate_needs_contact_point_host() {
+    let public = PublicCaFixture::new();
+    let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
+    let member = leaf("node", dns_name("node-1.example")).sign(&TestKey::new(), &public.int_key);
+    let company = CertBuilder::v3("own", "own").self_signed(&public.own_key);
     let (own, int) = (&public.own, &public.int);
     for (chain, trusted) in [
         (&[own, int][..], &[][..]),
@@ -68,107 +68,112 @@ fn stay_out_whichever_file_lists_their_authority() {
         (&[&company, int], &[int]),
     ] {
         let hosts = ["node-0.example", "node-1.example", "10.0.0.1"];
-        let (trust, _) = public.verifier(chain, trusted, (&hosts, IdentityOptions::default()));
-        assert_refused(&trust, &[&stranger], "name-mismatch");
-        assert_refused(&trust, &[&stranger, int], "name-mismatch");
-        assert_accepted(&trust, &[&member]);
+        let (context, _) = public.verifier(chain, trusted, (&hosts, PeerIdentityConfig::default()));
+        assert_refused(&context, &[&outsider], "name-mismatch");
+        assert_refused(&context, &[&outsider, int], "name-mismatch");
+        assert_accepted(&context, &[&member]);
         for san in [
             dns_name("10.0.0.1"),
             dns_name("*.node-1.example"),
             ip_address(&[10, 0, 0, 2]),
         ] {
-            let stranger = leaf("evil", san).sign(&Key::new(), &public.int_key);
-            assert_refused(&trust, &[&stranger], "name-mismatch");
+            let outsider = leaf("evil", san).sign(&TestKey::new(), &public.int_key);
+            assert_refused(&context, &[&outsider], "name-mismatch");
         }
         // This certificate of the same CA does not have the policy of public certificates.
-        let private = Forge::v3("node", "R12")
+        let private = CertBuilder::v3("node", "R12")
             .with(policies(&[ANY_POLICY]))
-            .sign(&Key::new(), &public.int_key);
-        assert_accepted(&trust, &[&private]);
+            .sign(&TestKey::new(), &public.int_key);
+        assert_accepted(&context, &[&private]);
     }
 }
 
 /// Another path to another trusted certificate changes nothing, because the policy is in the
 /// certificate itself.
 #[test]
-fn stay_out_by_cross_signed_paths_too() {
-    let public = Public::new();
-    let cluster = Cluster::new(&Forge::ca("root", "root"));
-    let cross = Forge::ca("R12", "root").sign(&public.int_key, &cluster.root_key);
-    let stranger = leaf("evil", dns_name("evil.example")).sign(&Key::new(), &public.int_key);
+fn publicly_trusted_certificate_is_rejected_via_cross_signing() {
+    let public = PublicCaFixture::new();
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let cross = CertBuilder::ca("R12", "root").sign(&public.int_key, &pki.root_key);
+    let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
     assert_refused(
-        &cluster.verifier(),
-        &[&stranger, &cross, &public.int],
+        &pki.verifier(),
+        &[&outsider, &cross, &public.int],
         "name-mismatch",
     );
 }
 
 #[test]
-fn are_let_in_if_they_are_listed_or_a_rule_matches() {
-    let public = Public::new();
-    let friend = leaf("friend", dns_name("friend.example")).sign(&Key::new(), &public.int_key);
+fn publicly_trusted_certificate_passes_if_pinned_or_matched() {
+    let public = PublicCaFixture::new();
+    let friend = leaf("friend", dns_name("friend.example")).sign(&TestKey::new(), &public.int_key);
     let (own, int) = (&public.own, &public.int);
-    let (trust, _) = public.verifier(&[own, int, &friend], &[], (&[], IdentityOptions::default()));
-    assert!(assert_accepted(&trust, &[&friend]).anchor().is_peer_itself);
-    let identity = IdentityOptions {
+    let (context, _) = public.verifier(
+        &[own, int, &friend],
+        &[],
+        (&[], PeerIdentityConfig::default()),
+    );
+    assert!(assert_accepted(&context, &[&friend]).anchor().is_pinned);
+    let identity = PeerIdentityConfig {
         dns: vec!["friend.example".to_owned()],
-        ..IdentityOptions::default()
+        ..PeerIdentityConfig::default()
     };
-    let (trust, warnings) = public.verifier(&[own, int], &[], (&[], identity));
+    let (context, warnings) = public.verifier(&[own, int], &[], (&[], identity));
     assert_eq!(warnings, []);
-    assert_accepted(&trust, &[&friend]);
-    let stranger = leaf("evil", dns_name("evil.example")).sign(&Key::new(), &public.int_key);
-    assert_refused(&trust, &[&stranger], "identity");
+    assert_accepted(&context, &[&friend]);
+    let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
+    assert_refused(&context, &[&outsider], "identity");
 }
 
 /// A rule with the member id lets a certificate pass the handshake. The introduction is checked
 /// later.
 #[test]
-fn do_not_pass_behind_a_rule_for_ids() {
-    let public = Public::new();
-    let identity = IdentityOptions {
+fn publicly_trusted_certificate_must_match_member_id_rule() {
+    let public = PublicCaFixture::new();
+    let identity = PeerIdentityConfig {
         dns: vec!["{memberId}.example".to_owned()],
-        ..IdentityOptions::default()
+        ..PeerIdentityConfig::default()
     };
-    let (trust, _) = public.verifier(&[&public.own, &public.int], &[], (&[], identity));
-    let stranger = leaf("evil", dns_name("evil.test")).sign(&Key::new(), &public.int_key);
-    let claim = Claim {
+    let (context, _) = public.verifier(&[&public.own, &public.int], &[], (&[], identity));
+    let outsider = leaf("evil", dns_name("evil.test")).sign(&TestKey::new(), &public.int_key);
+    let claims = PeerClaims {
         member_id: Some("evil"),
         hosts: &[],
     };
-    let verdict = trust.verify_claim(&[stranger], PeerRole::Server, &claim, NOW);
+    let verdict = context.verify_claims(&[outsider], PeerRole::Server, &claims, NOW);
     assert_eq!(verdict.unwrap_err().reason(), "identity");
 }
 
 #[test]
-fn are_warned_of_at_start() {
-    let public = Public::new();
+fn own_publicly_trusted_certificate_causes_warning() {
+    let public = PublicCaFixture::new();
     let (own, int) = (&public.own, &public.int);
     let warnings = |hosts: &[&str]| {
-        let (_, warnings) = public.verifier(&[own, int], &[], (hosts, IdentityOptions::default()));
+        let (_, warnings) =
+            public.verifier(&[own, int], &[], (hosts, PeerIdentityConfig::default()));
         warnings
     };
     let subject = "CN=own".to_owned();
-    let expected = [TrustWarning::OwnCertificateIsStranger { subject }];
+    let expected = [TlsWarning::OwnCertificatePubliclyTrusted { subject }];
     assert_eq!(warnings(&["10.0.0.1"]), expected);
     assert_eq!(warnings(&["node-0.example"]), []);
 }
 
 /// The system's roots have signed trusted CAs directly or through another one, or are the same CAs.
 #[test]
-fn authorities_that_vouch_for_strangers_are_named() {
-    let (root_key, int_key, own_key) = (Key::new(), Key::new(), Key::new());
-    let root = Forge::ca("X1", "X1").self_signed(&root_key);
-    let int = Forge::ca("R12", "X1").sign(&int_key, &root_key);
-    let below = Forge::ca("R12a", "R12").sign(&Key::new(), &int_key);
-    let company = Forge::ca("company", "company").self_signed(&Key::new());
-    let own = Forge::v3("own", "R12").sign(&own_key, &int_key);
+fn warning_names_anchors_signed_by_system_roots() {
+    let (root_key, int_key, own_key) = (TestKey::new(), TestKey::new(), TestKey::new());
+    let root = CertBuilder::ca("X1", "X1").self_signed(&root_key);
+    let int = CertBuilder::ca("R12", "X1").sign(&int_key, &root_key);
+    let below = CertBuilder::ca("R12a", "R12").sign(&TestKey::new(), &int_key);
+    let company = CertBuilder::ca("company", "company").self_signed(&TestKey::new());
+    let own = CertBuilder::v3("own", "R12").sign(&own_key, &int_key);
     let roots = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(roots.path(), chain_file(&[&root])).unwrap();
     let roots = SystemRoots::Bundle(roots.path().to_owned());
     let warned = |listed: &[&CertificateDer<'_>]| {
-        let trust = node(listed, &own_key);
-        let warning = roots.warn_of_strangers(&trust.shared.truststore);
+        let context = node(listed, &own_key);
+        let warning = roots.public_ca_warning(&context.inner.truststore);
         warning.map(|warning| warning.to_string())
     };
     assert_eq!(warned(&[&own, &company]), None);

@@ -2,23 +2,23 @@
 
 use std::fs;
 
-use super::super::system_roots::Decision;
+use super::super::system_roots::SystemRootsSelector;
 use super::super::truststore::is_self_signed;
 use super::*;
 
-struct Setup {
+struct SystemRootsFixture {
     directory: tempfile::TempDir,
-    public_key: Key,
+    public_key: TestKey,
 }
 
-impl Setup {
+impl SystemRootsFixture {
     /// Creates a node with a single certificate of a public CA. The CA's root replaces those of the
     /// machine.
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (public_key, own_key) = (Key::new(), Key::new());
-        let root = Forge::ca("public", "public").self_signed(&public_key);
-        let own = Forge::v3("own", "public").sign(&own_key, &public_key);
+        let (public_key, own_key) = (TestKey::new(), TestKey::new());
+        let root = CertBuilder::ca("public", "public").self_signed(&public_key);
+        let own = CertBuilder::v3("own", "public").sign(&own_key, &public_key);
         fs::write(directory.path().join("roots.pem"), chain_file(&[&root])).unwrap();
         fs::write(directory.path().join("own.pem"), chain_file(&[&own])).unwrap();
         fs::write(directory.path().join("own.key"), own_key.pem()).unwrap();
@@ -32,26 +32,26 @@ impl Setup {
         &self,
         system_roots: SystemRoots,
         hosts: &[&str],
-    ) -> Result<(Trust, Vec<TrustWarning>), LoadError> {
-        self.load_with(system_roots, hosts, IdentityOptions::default())
+    ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
+        self.load_with(system_roots, hosts, PeerIdentityConfig::default())
     }
 
     fn load_with(
         &self,
         system_roots: SystemRoots,
         hosts: &[&str],
-        identity: IdentityOptions,
-    ) -> Result<(Trust, Vec<TrustWarning>), LoadError> {
-        let options = TrustOptions {
+        identity: PeerIdentityConfig,
+    ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
+        let options = TlsConfig {
             certificate_chain: self.directory.path().join("own.pem"),
             private_key: self.directory.path().join("own.key"),
             system_roots,
             identity,
-            exposed_key: ExposedKey::Ignore,
+            key_permissions: KeyPermissionPolicy::Ignore,
             contact_hosts: hosts.iter().map(ToString::to_string).collect(),
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW)
+        TlsContext::load(&options, NOW)
     }
 
     fn bundle(&self) -> SystemRoots {
@@ -59,20 +59,20 @@ impl Setup {
     }
 
     fn leaf(&self, san: Option<Vec<u8>>) -> CertificateDer<'static> {
-        let forge = Forge::v3("peer", "public");
+        let builder = CertBuilder::v3("peer", "public");
         san.into_iter()
-            .fold(forge, Forge::with)
-            .sign(&Key::new(), &self.public_key)
+            .fold(builder, CertBuilder::with)
+            .sign(&TestKey::new(), &self.public_key)
     }
 }
 
 #[test]
-fn admit_only_the_hosts_of_contact_points() {
-    let setup = Setup::new();
-    let (trust, warnings) = setup
+fn system_roots_accept_only_contact_point_hosts() {
+    let setup = SystemRootsFixture::new();
+    let (context, warnings) = setup
         .load(setup.bundle(), &["node1.example.com", "10.0.0.1", "[::1]"])
         .unwrap();
-    assert_eq!(warnings, [TrustWarning::SystemRootsTakePart { count: 1 }]);
+    assert_eq!(warnings, [TlsWarning::SystemRootsUsed { count: 1 }]);
     let mut v6 = [0; 16];
     v6[15] = 1;
     for (san, accepted) in [
@@ -88,48 +88,52 @@ fn admit_only_the_hosts_of_contact_points() {
     ] {
         let leaf = setup.leaf(san.clone());
         if accepted {
-            let peer = assert_accepted(&trust, &[&leaf]);
+            let peer = assert_accepted(&context, &[&leaf]);
             assert_eq!(peer.anchor().origin, AnchorOrigin::SystemRoots);
         } else {
-            assert_refused(&trust, &[&leaf], "name-mismatch");
+            assert_refused(&context, &[&leaf], "name-mismatch");
         }
     }
-    let v1 = Forge::v1("node1.example.com", "public").sign(&Key::new(), &setup.public_key);
-    assert_refused(&trust, &[&v1], "name-mismatch");
+    let v1 =
+        CertBuilder::v1("node1.example.com", "public").sign(&TestKey::new(), &setup.public_key);
+    assert_refused(&context, &[&v1], "name-mismatch");
 }
 
 /// An identity rule also limits strangers, with or without contact points. In that case, only the
 /// rule decides.
 #[test]
-fn admit_whom_an_identity_rule_matches() {
-    let setup = Setup::new();
-    let identity = IdentityOptions {
+fn system_roots_accept_identity_rule_matches() {
+    let setup = SystemRootsFixture::new();
+    let identity = PeerIdentityConfig {
         dns: vec!["node2.example.com".to_owned()],
-        ..IdentityOptions::default()
+        ..PeerIdentityConfig::default()
     };
     for hosts in [&[][..], &["node1.example.com"]] {
         let loaded = setup.load_with(setup.bundle(), hosts, identity.clone());
-        let (trust, _) = loaded.unwrap();
-        let peer = assert_accepted(&trust, &[&setup.leaf(Some(dns_name("node2.example.com")))]);
+        let (context, _) = loaded.unwrap();
+        let peer = assert_accepted(
+            &context,
+            &[&setup.leaf(Some(dns_name("node2.example.com")))],
+        );
         assert_eq!(peer.anchor().origin, AnchorOrigin::SystemRoots);
         for san in [Some(dns_name("node1.example.com")), None] {
-            assert_refused(&trust, &[&setup.leaf(san)], "identity");
+            assert_refused(&context, &[&setup.leaf(san)], "identity");
         }
     }
 }
 
 /// Certificates in the node's files are tried first, and need no host name.
 #[test]
-fn come_after_what_is_listed() {
-    let setup = Setup::new();
-    let (trust, _) = setup.load(setup.bundle(), &["node1"]).unwrap();
-    let peer = assert_accepted(&trust, &[&trust.chain()[0]]);
+fn listed_anchors_take_precedence_over_system_roots() {
+    let setup = SystemRootsFixture::new();
+    let (context, _) = setup.load(setup.bundle(), &["node1"]).unwrap();
+    let peer = assert_accepted(&context, &[&context.chain()[0]]);
     assert_eq!(peer.anchor().origin, AnchorOrigin::ChainFile);
 }
 
 #[test]
-fn without_a_contact_point_are_an_error_if_asked_for() {
-    let setup = Setup::new();
+fn explicit_system_roots_require_contact_point() {
+    let setup = SystemRootsFixture::new();
     for roots in [SystemRoots::On, setup.bundle()] {
         let error = setup.load(roots, &[]).unwrap_err();
         assert_eq!(error.reason(), "system-roots-without-contact-points");
@@ -143,46 +147,48 @@ fn without_a_contact_point_are_an_error_if_asked_for() {
 fn chosen(
     listed: &[&CertificateDer<'_>],
     roots: &[&CertificateDer<'_>],
-    is_narrowed: bool,
-) -> (bool, Option<TrustWarning>) {
-    let read = |ders: &[&CertificateDer<'_>]| -> Vec<Certificate> {
-        let read = ders.iter().map(|der| Certificate::from_der(der).unwrap());
+    is_restricted: bool,
+) -> (bool, Option<TlsWarning>) {
+    let read = |ders: &[&CertificateDer<'_>]| -> Vec<ParsedCertificate> {
+        let read = ders
+            .iter()
+            .map(|der| ParsedCertificate::from_der(der).unwrap());
         read.collect()
     };
     let (listed, mut warnings) = (read(listed), Vec::new());
     let listed: Vec<_> = listed.iter().collect();
-    let decision = Decision {
+    let selector = SystemRootsSelector {
         option: &SystemRoots::Auto,
         listed: &listed,
-        is_narrowed,
+        is_restricted,
     };
     // With a self-signed certificate, the decision does not depend on the roots. Otherwise the test
     // must not read the roots of this machine.
     if listed.iter().any(|one| is_self_signed(one)) {
-        assert!(decision.load(&mut warnings).unwrap().is_empty());
+        assert!(selector.load(&mut warnings).unwrap().is_empty());
         return (false, warnings.pop());
     }
-    let (chosen, warning) = decision.choose(Ok(read(roots)));
+    let (chosen, warning) = selector.choose(Ok(read(roots)));
     (!chosen.is_empty(), warning)
 }
 
 #[test]
-fn take_part_if_no_listed_authority_is_the_last_word() {
-    let (root_key, int_key, own_key) = (Key::new(), Key::new(), Key::new());
-    let root = Forge::ca("root", "root").self_signed(&root_key);
-    let int = Forge::ca("int", "root").sign(&int_key, &root_key);
-    let own = Forge::v3("own", "int").sign(&own_key, &int_key);
-    let company = Forge::ca("company", "company").self_signed(&Key::new());
-    let alone = Forge::v3("own", "own").self_signed(&own_key);
-    let takes_part = Some(TrustWarning::SystemRootsTakePart { count: 1 });
-    for (what, listed, roots, expected) in [
+fn auto_system_roots_apply_without_listed_root() {
+    let (root_key, int_key, own_key) = (TestKey::new(), TestKey::new(), TestKey::new());
+    let root = CertBuilder::ca("root", "root").self_signed(&root_key);
+    let int = CertBuilder::ca("int", "root").sign(&int_key, &root_key);
+    let own = CertBuilder::v3("own", "int").sign(&own_key, &int_key);
+    let company = CertBuilder::ca("company", "company").self_signed(&TestKey::new());
+    let alone = CertBuilder::v3("own", "own").self_signed(&own_key);
+    let used = Some(TlsWarning::SystemRootsUsed { count: 1 });
+    for (case, listed, roots, expected) in [
         (
             "certbot's fullchain.pem",
             &[&own, &int][..],
             &root,
-            (true, takes_part.clone()),
+            (true, used.clone()),
         ),
-        ("a lone leaf", &[&own], &int, (true, takes_part)),
+        ("a lone leaf", &[&own], &int, (true, used)),
         ("a lone leaf of a company", &[&own], &company, (true, None)),
         (
             "a company's intermediate",
@@ -199,55 +205,55 @@ fn take_part_if_no_listed_authority_is_the_last_word() {
         ),
         ("self-signed", &[&alone], &root, (false, None)),
     ] {
-        assert_eq!(chosen(listed, &[roots], true), expected, "{what}");
+        assert_eq!(chosen(listed, &[roots], true), expected, "{case}");
     }
     let (is_chosen, warning) = chosen(&[&own, &int], &[&root], false);
-    assert!(!is_chosen && matches!(warning, Some(TrustWarning::SystemRootsLeftOut { .. })));
+    assert!(!is_chosen && matches!(warning, Some(TlsWarning::SystemRootsSkipped { .. })));
 }
 
 #[test]
-fn stay_out_if_they_are_off() {
-    let setup = Setup::new();
-    let (trust, warnings) = setup.load(SystemRoots::Off, &["node1"]).unwrap();
+fn disabled_system_roots_are_not_loaded() {
+    let setup = SystemRootsFixture::new();
+    let (context, warnings) = setup.load(SystemRoots::Off, &["node1"]).unwrap();
     let issuer = "CN=public".to_owned();
-    let expected = vec![TrustWarning::OwnIssuerNotListed { issuer }];
-    assert_eq!((trust.anchor_count(), warnings), (1, expected));
+    let expected = vec![TlsWarning::OwnIssuerNotListed { issuer }];
+    assert_eq!((context.anchor_count(), warnings), (1, expected));
 }
 
 /// The certificates of two nodes come from two intermediates of one public CA.
 #[test]
-fn certificates_of_one_public_authority_form_a_cluster() {
+fn intermediates_of_one_public_ca_trust_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
-    let root_key = Key::new();
-    let root = Forge::ca("X1", "X1").self_signed(&root_key);
+    let root_key = TestKey::new();
+    let root = CertBuilder::ca("X1", "X1").self_signed(&root_key);
     fs::write(path("roots.pem"), chain_file(&[&root])).unwrap();
     let node = |own: &'static str, int: &'static str, host| {
-        let (own_key, int_key) = (Key::new(), Key::new());
-        let int_der = Forge::ca(int, "X1").sign(&int_key, &root_key);
-        let own_der = Forge::v3(own, int)
-            .with(policies(&[PUBLIC]))
+        let (own_key, int_key) = (TestKey::new(), TestKey::new());
+        let int_der = CertBuilder::ca(int, "X1").sign(&int_key, &root_key);
+        let own_der = CertBuilder::v3(own, int)
+            .with(policies(&[PUBLIC_POLICY]))
             .with(dns_name(host))
             .sign(&own_key, &int_key);
         fs::write(path("own.pem"), chain_file(&[&own_der, &int_der])).unwrap();
         fs::write(path("own.key"), own_key.pem()).unwrap();
-        let options = TrustOptions {
+        let options = TlsConfig {
             certificate_chain: path("own.pem"),
             private_key: path("own.key"),
             system_roots: SystemRoots::Bundle(path("roots.pem")),
-            exposed_key: ExposedKey::Ignore,
+            key_permissions: KeyPermissionPolicy::Ignore,
             contact_hosts: vec!["a.example".to_owned(), "b.example".to_owned()],
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         };
-        Trust::load(&options, NOW).unwrap().0
+        TlsContext::load(&options, NOW).unwrap().0
     };
     let (a, b) = (node("a", "R12", "a.example"), node("b", "R13", "b.example"));
     assert_accepted(&a, &b.chain().iter().collect::<Vec<_>>());
     assert_accepted(&b, &a.chain().iter().collect::<Vec<_>>());
-    let stranger = node("c", "R12", "c.example");
+    let outsider = node("c", "R12", "c.example");
     assert_refused(
         &a,
-        &stranger.chain().iter().collect::<Vec<_>>(),
+        &outsider.chain().iter().collect::<Vec<_>>(),
         "name-mismatch",
     );
 }

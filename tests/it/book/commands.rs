@@ -7,18 +7,18 @@
 //!   a block, commands may print anything.
 //! * The commands of a page run in order, in one shell and in their own directory. They run once in
 //!   each of [`SHELLS`].
-//! * A block marked `sh,REASON` does not run. [`REASONS`] has the possible reasons.
+//! * A block marked `sh,REASON` does not run. [`SKIP_REASONS`] has the possible reasons.
 //! * A block marked `file=NAME` is first written to that file.
 
 use regex::Regex;
 
-use super::page::{Block, Page, pages};
-use super::session::{Ports, SHELLS, Session};
+use super::page::{CodeBlock, MarkdownPage, pages};
+use super::session::{PortMapping, SHELLS, ShellSession};
 
 /// The reasons why a block is not run. `.ci/run` has those with `cargo`, and `tests/deployment.sh`
 /// has those with `docker`. An `endless` one goes on until it is interrupted, a `long` one takes
 /// minutes, and one with `yours` has hosts, files or names of the reader.
-const REASONS: &[&str] = &[
+const SKIP_REASONS: &[&str] = &[
     "cargo",
     "docker",
     "endless",
@@ -36,35 +36,35 @@ const LANGUAGES: &[&str] = &[
 
 /// One step of a page.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum PageStep {
     Write { file: String, content: String },
-    Run(Commands),
+    Run(CommandBlock),
 }
 
 /// A block of commands, and the output that the page shows.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Commands {
+pub(super) struct CommandBlock {
     /// The number of its first line on the page.
     pub(super) line: usize,
     pub(super) text: String,
     /// The lines that the page shows, or `None` if it shows no output.
-    shown: Option<Vec<String>>,
+    expected_output: Option<Vec<String>>,
 }
 
-impl Commands {
+impl CommandBlock {
     /// Returns how many of them must fail. `echo $?` shows the exit code of the command before it.
     pub(super) fn failures(&self) -> usize {
         self.text.lines().filter(|line| *line == "echo $?").count()
     }
 
     /// Returns the difference between the output and the page, if there is one.
-    pub(super) fn fault(&self, output: &str) -> Option<String> {
-        let shown = self.shown.as_ref()?;
-        if pattern(shown).is_match(&squeezed(output)) {
+    pub(super) fn mismatch(&self, output: &str) -> Option<String> {
+        let expected = self.expected_output.as_ref()?;
+        if pattern(expected).is_match(&normalize_whitespace(output)) {
             return None;
         }
-        let shown = shown.join("\n");
-        Some(format!("it should print\n{shown}\nand prints\n{output}"))
+        let expected = expected.join("\n");
+        Some(format!("it should print\n{expected}\nand prints\n{output}"))
     }
 }
 
@@ -83,48 +83,52 @@ macro_rules! run_pages {
 }
 
 run_pages! {
-    certificates: "docs/howto/certificates.md",
-    configuration: "docs/CONFIGURATION.md",
-    does_not_join: "docs/howto/does-not-join.md",
-    identity: "docs/howto/identity.md",
-    join_token: "docs/howto/join-token.md",
-    plaintext_to_tls: "docs/howto/plaintext-to-tls.md",
-    renew_a_certificate: "docs/howto/renew-a-certificate.md",
-    replace_the_authority: "docs/howto/replace-the-authority.md",
-    revoke_a_certificate: "docs/howto/revoke-a-certificate.md",
-    rolling_restart: "docs/howto/rolling-restart.md",
-    rotate_gossip_keys: "docs/howto/rotate-gossip-keys.md",
-    readme: "README.md",
-    scenario: "docs/howto/scenario.md",
-    simulation: "docs/SIMULATION.md",
-    take_a_member_out: "docs/howto/take-a-member-out.md",
-    watch: "docs/howto/watch.md",
-    environment: "docs/tutorial/environment.md",
-    first_cluster: "docs/tutorial/first-cluster.md",
-    partition: "docs/tutorial/partition.md",
+    certificates_howto_runs: "docs/howto/certificates.md",
+    configuration_reference_runs: "docs/CONFIGURATION.md",
+    join_troubleshooting_howto_runs: "docs/howto/does-not-join.md",
+    identity_howto_runs: "docs/howto/identity.md",
+    join_token_howto_runs: "docs/howto/join-token.md",
+    plaintext_to_tls_howto_runs: "docs/howto/plaintext-to-tls.md",
+    certificate_renewal_howto_runs: "docs/howto/renew-a-certificate.md",
+    ca_replacement_howto_runs: "docs/howto/replace-the-authority.md",
+    revocation_howto_runs: "docs/howto/revoke-a-certificate.md",
+    rolling_restart_howto_runs: "docs/howto/rolling-restart.md",
+    gossip_key_rotation_howto_runs: "docs/howto/rotate-gossip-keys.md",
+    readme_commands_run: "README.md",
+    scenario_howto_runs: "docs/howto/scenario.md",
+    simulation_reference_runs: "docs/SIMULATION.md",
+    member_removal_howto_runs: "docs/howto/take-a-member-out.md",
+    monitoring_howto_runs: "docs/howto/watch.md",
+    environment_tutorial_runs: "docs/tutorial/environment.md",
+    first_cluster_tutorial_runs: "docs/tutorial/first-cluster.md",
+    partition_tutorial_runs: "docs/tutorial/partition.md",
 }
 
 fn run(file: &str) {
     for shell in SHELLS {
-        let ports = Ports::new();
-        let page = Page {
-            text: ports.put_into(&Page::open(file).text),
-            ..Page::open(file)
+        let ports = PortMapping::new();
+        let page = MarkdownPage {
+            text: ports.apply(&MarkdownPage::open(file).text),
+            ..MarkdownPage::open(file)
         };
         let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
-        if let Some(session) = Session::start(shell, &steps) {
-            let faults = session.faults(&steps, &page.file);
-            assert!(faults.is_empty(), "in {shell}: {}", faults.join("\n\n"));
+        if let Some(session) = ShellSession::start(shell, &steps) {
+            let mismatches = session.mismatches(&steps, &page.file);
+            assert!(
+                mismatches.is_empty(),
+                "in {shell}: {}",
+                mismatches.join("\n\n")
+            );
         }
     }
 }
 
 #[test]
-fn every_page_with_commands_is_run() {
+fn every_page_with_commands_has_test() {
     let mut wanted = Vec::new();
     for page in pages() {
         let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
-        if steps.iter().any(|step| matches!(step, Step::Run(_))) {
+        if steps.iter().any(|step| matches!(step, PageStep::Run(_))) {
             wanted.push(page.file);
         }
     }
@@ -134,54 +138,56 @@ fn every_page_with_commands_is_run() {
 }
 
 /// Returns the steps of a page, in order.
-fn steps(page: &Page) -> Result<Vec<Step>, String> {
+fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
     let mut steps = Vec::new();
-    let mut above = "";
+    let mut previous_info = "";
     for block in page.blocks() {
-        let place = format!("{}:{}", page.file, block.line);
+        let location = format!("{}:{}", page.file, block.line);
         let (language, mark) = match block.info.split_once(',') {
             Some((language, mark)) => (language, Some(mark)),
             None => (block.info, None),
         };
         if !LANGUAGES.contains(&language) {
-            return Err(format!("{place}: a block of {language:?}"));
+            return Err(format!("{location}: a block of {language:?}"));
         }
         if language == "sh"
             && let Some(line) = block.lines.iter().find(|line| !can_be_pasted(line))
         {
-            return Err(format!("{place}: cannot be pasted into a shell: {line}"));
+            return Err(format!("{location}: cannot be pasted into a shell: {line}"));
         }
         match (language, mark) {
-            ("sh", None) => steps.push(Step::Run(Commands {
+            ("sh", None) => steps.push(PageStep::Run(CommandBlock {
                 line: block.line,
                 text: block.lines.join("\n"),
-                shown: None,
+                expected_output: None,
             })),
-            ("sh", Some(mark)) if REASONS.contains(&mark) => {}
-            ("sh", Some(mark)) => return Err(format!("{place}: {mark:?} is no reason")),
+            ("sh", Some(mark)) if SKIP_REASONS.contains(&mark) => {}
+            ("sh", Some(mark)) => return Err(format!("{location}: {mark:?} is no reason")),
             ("console", _) => match steps.last_mut() {
-                Some(Step::Run(commands)) if above == "sh" => commands.shown = Some(owned(&block)),
-                _ if above.starts_with("sh,") => {}
-                _ => return Err(format!("{place}: output without commands above it")),
+                Some(PageStep::Run(commands)) if previous_info == "sh" => {
+                    commands.expected_output = Some(owned(&block))
+                }
+                _ if previous_info.starts_with("sh,") => {}
+                _ => return Err(format!("{location}: output without commands above it")),
             },
             (_, mark) => {
                 if let Some(file) = mark.and_then(|mark| mark.strip_prefix("file=")) {
                     if !page.text.contains(&format!("`{file}`")) {
-                        return Err(format!("{place}: the page does not name {file}"));
+                        return Err(format!("{location}: the page does not name {file}"));
                     }
-                    steps.push(Step::Write {
+                    steps.push(PageStep::Write {
                         file: file.to_owned(),
                         content: block.lines.join("\n") + "\n",
                     });
                 }
             }
         }
-        above = block.info;
+        previous_info = block.info;
     }
     Ok(steps)
 }
 
-fn owned(block: &Block<'_>) -> Vec<String> {
+fn owned(block: &CodeBlock<'_>) -> Vec<String> {
     block.lines.iter().map(|line| (*line).to_owned()).collect()
 }
 
@@ -197,10 +203,10 @@ fn can_be_pasted(line: &str) -> bool {
 }
 
 /// Returns a pattern for the whole output, with single spaces.
-fn pattern(shown: &[String]) -> Regex {
+fn pattern(expected: &[String]) -> Regex {
     let mut pattern = String::from(r"\A");
-    for line in shown {
-        let line = squeezed(line);
+    for line in expected {
+        let line = normalize_whitespace(line);
         if line.trim_end() == "…" {
             pattern += r"(?:.*\n)*?";
         } else {
@@ -212,36 +218,36 @@ fn pattern(shown: &[String]) -> Regex {
 }
 
 /// Returns the lines with single spaces and a line break each. Empty lines are left out.
-fn squeezed(text: &str) -> String {
+fn normalize_whitespace(text: &str) -> String {
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     let lines = text.lines().map(words).filter(|line| !line.is_empty());
     lines.map(|line| line + "\n").collect()
 }
 
 #[test]
-fn commands_and_what_they_print_are_told_apart() {
+fn page_parser_separates_commands_from_output() {
     let text = "`a.yaml`\n```yaml,file=a.yaml\nb: 1\n```\n```sh\nc \\\n    d\necho $?\n```\n```console\ne  …\n2\n```\n\
                 ```sh\nf\n```\n```sh,long\ng\n```\n```console\nh\n```\n";
-    let page = Page {
+    let page = MarkdownPage {
         file: "page.md".to_owned(),
         text: text.to_owned(),
     };
-    let file = Step::Write {
+    let file = PageStep::Write {
         file: "a.yaml".to_owned(),
         content: "b: 1\n".to_owned(),
     };
-    let failing = Commands {
+    let failing = CommandBlock {
         line: 6,
         text: "c \\\n    d\necho $?".to_owned(),
-        shown: Some(vec!["e  …".to_owned(), "2".to_owned()]),
+        expected_output: Some(vec!["e  …".to_owned(), "2".to_owned()]),
     };
     assert_eq!(failing.failures(), 1);
-    let silent = Commands {
+    let silent = CommandBlock {
         line: 15,
         text: "f".to_owned(),
-        shown: None,
+        expected_output: None,
     };
-    let expected = [file, Step::Run(failing), Step::Run(silent)];
+    let expected = [file, PageStep::Run(failing), PageStep::Run(silent)];
     assert_eq!(steps(&page).unwrap(), expected);
     for wrong in [
         "bash\na",
@@ -252,7 +258,7 @@ fn commands_and_what_they_print_are_told_apart() {
         "console\na",
         "text\n```\n```console\na",
     ] {
-        let page = Page {
+        let page = MarkdownPage {
             text: format!("```{wrong}\n```\n"),
             file: String::new(),
         };
@@ -261,10 +267,10 @@ fn commands_and_what_they_print_are_told_apart() {
 }
 
 #[test]
-fn what_is_shown_is_all_that_is_printed() {
-    let shows = |shown: &[&str], output: &str| {
-        let shown: Vec<_> = shown.iter().map(|line| (*line).to_owned()).collect();
-        pattern(&shown).is_match(&squeezed(output))
+fn output_pattern_matches_whole_output() {
+    let shows = |expected: &[&str], output: &str| {
+        let expected: Vec<_> = expected.iter().map(|line| (*line).to_owned()).collect();
+        pattern(&expected).is_match(&normalize_whitespace(output))
     };
     assert!(shows(&["id state", "2 de…"], " id  state\n\n 2   dead\n"));
     assert!(shows(&["…", "b"], "a\na\nb\n"));

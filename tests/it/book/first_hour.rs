@@ -9,7 +9,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::page::{pages, root};
-use crate::hold::hold;
+use crate::hold::assert_doc_table;
 
 const PAGE: &str = "docs/howto/embed.md";
 
@@ -55,7 +55,7 @@ fn cargo() -> Command {
 
 /// The repository has the program as an example, so it need not be built twice.
 #[test]
-fn the_first_program_runs_as_its_pages_say() {
+fn embed_example_prints_documented_output() {
     let mut run = cargo();
     run.args(["run", "--quiet", "--example", "embed"]);
     if !cfg!(debug_assertions) {
@@ -75,7 +75,7 @@ fn the_first_program_runs_as_its_pages_say() {
 /// Each list of dependencies on a page must suffice for the programs that the page names below it.
 #[ignore = "it builds most of the product again"]
 #[test]
-fn programs_build_with_the_dependencies_that_their_pages_give() {
+fn examples_build_with_documented_dependencies() {
     let workspace = TempDir::new().unwrap();
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
@@ -142,7 +142,7 @@ fn programs_build_with_the_dependencies_that_their_pages_give() {
 
 /// `UPDATE_DOCS=1 cargo test docs` updates the table.
 #[test]
-fn docs_say_what_each_feature_costs() {
+fn docs_list_crate_count_per_feature() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let (_, features) = manifest.split_once("[features]\n").unwrap();
     let (features, _) = features.split_once("\n[").unwrap();
@@ -165,7 +165,7 @@ fn docs_say_what_each_feature_costs() {
     for (feature, adds) in FEATURES {
         table += &format!("| `{feature}` | {adds} | {} |\n", crates(feature));
     }
-    hold(PAGE, "features", &(table + "\n"));
+    assert_doc_table(PAGE, "features", &(table + "\n"));
 }
 
 /// Returns the number of foreign crates that a program builds with this feature.

@@ -7,27 +7,27 @@ use std::path::{Component, Path, PathBuf};
 
 use regex::Regex;
 
-use super::page::{Page, pages, root};
+use super::page::{MarkdownPage, pages, root};
 
 #[test]
-fn the_contents_list_every_page_once() {
-    let contents = Page::open("docs/SUMMARY.md");
+fn book_summary_lists_every_page_once() {
+    let contents = MarkdownPage::open("docs/SUMMARY.md");
     let mut listed: Vec<String> = links(&contents)
         .into_iter()
         .map(|(_, link)| format!("docs/{link}"))
         .collect();
     listed.sort();
-    let there = pages().into_iter().map(|page| page.file);
-    let there: Vec<_> = there
+    let existing = pages().into_iter().map(|page| page.file);
+    let existing: Vec<_> = existing
         .filter(|file| file.starts_with("docs/") && *file != contents.file)
         .collect();
-    assert_eq!(listed, there);
+    assert_eq!(listed, existing);
 }
 
 #[test]
-fn every_link_leads_to_a_page_and_a_heading() {
+fn book_links_resolve_to_pages_and_headings() {
     let mut pages = pages();
-    pages.push(Page::open("ARCHITECTURE.md"));
+    pages.push(MarkdownPage::open("ARCHITECTURE.md"));
     let headings: BTreeMap<&str, Vec<String>> = pages
         .iter()
         .map(|page| (page.file.as_str(), headings(page)))
@@ -37,8 +37,8 @@ fn every_link_leads_to_a_page_and_a_heading() {
     for page in &pages {
         for (line, link) in links(page) {
             count += 1;
-            let fault = fault(&page.file, &link, &headings);
-            wrong.extend(fault.map(|fault| format!("{}:{line}: {link}: {fault}", page.file)));
+            let error = link_error(&page.file, &link, &headings);
+            wrong.extend(error.map(|error| format!("{}:{line}: {link}: {error}", page.file)));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -46,7 +46,7 @@ fn every_link_leads_to_a_page_and_a_heading() {
 }
 
 /// Returns the error in a link on the page `from`, if there is one.
-fn fault(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) -> Option<String> {
+fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) -> Option<String> {
     let (path, anchor) = link.split_once('#').map_or((link, None), |(path, anchor)| {
         (path, Some(anchor.to_owned()))
     });
@@ -86,7 +86,7 @@ fn resolved(path: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the links within the repository, with their lines.
-fn links(page: &Page) -> Vec<(usize, String)> {
+fn links(page: &MarkdownPage) -> Vec<(usize, String)> {
     let link = Regex::new(r#"\]\(([^)\s]+)\)|(?:src|href)="([^"]+)""#).unwrap();
     let mut links = Vec::new();
     for (number, line) in page.prose() {
@@ -101,7 +101,7 @@ fn links(page: &Page) -> Vec<(usize, String)> {
 }
 
 /// Returns the anchors of a page's headings, as mdBook and GitHub make them.
-fn headings(page: &Page) -> Vec<String> {
+fn headings(page: &MarkdownPage) -> Vec<String> {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut is_code = false;
     let mut headings = Vec::new();
@@ -128,7 +128,7 @@ fn headings(page: &Page) -> Vec<String> {
 }
 
 #[test]
-fn every_test_that_a_page_names_exists() {
+fn tests_named_in_book_exist() {
     let sources = ["src", "tests"].map(|directory| sources(&root().join(directory)));
     let name = Regex::new("`(?:[a-z_]+::)+([a-z_]+_[a-z_]+_[a-z_]+)`").unwrap();
     for page in pages() {

@@ -1,10 +1,10 @@
-//! [`Page`]: one file of Markdown, and the fenced blocks in it.
+//! [`MarkdownPage`]: one file of Markdown, and the fenced blocks in it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// One page of the book, or the README.
-pub(super) struct Page {
+pub(super) struct MarkdownPage {
     /// The path from the top of the repository.
     pub(super) file: String,
     pub(super) text: String,
@@ -12,7 +12,7 @@ pub(super) struct Page {
 
 /// A fenced block.
 #[derive(Debug)]
-pub(super) struct Block<'a> {
+pub(super) struct CodeBlock<'a> {
     /// The number of the first line, from 1, for messages.
     pub(super) line: usize,
     /// The text after the opening fence.
@@ -26,7 +26,7 @@ pub(super) fn root() -> &'static Path {
 }
 
 /// Returns the README and every page below `docs/`.
-pub(super) fn pages() -> Vec<Page> {
+pub(super) fn pages() -> Vec<MarkdownPage> {
     let mut files = vec![root().join("README.md")];
     let mut directories = vec![root().join("docs")];
     while let Some(directory) = directories.pop() {
@@ -40,10 +40,10 @@ pub(super) fn pages() -> Vec<Page> {
         }
     }
     files.sort();
-    files.into_iter().map(Page::read).collect()
+    files.into_iter().map(MarkdownPage::read).collect()
 }
 
-impl Page {
+impl MarkdownPage {
     /// Reads the page `file`. The path begins at the top of the repository.
     pub(super) fn open(file: &str) -> Self {
         Self::read(root().join(file))
@@ -59,7 +59,7 @@ impl Page {
     }
 
     /// Returns the fenced blocks, without the indentation of a list around them.
-    pub(super) fn blocks(&self) -> Vec<Block<'_>> {
+    pub(super) fn blocks(&self) -> Vec<CodeBlock<'_>> {
         let mut blocks = Vec::new();
         let mut lines = self.text.lines().enumerate();
         while let Some((number, line)) = lines.next() {
@@ -71,7 +71,7 @@ impl Page {
                 .by_ref()
                 .map(|(_, line)| line.get(indentation..).unwrap_or_default())
                 .take_while(|line| *line != "```");
-            blocks.push(Block {
+            blocks.push(CodeBlock {
                 line: number + 2,
                 info,
                 lines: inside.collect(),

@@ -3,11 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
-use phalanx::simulation::{self, Effect, Latency, Rule};
+use phalanx::simulation::{self, FaultEffect, FaultRule, Latency};
 use phalanx::testing;
 use tokio::time::Instant;
 
-use super::page::{Page, pages, root};
+use super::page::{MarkdownPage, pages, root};
 
 #[path = "../../../examples/grpc.rs"]
 #[expect(dead_code, reason = "the test calls `run`")]
@@ -25,34 +25,35 @@ mod messages;
 mod shards;
 
 #[tokio::test]
-async fn the_program_about_messages_is_as_shown_and_says_what_it_should() {
-    let program = bare(&fs::read_to_string(root().join("examples/messages.rs")).unwrap());
-    let page = Page::open("docs/howto/messages.md");
+async fn messages_example_runs_as_documented() {
+    let program =
+        without_whitespace(&fs::read_to_string(root().join("examples/messages.rs")).unwrap());
+    let page = MarkdownPage::open("docs/howto/messages.md");
     let shown: Vec<_> = page.text.split("```rust").skip(1).collect();
     assert_eq!(shown.len(), 4);
     for block in shown {
         let block = block.split("```").next().unwrap();
         assert!(
-            program.contains(&bare(block)),
+            program.contains(&without_whitespace(block)),
             "not in the program: {block}"
         );
     }
-    let said = messages::run().await.unwrap();
+    let output = messages::run().await.unwrap();
     let failed = "the handler failed: invalid digit found in string";
-    assert_eq!(said, ["42, dear 1", failed, "it rains", "3 lines"]);
+    assert_eq!(output, ["42, dear 1", failed, "it rains", "3 lines"]);
 }
 
 #[tokio::test]
-async fn existing_services_are_called_by_member_id() {
+async fn http_and_grpc_route_by_member_id() {
     let nodes = testing::cluster(2).await;
     assert_eq!(http::run(&nodes).await.unwrap(), "hello, member 2");
     assert_eq!(grpc::run(&nodes).await.unwrap(), "Serving");
 }
 
 #[tokio::test]
-async fn the_connection_between_two_members_is_measured() {
+async fn measure_example_reports_latency_and_throughput() {
     let nodes = testing::cluster(2).await;
-    measure::answer(&nodes[1].messenger());
+    measure::serve(&nodes[1].messenger());
     let other = nodes[1].local();
     let measured = measure::measure(&nodes[0].messenger(), other.id()).await;
     let measured = measured.unwrap();
@@ -62,15 +63,15 @@ async fn the_connection_between_two_members_is_measured() {
 }
 
 #[test]
-fn existing_services_are_called_on_a_simulated_network_too() {
-    simulation::each_seed([1], async |network| {
-        let slow = Effect::Delay(Latency::constant(Duration::from_millis(50)));
+fn http_and_grpc_work_on_simulated_network() {
+    simulation::for_each_seed([1], async |network| {
+        let slow = FaultEffect::Delay(Latency::constant(Duration::from_millis(50)));
         let nodes = [
             network.node(1).start().await?,
             network.node(2).start().await?,
         ];
         nodes[1].wait_until(|live| live.len() == 2).await?;
-        network.impose(Rule::everywhere(None, slow));
+        network.add_rule(FaultRule::everywhere(None, slow));
         let began = Instant::now();
         assert_eq!(http::run(&nodes).await?, "hello, member 2");
         assert_eq!(grpc::run(&nodes).await?, "Serving");
@@ -81,12 +82,12 @@ fn existing_services_are_called_on_a_simulated_network_too() {
 
 /// `.ci/run` tries 200 seeds. It also checks that the same test finds a known bug.
 #[test]
-fn no_shard_has_two_owners_whatever_the_seed() {
-    simulation::each_seed(1..=3, async |network| shards::test(network, false).await);
+fn shard_never_has_two_owners() {
+    simulation::for_each_seed(1..=3, async |network| shards::test(network, false).await);
 }
 
 #[test]
-fn programs_are_shown_as_they_are() {
+fn book_snippets_match_example_sources() {
     let files = fs::read_dir(root().join("examples")).unwrap();
     let files = files.map(|entry| entry.unwrap().path());
     let programs: Vec<String> = files
@@ -95,13 +96,13 @@ fn programs_are_shown_as_they_are() {
             ["tests/it/cache.rs", "examples/replicated_kv/src/job.rs"]
                 .map(|path| root().join(path)),
         )
-        .map(|path| bare(&fs::read_to_string(path).unwrap()))
+        .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
         .collect();
     let mut count = 0;
     for page in pages() {
         let blocks = page.blocks();
         for block in blocks.iter().filter(|block| block.info == "rust") {
-            let shown = bare(&block.lines.concat());
+            let shown = without_whitespace(&block.lines.concat());
             let is_there = programs.iter().any(|program| program.contains(&shown));
             assert!(is_there, "{}:{}: in no program", page.file, block.line);
             count += 1;
@@ -111,6 +112,6 @@ fn programs_are_shown_as_they_are() {
 }
 
 /// Returns the text without spaces and line breaks.
-fn bare(text: &str) -> String {
+fn without_whitespace(text: &str) -> String {
     text.split_whitespace().collect()
 }

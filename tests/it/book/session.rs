@@ -1,4 +1,4 @@
-//! [`Session`]: the shell that runs the commands of one page.
+//! [`ShellSession`]: the shell that runs the commands of one page.
 
 use std::fs::Permissions;
 use std::io::Write;
@@ -11,7 +11,7 @@ use std::{env, fs, process, thread};
 
 use tempfile::TempDir;
 
-use super::commands::Step;
+use super::commands::PageStep;
 use super::page::root;
 use crate::support::{free_ports, is_installed, wait_until};
 
@@ -21,7 +21,7 @@ pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
 /// were built with.
 const CARGO: &str = "#!/bin/sh\n[ \"$1 $2\" = 'run --' ] && shift 2 && exec phalanx \"$@\"\n";
 /// This is longer than any page takes, so only a test that fails reaches it.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The files and directories of the repository that a page may use, with paths from its top.
 const SOURCES: [&str; 2] = ["config.example.yaml", "simulations"];
 /// If a page needs one of these programs and it is not installed, the page is not run.
@@ -29,11 +29,11 @@ const OPTIONAL: [&str; 2] = ["curl", "openssl"];
 
 /// The ports of one page, which replace the ports in its text. Pages run at the same time, and
 /// other programs may use the default ports.
-pub(super) struct Ports {
+pub(super) struct PortMapping {
     first: u16,
 }
 
-impl Ports {
+impl PortMapping {
     pub(super) fn new() -> Self {
         Self {
             first: *free_ports(40).start(),
@@ -42,7 +42,7 @@ impl Ports {
 
     /// Replaces the ports in a text. These are 26502 and the next 39, and 9600, 9610, 9620 and
     /// 9630.
-    pub(super) fn put_into(&self, text: &str) -> String {
+    pub(super) fn apply(&self, text: &str) -> String {
         let mut changed = String::new();
         let mut rest = text;
         while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
@@ -50,7 +50,7 @@ impl Ports {
             let end = digits.find(|c: char| !c.is_ascii_digit());
             let (digits, behind) = digits.split_at(end.unwrap_or(digits.len()));
             changed += &rest[..start];
-            match digits.parse().ok().and_then(|port| self.own(port)) {
+            match digits.parse().ok().and_then(|port| self.map_port(port)) {
                 Some(port) => changed += &port.to_string(),
                 None => changed += digits,
             }
@@ -59,7 +59,7 @@ impl Ports {
         changed + rest
     }
 
-    fn own(&self, shown: u16) -> Option<u16> {
+    fn map_port(&self, shown: u16) -> Option<u16> {
         match shown {
             26_502..26_542 => Some(self.first + shown - 26_502),
             9_600 | 9_610 | 9_620 | 9_630 => Some(self.first + shown - 9_600 + 4),
@@ -69,13 +69,13 @@ impl Ports {
 }
 
 /// A shell that has run the commands of a page, or those up to the first error.
-pub(super) struct Session {
+pub(super) struct ShellSession {
     directory: TempDir,
 }
 
-impl Session {
+impl ShellSession {
     /// Runs all commands. Returns `None` if the shell or a program that the page needs is missing.
-    pub(super) fn start(shell: &'static str, steps: &[Step]) -> Option<Self> {
+    pub(super) fn start(shell: &'static str, steps: &[PageStep]) -> Option<Self> {
         let script = script(steps);
         let needs = |program: &&str| script.split_whitespace().any(|word| word == *program);
         let needed = OPTIONAL.into_iter().filter(needs).chain([shell]);
@@ -92,9 +92,9 @@ impl Session {
         let cargo = directory.path().join("cargo");
         fs::write(&cargo, CARGO).unwrap();
         fs::set_permissions(cargo, Permissions::from_mode(0o755)).unwrap();
-        let mut shell = Shell::spawn(shell, directory.path(), &work);
+        let mut shell = ShellProcess::spawn(shell, directory.path(), &work);
         shell.paste(script);
-        wait_until("the page is done", PATIENCE, || {
+        wait_until("the page is done", PAGE_TIMEOUT, || {
             let ended = shell.0.try_wait().unwrap();
             ended.ok_or_else(|| format!("blocks that ended: {}", statuses(directory.path())))
         });
@@ -102,12 +102,12 @@ impl Session {
     }
 
     /// Returns the differences between the results and the page.
-    pub(super) fn faults(&self, steps: &[Step], file: &str) -> Vec<String> {
+    pub(super) fn mismatches(&self, steps: &[PageStep], file: &str) -> Vec<String> {
         let statuses = statuses(self.directory.path());
         let mut statuses = statuses.lines();
-        let mut faults = Vec::new();
+        let mut mismatches = Vec::new();
         for (number, step) in steps.iter().enumerate() {
-            let Step::Run(commands) = step else {
+            let PageStep::Run(commands) = step else {
                 continue;
             };
             let output = self.directory.path().join(format!("out.{number}"));
@@ -115,18 +115,18 @@ impl Session {
                 String::from_utf8_lossy(&fs::read(output).unwrap_or_default()).into_owned();
             let failures = statuses.next();
             let expected = commands.failures().to_string();
-            let fault = match failures {
+            let mismatch = match failures {
                 None => Some(format!("their end is not reached; they print\n{output}")),
-                Some(failures) if failures == expected => commands.fault(&output),
+                Some(failures) if failures == expected => commands.mismatch(&output),
                 Some(failures) => Some(format!("{failures} of them fail; they print\n{output}")),
             };
-            let place = format!("{file}:{}: {}", commands.line, commands.text);
-            faults.extend(fault.map(|fault| format!("{place}\n{fault}")));
+            let location = format!("{file}:{}: {}", commands.line, commands.text);
+            mismatches.extend(mismatch.map(|mismatch| format!("{location}\n{mismatch}")));
             if failures.is_none() {
                 break;
             }
         }
-        faults
+        mismatches
     }
 }
 
@@ -136,9 +136,9 @@ fn statuses(directory: &Path) -> String {
 }
 
 /// A shell. When this is dropped, the shell and all processes that it has started end.
-struct Shell(Child);
+struct ShellProcess(Child);
 
-impl Shell {
+impl ShellProcess {
     fn spawn(shell: &str, directory: &Path, work: &Path) -> Self {
         let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
         let mut path = directory.as_os_str().to_owned();
@@ -174,7 +174,7 @@ impl Shell {
     }
 }
 
-impl Drop for Shell {
+impl Drop for ShellProcess {
     fn drop(&mut self) {
         // All processes that it has started are in its group. An error means that none is left.
         let group = format!("-{}", self.0.id());
@@ -188,14 +188,14 @@ impl Drop for Shell {
 
 /// Returns a script with the blocks as written. After each block, the shell records how many
 /// commands have failed. It ends if this number differs from the page.
-fn script(steps: &[Step]) -> String {
+fn script(steps: &[PageStep]) -> String {
     let mut script = String::from("trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {
         match step {
-            Step::Write { file, content } => {
+            PageStep::Write { file, content } => {
                 script += &format!("cat > {file} <<'END OF FILE'\n{content}END OF FILE\n");
             }
-            Step::Run(commands) => {
+            PageStep::Run(commands) => {
                 let (text, failures) = (&commands.text, commands.failures());
                 script += &format!(
                     "failures=0; exec >\"$SESSION/out.{number}\" 2>&1\n{text}\n\

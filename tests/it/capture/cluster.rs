@@ -12,37 +12,37 @@ use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_node::transport::Transport;
 
-use super::pcap::Capture;
+use super::pcap::PacketCapture;
 use super::tcpdump::Tcpdump;
-use crate::recipes::Recipe;
+use crate::recipes::OpensslRecipe;
 use crate::support::free_ports;
-use phalanx_node::Operator;
+use phalanx_node::AdminHandle;
 
 /// The metadata of a node reach all others, and its messages reach their recipients. The capture
 /// shows neither.
 #[tokio::test]
-async fn three_tls_nodes_show_tls_records_and_tagged_datagrams_alone() {
-    let Some(recipe) = Recipe::chain_files() else {
+async fn tls_cluster_sends_no_plaintext_payloads() {
+    let Some(recipe) = OpensslRecipe::chain_files() else {
         return;
     };
     if let Some((capture, file)) = capture_of_nodes(Some(&recipe), Transport::Tcp).await {
         assert_tls(&capture);
-        assert!(!shows(&file, METADATA) && !shows(&file, SECRET.as_bytes()));
+        assert!(!contains(&file, METADATA) && !contains(&file, SECRET.as_bytes()));
     }
 }
 
 /// With QUIC, datagrams carry the messages between members.
 #[tokio::test]
-async fn three_nodes_with_quic_show_nothing_of_what_they_say_either() {
-    let Some(recipe) = Recipe::chain_files() else {
+async fn quic_cluster_sends_no_plaintext_payloads() {
+    let Some(recipe) = OpensslRecipe::chain_files() else {
         return;
     };
     let Some((capture, file)) = capture_of_nodes(Some(&recipe), Transport::Quic).await else {
         return;
     };
-    assert!(!shows(&file, METADATA) && !shows(&file, SECRET.as_bytes()));
-    let mut spoken = spoken(&capture).into_iter();
-    assert!(spoken.all(|head| head.starts_with(&TLS_HANDSHAKE)));
+    assert!(!contains(&file, METADATA) && !contains(&file, SECRET.as_bytes()));
+    let mut prefixes = stream_prefixes(&capture).into_iter();
+    assert!(prefixes.all(|head| head.starts_with(&TLS_HANDSHAKE)));
     let datagrams = capture.datagrams.iter().map(|captured| &captured.payload);
     let (gossip, quic): (Vec<_>, Vec<_>) =
         datagrams.partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
@@ -53,14 +53,14 @@ async fn three_nodes_with_quic_show_nothing_of_what_they_say_either() {
 }
 
 #[tokio::test]
-async fn three_plaintext_nodes_show_something_else() {
+async fn plaintext_cluster_traffic_is_readable() {
     if let Some((capture, file)) = capture_of_nodes(None, Transport::Tcp).await {
         assert_plain(&capture);
         let datagrams = capture.datagrams.iter();
-        assert!(shows(&file, METADATA) && shows(&file, SECRET.as_bytes()));
+        assert!(contains(&file, METADATA) && contains(&file, SECRET.as_bytes()));
         assert_eq!(
             datagrams
-                .filter(|one| shows(&one.payload, METADATA))
+                .filter(|one| contains(&one.payload, METADATA))
                 .count(),
             0
         );
@@ -70,18 +70,18 @@ async fn three_plaintext_nodes_show_something_else() {
 /// The metadata of each node.
 const METADATA: &[u8] = b"planted in the metadata";
 
-fn shows(bytes: &[u8], planted: &[u8]) -> bool {
-    bytes.windows(planted.len()).any(|window| window == planted)
+fn contains(bytes: &[u8], needle: &[u8]) -> bool {
+    bytes.windows(needle.len()).any(|window| window == needle)
 }
 
 /// Checks that nothing in a cluster's traffic is readable except the data that gossip shows by
 /// design.
-pub(super) fn assert_tls(capture: &Capture) {
-    let spoken = spoken(capture);
+pub(super) fn assert_tls(capture: &PacketCapture) {
+    let prefixes = stream_prefixes(capture);
     // Each of two joiners dials its contact point, and the contact point dials it back. Each pair
     // has one connection for messages. Each connection has two streams.
-    assert!(spoken.len() >= 14, "{:?}", capture.streams);
-    for head in spoken {
+    assert!(prefixes.len() >= 14, "{:?}", capture.streams);
+    for head in prefixes {
         assert!(head.starts_with(&TLS_HANDSHAKE), "{head:x?}");
     }
     assert!(!capture.datagrams.is_empty());
@@ -95,9 +95,9 @@ pub(super) fn assert_tls(capture: &Capture) {
 }
 
 /// Checks that the same check finds readable data without TLS.
-pub(super) fn assert_plain(capture: &Capture) {
-    let spoken = spoken(capture);
-    assert!(!spoken.is_empty() && !spoken.iter().any(|head| head.starts_with(&TLS_HANDSHAKE)));
+pub(super) fn assert_plain(capture: &PacketCapture) {
+    let prefixes = stream_prefixes(capture);
+    assert!(!prefixes.is_empty() && !prefixes.iter().any(|head| head.starts_with(&TLS_HANDSHAKE)));
     assert!(!capture.datagrams.is_empty());
     for captured in &capture.datagrams {
         assert_eq!(datagram::parse(&captured.payload).unwrap().tag, None);
@@ -105,7 +105,7 @@ pub(super) fn assert_plain(capture: &Capture) {
 }
 
 /// Returns the first bytes of each stream. Streams without bytes are left out.
-fn spoken(capture: &Capture) -> Vec<&[u8]> {
+fn stream_prefixes(capture: &PacketCapture) -> Vec<&[u8]> {
     let heads = capture.streams.iter().map(|stream| &stream.head[..]);
     heads.filter(|head| !head.is_empty()).collect()
 }
@@ -113,9 +113,9 @@ fn spoken(capture: &Capture) -> Vec<&[u8]> {
 /// Runs three nodes in this process, and captures their traffic from before the first start until
 /// after the last node has left.
 async fn capture_of_nodes(
-    recipe: Option<&Recipe>,
+    recipe: Option<&OpensslRecipe>,
     transport: Transport,
-) -> Option<(Capture, Vec<u8>)> {
+) -> Option<(PacketCapture, Vec<u8>)> {
     // The port after each node's port is for QUIC.
     let ports = free_ports(7);
     let contacts: Vec<String> = ports
@@ -142,14 +142,14 @@ async fn capture_of_nodes(
     }
     for node in &nodes {
         until_members(node, 3).await;
-        until_all_have_said(node).await;
+        until_metadata_propagated(node).await;
     }
     exchange_messages(&nodes).await;
     for node in &nodes {
         let connections = node.connections().into_iter();
-        let mut carriers = connections.filter(|connection| connection.has_messages);
-        assert!(carriers.all(|connection| connection.transport == transport));
-        node.leave(PATIENCE).await;
+        let mut message_connections = connections.filter(|connection| connection.has_messages);
+        assert!(message_connections.all(|connection| connection.transport == transport));
+        node.leave(TIMEOUT).await;
     }
     Some(tcpdump.finish_with_file())
 }
@@ -187,7 +187,7 @@ async fn exchange_messages(nodes: &[Node]) {
             stream.finish().unwrap();
             assert_eq!(stream.read_bytes().await.unwrap(), None);
         }
-        let stats = Operator::new(node).stats().messaging;
+        let stats = AdminHandle::new(node).stats().messaging;
         assert_eq!(stats.connections, 2);
     }
 }
@@ -200,12 +200,12 @@ async fn until_members(node: &Node, count: usize) {
             events.next().await.expect("the node runs");
         }
     };
-    let outcome = tokio::time::timeout(PATIENCE, satisfied).await;
+    let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
     assert!(outcome.is_ok(), "it knows only {:#?}", node.members());
 }
 
 /// Waits until `node` knows the metadata of every member.
-async fn until_all_have_said(node: &Node) {
+async fn until_metadata_propagated(node: &Node) {
     let mut events = node.events();
     let is_known = |id: &MemberId| {
         let metadata = node.metadata(id);
@@ -216,13 +216,13 @@ async fn until_all_have_said(node: &Node) {
             events.next().await.expect("the node runs");
         }
     };
-    let outcome = tokio::time::timeout(PATIENCE, satisfied).await;
+    let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
     assert!(outcome.is_ok(), "it does not know what all say");
 }
 
 /// The content of the messages between members.
 const SECRET: &str = "what members say to each other";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The content type of a handshake, and the major version that all versions of TLS have (RFC 8446
 /// §5.1).
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];

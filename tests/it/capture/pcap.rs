@@ -1,4 +1,4 @@
-//! [`Capture`]: the traffic on the loopback device while tcpdump was running.
+//! [`PacketCapture`]: the traffic on the loopback device while tcpdump was running.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -7,13 +7,13 @@ use etherparse::{IpNumber, IpSlice, TcpSlice, UdpSlice};
 
 /// All datagrams, and the first bytes of all TCP connections that were opened during the capture.
 #[derive(Debug, Default)]
-pub(crate) struct Capture {
-    pub(crate) datagrams: Vec<Datagram>,
-    pub(crate) streams: Vec<Stream>,
+pub(crate) struct PacketCapture {
+    pub(crate) datagrams: Vec<CapturedDatagram>,
+    pub(crate) streams: Vec<CapturedStream>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Datagram {
+pub(crate) struct CapturedDatagram {
     pub(crate) source: SocketAddr,
     pub(crate) target: SocketAddr,
     pub(crate) payload: Vec<u8>,
@@ -21,11 +21,11 @@ pub(crate) struct Datagram {
 
 /// One direction of a TCP connection.
 #[derive(Debug)]
-pub(crate) struct Stream {
+pub(crate) struct CapturedStream {
     pub(crate) source: SocketAddr,
     pub(crate) target: SocketAddr,
     /// The sequence number of its first byte.
-    first: u32,
+    first_seq: u32,
     /// The first bytes, as far as they were sent in order.
     pub(crate) head: Vec<u8>,
 }
@@ -39,7 +39,7 @@ const FILE_HEADER_LEN: usize = 24;
 const RECORD_HEADER_LEN: usize = 16;
 const ETHERNET_HEADER_LEN: usize = 14;
 
-impl Capture {
+impl PacketCapture {
     /// Reads a file that tcpdump has written on this machine.
     pub(crate) fn parse(file: &[u8]) -> Result<Self, Box<dyn Error>> {
         let mut capture = Self::default();
@@ -66,7 +66,7 @@ impl Capture {
         match packet.payload_ip_number() {
             IpNumber::UDP => {
                 let datagram = UdpSlice::from_slice(payload)?;
-                self.datagrams.push(Datagram {
+                self.datagrams.push(CapturedDatagram {
                     source: source(datagram.source_port()),
                     target: target(datagram.destination_port()),
                     payload: datagram.payload().to_vec(),
@@ -85,10 +85,10 @@ impl Capture {
 
     fn add_segment(&mut self, source: SocketAddr, target: SocketAddr, segment: &TcpSlice<'_>) {
         if segment.syn() {
-            self.streams.push(Stream {
+            self.streams.push(CapturedStream {
                 source,
                 target,
-                first: segment.sequence_number().wrapping_add(1),
+                first_seq: segment.sequence_number().wrapping_add(1),
                 head: Vec::new(),
             });
             return;
@@ -96,8 +96,11 @@ impl Capture {
         // The same ports may have been used before.
         let mut streams = self.streams.iter_mut().rev();
         let stream = streams.find(|it| (it.source, it.target) == (source, target));
-        if let Some(Stream { first, head, .. }) = stream {
-            let offset = segment.sequence_number().wrapping_sub(*first) as usize;
+        if let Some(CapturedStream {
+            first_seq, head, ..
+        }) = stream
+        {
+            let offset = segment.sequence_number().wrapping_sub(*first_seq) as usize;
             if offset == head.len() && offset < HEAD_LEN_MAX {
                 head.extend(segment.payload().iter().take(HEAD_LEN_MAX - offset));
             }

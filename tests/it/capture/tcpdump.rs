@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::pcap::Capture;
-use crate::support::{Process, is_installed, wait_until};
+use super::pcap::PacketCapture;
+use crate::support::{ChildProcess, is_installed, wait_until};
 
 /// A running tcpdump.
 pub(crate) struct Tcpdump {
-    process: Process,
+    process: ChildProcess,
     mark_port: u16,
     _directory: TempDir,
 }
@@ -37,10 +37,10 @@ impl Tcpdump {
             // it opens a file.
             .args(["-w", "-"])
             .arg(format!("portrange {}-{}", ports.start(), ports.end()));
-        let mut process = Process::spawn("tcpdump", &mut command, directory.path());
-        let is_listening = wait_until("tcpdump listens", PATIENCE, || {
+        let mut process = ChildProcess::spawn("tcpdump", &mut command, directory.path());
+        let is_listening = wait_until("tcpdump listens", TIMEOUT, || {
             let text = process.stderr();
-            match process.ended() {
+            match process.exit_status() {
                 _ if text.contains("listening on lo") => Ok(true),
                 Some(_) => Ok(false),
                 None => Err(text),
@@ -58,15 +58,15 @@ impl Tcpdump {
     }
 
     /// Waits until all packets up to now are captured, ends tcpdump, and parses the capture.
-    pub(crate) fn finish(self) -> Capture {
+    pub(crate) fn finish(self) -> PacketCapture {
         self.finish_with_file().0
     }
 
     /// Like `finish`, but also returns the file.
-    pub(crate) fn finish_with_file(self) -> (Capture, Vec<u8>) {
+    pub(crate) fn finish_with_file(self) -> (PacketCapture, Vec<u8>) {
         let mark_port = self.mark_port;
-        let file = self.finish_unread();
-        let mut capture = Capture::parse(&file).unwrap();
+        let file = self.finish_raw();
+        let mut capture = PacketCapture::parse(&file).unwrap();
         capture
             .datagrams
             .retain(|datagram| datagram.target.port() != mark_port);
@@ -75,10 +75,10 @@ impl Tcpdump {
 
     /// Like `finish`, but returns only the file. It has every byte of every packet, including the
     /// mark.
-    pub(crate) fn finish_unread(mut self) -> Vec<u8> {
+    pub(crate) fn finish_raw(mut self) -> Vec<u8> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let target = (Ipv4Addr::LOCALHOST, self.mark_port);
-        wait_until("the mark is captured", PATIENCE, || {
+        wait_until("the mark is captured", TIMEOUT, || {
             // An error means that no program received an earlier mark.
             let _ = socket.send_to(MARK, target);
             let file = self.process.stdout();
@@ -86,7 +86,7 @@ impl Tcpdump {
             is_marked.then_some(()).ok_or_else(|| self.process.stderr())
         });
         self.process.signal("INT");
-        let status = self.process.wait(PATIENCE);
+        let status = self.process.wait(TIMEOUT);
         let text = self.process.stderr();
         assert!(status.success(), "tcpdump: {text}");
         assert!(
@@ -99,5 +99,5 @@ impl Tcpdump {
 
 /// The size of the kernel's buffer for packets that tcpdump has not read yet.
 const BUFFER_KIB: &str = "32768";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const MARK: &[u8] = b"phalanx test: end of the capture";

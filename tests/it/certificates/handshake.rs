@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_node::transport::door::{self, Secured};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::door::{self, SecuredStream};
 use phalanx_node::transport::link::{self, LinkEvent};
-use phalanx_node::transport::tcp::{self, Listener, SocketOptions};
+use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
 use phalanx_node::transport::tls::established_code;
-use phalanx_node::transport::{LinkError, Security};
-use phalanx_trust::{ALPN, PeerRole, Trust, VerifyError, certificates_from_pem};
+use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_trust::{ALPN, PeerRole, TlsContext, VerifyError, certificates_from_pem};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The end that presents certificates. It can be the dialer or the listener.
-pub(crate) enum Presenter {
+pub(crate) enum CertPresenter {
     /// A file that is sent unchanged, with any key and without any check. A hostile or careless
     /// program can do this.
     Files {
@@ -34,19 +34,19 @@ pub(crate) enum Presenter {
         client: Arc<ClientConfig>,
     },
     /// A node.
-    Node(Trust),
+    Node(TlsContext),
 }
 
 /// The result at both ends.
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct HandshakeOutcome {
     /// The reason of the refusal in the judge's log, and the code of the refusal.
-    pub(crate) refused: Option<(&'static str, Code)>,
+    pub(crate) refused: Option<(&'static str, RefusalCode)>,
     /// The code that the presenter has received.
-    pub(crate) told: Option<Code>,
+    pub(crate) received: Option<RefusalCode>,
 }
 
-impl Presenter {
+impl CertPresenter {
     pub(crate) fn from_files(chain: &[u8], key: &[u8]) -> Self {
         let chain = certificates_from_pem(chain).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
@@ -64,7 +64,7 @@ impl Presenter {
             .unwrap();
         let client = client
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(BelievesAnybody));
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert));
         let mut client = client.with_client_cert_resolver(resolver);
         client.alpn_protocols = vec![ALPN.to_vec()];
         Self::Files {
@@ -74,17 +74,17 @@ impl Presenter {
     }
 
     /// Answers one connection. Returns the code that it has received.
-    async fn answer(self, listener: &Listener) -> Option<Code> {
+    async fn accept(self, listener: &ClusterListener) -> Option<RefusalCode> {
         let stream = listener.accept().await.unwrap().stream;
         match self {
             Self::Files { server, .. } => match TlsAcceptor::from(server).accept(stream).await {
-                Ok(stream) => first_word(stream).await,
+                Ok(stream) => read_raw_refusal(stream).await,
                 Err(error) => Some(alert(&error)),
             },
             Self::Node(trust) => {
-                let security = Security::Tls(trust);
-                match door::answer(stream, &security, PATIENCE).await {
-                    Ok(secured) => first_frame(secured).await,
+                let security = TransportSecurity::Tls(trust);
+                match door::accept(stream, &security, TIMEOUT).await {
+                    Ok(secured) => read_link_refusal(secured).await,
                     Err(error) => Some(error.expect("the judge has spoken").code),
                 }
             }
@@ -92,18 +92,18 @@ impl Presenter {
     }
 
     /// Dials. Returns the code that it has received.
-    async fn dial(self, addr: std::net::SocketAddr) -> Option<Code> {
+    async fn dial(self, addr: std::net::SocketAddr) -> Option<RefusalCode> {
         match self {
             Self::Files { client, .. } => {
                 let stream = TcpStream::connect(addr).await.unwrap();
                 let name = ServerName::from(addr.ip());
                 match TlsConnector::from(client).connect(name, stream).await {
-                    Ok(stream) => first_word(stream).await,
+                    Ok(stream) => read_raw_refusal(stream).await,
                     Err(error) => Some(alert(&error)),
                 }
             }
             Self::Node(trust) => match dial(addr, trust).await {
-                Ok(secured) => first_frame(secured).await,
+                Ok(secured) => read_link_refusal(secured).await,
                 Err(error) => Some(error.code),
             },
         }
@@ -111,39 +111,51 @@ impl Presenter {
 }
 
 /// Connects a judge and a presenter. `role` is the role of the presenter.
-pub(crate) async fn meet(judge: &Trust, presenter: Presenter, role: PeerRole) -> Outcome {
+pub(crate) async fn handshake(
+    verifier: &TlsContext,
+    presenter: CertPresenter,
+    role: PeerRole,
+) -> HandshakeOutcome {
     let options = SocketOptions::default();
     let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
     let addr = listener.local_addr().unwrap();
-    let judge = judge.clone();
-    let (judged, told) = match role {
+    let verifier = verifier.clone();
+    let (verified, received) = match role {
         PeerRole::Server => {
-            let judged = async { drop_secured(dial(addr, judge).await) };
-            tokio::join!(judged, presenter.answer(&listener))
+            let verified = async { drop_secured(dial(addr, verifier).await) };
+            tokio::join!(verified, presenter.accept(&listener))
         }
         PeerRole::Client => {
-            let security = Security::Tls(judge);
-            let judged = async {
+            let security = TransportSecurity::Tls(verifier);
+            let verified = async {
                 let stream = listener.accept().await.unwrap().stream;
-                let answered = door::answer(stream, &security, PATIENCE).await;
-                drop_secured(answered.map_err(|error| error.expect("it speaks")))
+                let accepted = door::accept(stream, &security, TIMEOUT).await;
+                drop_secured(accepted.map_err(|error| error.expect("it speaks")))
             };
-            tokio::join!(judged, presenter.dial(addr))
+            tokio::join!(verified, presenter.dial(addr))
         }
     };
-    Outcome {
-        refused: judged.err(),
-        told,
+    HandshakeOutcome {
+        refused: verified.err(),
+        received,
     }
 }
 
-async fn dial(addr: std::net::SocketAddr, trust: Trust) -> Result<Secured, LinkError> {
+async fn dial(addr: std::net::SocketAddr, trust: TlsContext) -> Result<SecuredStream, LinkError> {
     let options = SocketOptions::default();
-    door::dial(addr.into(), &options, &Security::Tls(trust), PATIENCE).await
+    door::dial(
+        addr.into(),
+        &options,
+        &TransportSecurity::Tls(trust),
+        TIMEOUT,
+    )
+    .await
 }
 
 /// Closes an accepted connection, so that the presenter reads to the end of its stream.
-fn drop_secured(result: Result<Secured, LinkError>) -> Result<(), (&'static str, Code)> {
+fn drop_secured(
+    result: Result<SecuredStream, LinkError>,
+) -> Result<(), (&'static str, RefusalCode)> {
     let error = match result {
         Ok(secured) => {
             assert!(secured.peer.is_some(), "let in without a verified peer");
@@ -155,19 +167,19 @@ fn drop_secured(result: Result<Secured, LinkError>) -> Result<(), (&'static str,
     let cause = source.and_then(|source| match error.code {
         // The file has a trusted certificate after the end of its path. No node presents it in this
         // way.
-        Code::CertificateOutdated => source.source()?.downcast_ref::<VerifyError>(),
+        RefusalCode::CertificateOutdated => source.source()?.downcast_ref::<VerifyError>(),
         _ => source.downcast_ref(),
     });
     let reason = match (cause, error.code) {
         (Some(cause), _) => cause.reason(),
-        (None, Code::BadSignature) => "bad-signature",
+        (None, RefusalCode::BadSignature) => "bad-signature",
         (None, _) => panic!("not our verdict: {error:?}"),
     };
     Err((reason, error.code))
 }
 
 /// Returns the refusal that a program without Phalanx reads after the handshake, if there is one.
-async fn first_word(mut stream: impl AsyncRead + Unpin) -> Option<Code> {
+async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalCode> {
     let mut bytes = Vec::new();
     match stream.read_to_end(&mut bytes).await {
         // The judge closes the connection. If it has not read our session tickets, the system
@@ -190,7 +202,7 @@ async fn first_word(mut stream: impl AsyncRead + Unpin) -> Option<Code> {
 }
 
 /// Returns the refusal that a node reads first, if there is one.
-async fn first_frame(secured: Secured) -> Option<Code> {
+async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
     let (sender, mut events) = mpsc::channel(1);
     let (_handle, task) = link::open(secured.stream, (), sender);
     let task = tokio::spawn(task);
@@ -198,19 +210,19 @@ async fn first_frame(secured: Secured) -> Option<Code> {
     task.abort();
     match event {
         LinkEvent::Frame(frame) => refusal(frame),
-        LinkEvent::Closed(error) if error.code == Code::Unreachable => None,
+        LinkEvent::Closed(error) if error.code == RefusalCode::Unreachable => None,
         LinkEvent::Closed(error) => Some(error.code),
     }
 }
 
-fn refusal(frame: Frame) -> Option<Code> {
+fn refusal(frame: Frame) -> Option<RefusalCode> {
     let Frame::Refused { code, .. } = frame else {
         panic!("a refused peer was sent {}", frame.name());
     };
     Some(code)
 }
 
-fn alert(error: &io::Error) -> Code {
+fn alert(error: &io::Error) -> RefusalCode {
     established_code(error).unwrap_or_else(|| panic!("no alert: {error}"))
 }
 
@@ -218,13 +230,13 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A verifier that accepts every certificate, because the test checks only the other end.
 #[derive(Debug)]
-pub(crate) struct BelievesAnybody;
+pub(crate) struct AcceptAnyServerCert;
 
-impl ServerCertVerifier for BelievesAnybody {
+impl ServerCertVerifier for AcceptAnyServerCert {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -5,27 +5,27 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use phalanx_trust::{IdentityOptions, PeerRole};
+use phalanx_trust::{PeerIdentityConfig, PeerRole};
 use serde::Deserialize;
 use tempfile::{NamedTempFile, TempDir};
 
 /// All certificates and keys, newly created, and the cases that use them.
-pub(crate) struct Zoo {
+pub(crate) struct CertCorpus {
     directory: TempDir,
-    manifest: Manifest,
+    manifest: CorpusManifest,
 }
 
 #[derive(Deserialize)]
-struct Manifest {
+struct CorpusManifest {
     format: u32,
-    cases: Vec<Case>,
+    cases: Vec<CertCase>,
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Case {
+pub(crate) struct CertCase {
     pub(crate) name: String,
     group: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: CaseKind,
     presents: Option<String>,
     pub(crate) chain: Option<String>,
     key: Option<String>,
@@ -36,17 +36,17 @@ pub(crate) struct Case {
     pub(crate) own_key: Option<String>,
     pub(crate) system_roots: Option<String>,
     #[serde(default)]
-    identity: Identity,
+    identity: IdentityRules,
     pub(crate) at: Option<u64>,
     pub(crate) count: Option<usize>,
-    pub(crate) expect: Expect,
+    pub(crate) expect: ExpectedResult,
     pub(crate) reason: String,
     pub(crate) why: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Identity {
+struct IdentityRules {
     cn: Vec<String>,
     dns: Vec<String>,
     ip: Vec<String>,
@@ -55,7 +55,7 @@ struct Identity {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
+pub(crate) enum CaseKind {
     Handshake,
     Load,
     Verify,
@@ -63,13 +63,13 @@ pub(crate) enum Kind {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Expect {
+pub(crate) enum ExpectedResult {
     Accept,
     LoadError,
     Reject,
 }
 
-impl Zoo {
+impl CertCorpus {
     /// Runs the generator. Returns `None` if openssl is not installed.
     pub(crate) fn generate() -> Option<Self> {
         Command::new("openssl").arg("version").output().ok()?;
@@ -85,7 +85,7 @@ impl Zoo {
             "{}",
             String::from_utf8_lossy(&output.stderr)
         );
-        let manifest: Manifest =
+        let manifest: CorpusManifest =
             serde_json::from_slice(&fs::read(directory.path().join("manifest.json")).unwrap())
                 .unwrap();
         assert_eq!(manifest.format, 1);
@@ -95,7 +95,7 @@ impl Zoo {
         })
     }
 
-    pub(crate) fn cases(&self) -> &[Case] {
+    pub(crate) fn cases(&self) -> &[CertCase] {
         &self.manifest.cases
     }
 
@@ -122,7 +122,7 @@ impl Zoo {
     }
 }
 
-impl Case {
+impl CertCase {
     pub(crate) fn chain(&self) -> &str {
         self.chain.as_deref().expect("the case has a chain")
     }
@@ -136,22 +136,22 @@ impl Case {
     /// A system root signs certificates for anybody. Therefore a judge that trusts one must have a
     /// rule, or a contact point that the certificate names. One case has neither, and gets the rule
     /// that fits its certificate.
-    pub(crate) fn identity(&self) -> IdentityOptions {
-        let mut rules = IdentityOptions {
+    pub(crate) fn identity(&self) -> PeerIdentityConfig {
+        let mut rules = PeerIdentityConfig {
             common_name: self.identity.cn.clone(),
             dns: self.identity.dns.clone(),
             ip: self.identity.ip.clone(),
             uri: self.identity.uri.clone(),
-            ..IdentityOptions::default()
+            ..PeerIdentityConfig::default()
         };
-        if self.system_roots.is_some() && rules == IdentityOptions::default() {
+        if self.system_roots.is_some() && rules == PeerIdentityConfig::default() {
             rules.common_name = vec!["node[A-C]".to_owned()];
         }
         rules
     }
 
     pub(crate) fn has_identity(&self) -> bool {
-        self.identity() != IdentityOptions::default()
+        self.identity() != PeerIdentityConfig::default()
     }
 
     /// Returns the roles in which the certificate is presented. These are both roles, unless the

@@ -6,27 +6,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx::{HandlerError, MessageError, MessagingOptions, Request};
+use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
 use phalanx_gossip::wire::hello::Side;
-use phalanx_messages::Delivery::{NotSent, Unknown};
+use phalanx_messages::DeliveryStatus::{NotSent, Unknown};
 use phalanx_messages::SessionOptions;
-use phalanx_node::transport::messages::{self, Inbox, IncomingCall, OfferedStream, Opened};
+use phalanx_node::transport::messages::{self, Inbox, IncomingCall, MessageIo, OfferedStream};
 use phalanx_node::transport::tcp::SocketOptions;
-use phalanx_node::transport::{Security, door};
-use phalanx_trust::{Trust, TrustPem};
+use phalanx_node::transport::{TransportSecurity, door};
+use phalanx_trust::{TlsContext, TlsPem};
 
 use super::echo;
-use super::site::{Site, ask, id, open, until, within};
-use phalanx_node::Operator;
+use super::site::{NodeFixture, id, open, send_request, until, with_timeout};
+use phalanx_node::AdminHandle;
 
 #[tokio::test]
-async fn what_cannot_be_handled_says_why() {
-    for site in Site::all() {
-        let options = MessagingOptions {
+async fn failed_request_returns_specific_error() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
             message_len_max: 100_000,
-            ..MessagingOptions::default()
+            ..MessagingConfig::default()
         };
-        let (one, two) = site.pair_with(options).await;
+        let (one, two) = fixture.pair_with(options).await;
         let served = two.messenger();
         let _handlers = [
             served.handle("echo", echo),
@@ -84,12 +84,16 @@ async fn what_cannot_be_handled_says_why() {
         for sender in [&one, &two] {
             for (to, subject, len, error, delivery) in &rows {
                 let payload = vec![7; *len];
-                let failed = ask(sender, to, subject, payload).await.unwrap_err();
+                let failed = send_request(sender, to, subject, payload)
+                    .await
+                    .unwrap_err();
                 assert_eq!(failed, *error, "{subject}");
                 assert_eq!(failed.delivery(), *delivery, "{subject}");
             }
             let longest = vec![7; 100_000];
-            let reply = ask(sender, "2", "echo", longest.clone()).await.unwrap();
+            let reply = send_request(sender, "2", "echo", longest.clone())
+                .await
+                .unwrap();
             assert_eq!(reply, longest);
         }
         let refused = open(&one, "2", "echo").await.err();
@@ -102,53 +106,53 @@ async fn what_cannot_be_handled_says_why() {
 }
 
 #[tokio::test]
-async fn a_request_may_take_for_ever() {
-    for site in Site::all() {
-        let options = MessagingOptions {
+async fn maximum_timeout_does_not_overflow() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
             request_timeout: Duration::MAX,
             idle_timeout: Duration::MAX,
-            ..MessagingOptions::default()
+            ..MessagingConfig::default()
         };
-        let (one, two) = site.pair_with(options).await;
+        let (one, two) = fixture.pair_with(options).await;
         let _echo = two.messenger().handle("echo", echo);
-        assert_eq!(ask(&one, "2", "echo", "x").await.unwrap(), "x");
+        assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
         let messenger = one.messenger();
         let (to, timeout) = (id("2"), Duration::MAX);
-        let sent = messenger.send_within(timeout, &to, "echo", "x");
-        within(sent).await.unwrap();
-        let opened = messenger.open_stream_within(timeout, &to, "echo");
-        let refused = within(opened).await.err();
+        let sent = messenger.send_with_timeout(timeout, &to, "echo", "x");
+        with_timeout(sent).await.unwrap();
+        let opened = messenger.open_stream_with_timeout(timeout, &to, "echo");
+        let refused = with_timeout(opened).await.err();
         assert_eq!(refused, Some(MessageError::NoHandler));
     }
 }
 
 #[tokio::test]
-async fn a_handler_may_come_late_and_go() {
-    for site in Site::all() {
-        let (one, two) = site.pair().await;
+async fn handler_can_be_added_replaced_and_removed() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
         let (messenger, to) = (one.messenger(), id("2"));
-        let ask = async || within(messenger.request(&to, "late", "x")).await;
-        assert_eq!(ask().await, Err(MessageError::NoHandler));
+        let call = async || with_timeout(messenger.request(&to, "late", "x")).await;
+        assert_eq!(call().await, Err(MessageError::NoHandler));
         let first = two.messenger().handle("late", echo);
-        assert_eq!(ask().await.unwrap(), "x");
+        assert_eq!(call().await.unwrap(), "x");
         let second = two
             .messenger()
             .handle("late", async |_: Request| Ok::<_, HandlerError>("second"));
-        assert_eq!(ask().await.unwrap(), "second");
+        assert_eq!(call().await.unwrap(), "second");
         drop(first);
-        assert_eq!(ask().await.unwrap(), "second", "it was replaced before");
+        assert_eq!(call().await.unwrap(), "second", "it was replaced before");
         drop(second);
-        assert_eq!(ask().await, Err(MessageError::NoHandler));
+        assert_eq!(call().await, Err(MessageError::NoHandler));
     }
 }
 
 /// Counts the handlers that have begun, and those that were dropped.
 #[derive(Clone, Default)]
-struct Watched(Arc<(AtomicUsize, AtomicUsize)>);
+struct HandlerCounters(Arc<(AtomicUsize, AtomicUsize)>);
 
-impl Watched {
+impl HandlerCounters {
     async fn never(self) -> Result<Bytes, HandlerError> {
-        struct OnDrop(Watched);
+        struct OnDrop(HandlerCounters);
         impl Drop for OnDrop {
             fn drop(&mut self) {
                 self.0.0.1.fetch_add(1, Ordering::SeqCst);
@@ -159,7 +163,7 @@ impl Watched {
         std::future::pending().await
     }
 
-    fn begun(&self) -> usize {
+    fn started(&self) -> usize {
         self.0.0.load(Ordering::SeqCst)
     }
 
@@ -169,38 +173,40 @@ impl Watched {
 }
 
 #[tokio::test]
-async fn a_handler_is_dropped_once_nobody_waits_for_it() {
-    for site in Site::all() {
-        let (one, two) = site.pair().await;
-        let watched = Watched::default();
-        let handled = watched.clone();
+async fn handler_is_cancelled_when_caller_gives_up() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let counters = HandlerCounters::default();
+        let handled = counters.clone();
         let _never = two
             .messenger()
             .handle("never", move |_| handled.clone().never());
         let (messenger, to) = (one.messenger(), id("2"));
         // After this request there is a connection, so the next request is sent at once.
-        let nobody = ask(&one, "2", "nobody", "").await;
+        let nobody = send_request(&one, "2", "nobody", "").await;
         assert_eq!(nobody, Err(MessageError::NoHandler));
         let soon = Duration::from_millis(500);
-        let timed_out = messenger.request_within(soon, &to, "never", "x").await;
+        let timed_out = messenger
+            .request_with_timeout(soon, &to, "never", "x")
+            .await;
         let expected = MessageError::TimedOut { delivery: Unknown };
         assert_eq!(timed_out, Err(expected));
-        until(|| watched.dropped() == 1).await;
+        until(|| counters.dropped() == 1).await;
         // A caller can also give up.
         let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
-        until(|| watched.begun() == 2).await;
+        until(|| counters.started() == 2).await;
         waits.abort();
-        until(|| watched.dropped() == 2).await;
-        assert_eq!(Operator::new(&one).stats().messaging.calls, 0);
+        until(|| counters.dropped() == 2).await;
+        assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
     }
 }
 
 #[tokio::test]
-async fn a_node_that_is_killed_leaves_nobody_waiting() {
-    for site in Site::all() {
-        let (one, two) = site.pair().await;
-        let watched = Watched::default();
-        let handled = watched.clone();
+async fn aborted_node_fails_pending_requests() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let counters = HandlerCounters::default();
+        let handled = counters.clone();
         let _never = two
             .messenger()
             .handle("never", move |_| handled.clone().never());
@@ -208,20 +214,20 @@ async fn a_node_that_is_killed_leaves_nobody_waiting() {
             let (messenger, to) = (node.messenger(), id(to));
             tokio::spawn(async move { messenger.request(&to, "never", "x").await })
         });
-        until(|| watched.begun() == 2).await;
+        until(|| counters.started() == 2).await;
         two.abort().await;
-        let error = within(here).await.unwrap().unwrap_err();
+        let error = with_timeout(here).await.unwrap().unwrap_err();
         assert!(matches!(error, MessageError::Closed { .. }), "{error}");
         assert_eq!(error.delivery(), Unknown);
-        let error = within(there).await.unwrap().unwrap_err();
+        let error = with_timeout(there).await.unwrap().unwrap_err();
         assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
         assert_eq!(error.delivery(), Unknown);
-        until(|| watched.dropped() == 2).await;
-        let error = ask(&two, "1", "x", "").await.unwrap_err();
+        until(|| counters.dropped() == 2).await;
+        let error = send_request(&two, "1", "x", "").await.unwrap_err();
         assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
         assert_eq!(error.delivery(), NotSent);
         // The node still counts as a member, but no process answers.
-        let error = ask(&one, "2", "x", "").await.unwrap_err();
+        let error = send_request(&one, "2", "x", "").await.unwrap_err();
         let is_gone = matches!(
             error,
             MessageError::Unreachable { .. } | MessageError::NotAMember
@@ -233,59 +239,60 @@ async fn a_node_that_is_killed_leaves_nobody_waiting() {
 
 /// A stranger uses the protocol of messages correctly, but has not proven who it is.
 #[tokio::test]
-async fn no_byte_of_a_message_is_taken_from_whoever_has_not_proven_itself() {
-    for site in Site::all() {
-        let (one, _two) = site.pair().await;
+async fn unauthenticated_peer_cannot_send_requests() {
+    for fixture in NodeFixture::all() {
+        let (one, _two) = fixture.pair().await;
         let handled = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&handled);
         let _secret = one.messenger().handle("secret", move |_| {
             count.fetch_add(1, Ordering::SeqCst);
             async { Ok::<_, HandlerError>("42") }
         });
-        let security = match site.authority_pem() {
-            None => Security::Plain,
-            Some(authority) => Security::Tls(stranger(&authority)),
+        let security = match fixture.ca_pem() {
+            None => TransportSecurity::Plain,
+            Some(ca_pem) => TransportSecurity::Tls(self_signed_context(&ca_pem)),
         };
         let sockets = SocketOptions::default();
-        let patience = Duration::from_secs(10);
-        let dialled = door::dial(one.addr().into(), &sockets, &security, patience);
-        let secured = within(dialled).await.unwrap();
-        let opened = Opened {
+        let timeout = Duration::from_secs(10);
+        let dialed = door::dial(one.addr().into(), &sockets, &security, timeout);
+        let secured = with_timeout(dialed).await.unwrap();
+        let opened = MessageIo {
             io: secured.stream,
-            early: Vec::new(),
-            first: Vec::new(),
+            buffered: Vec::new(),
+            preamble: Vec::new(),
             side: Side::Dialer,
             quic: None,
             budget: None,
         };
         let options = SessionOptions::default();
-        let (channel, task) = messages::open(opened, options, Arc::new(Deaf), Arc::new(sockets));
+        let (channel, task) =
+            messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
         let task = tokio::spawn(task);
-        let asked = channel.request("secret", Bytes::from_static(b"x"), patience);
-        within(asked).await.unwrap_err();
-        within(task).await.unwrap();
+        let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
+        with_timeout(reply).await.unwrap_err();
+        with_timeout(task).await.unwrap();
         assert_eq!(handled.load(Ordering::SeqCst), 0);
-        assert_eq!(Operator::new(&one).stats().messaging.connections, 0);
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
     }
 }
 
-pub(super) struct Deaf;
+pub(super) struct NullInbox;
 
-impl Inbox for Deaf {
+impl Inbox for NullInbox {
     fn call(&self, _: IncomingCall) {}
 
     fn stream(&self, _: OfferedStream) {}
 }
 
 /// Returns a stranger that trusts the cluster's CA, but has a self-signed certificate.
-pub(super) fn stranger(authority: &str) -> Trust {
-    let made = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
-    let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    let pem = TrustPem {
+pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
+    let generated = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
+    let (chain, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
-        trusted_certificates: Some(authority.as_bytes()),
-        ..TrustPem::default()
+        trusted_certificates: Some(ca_pem.as_bytes()),
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, crate::support::now()).unwrap().0
+    TlsContext::from_pem(&pem, crate::support::now()).unwrap().0
 }

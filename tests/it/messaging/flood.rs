@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx::{MessagingOptions, Node, Request};
+use phalanx::{MessagingConfig, Node, Request};
 use phalanx_trust::ALPN;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -18,14 +18,14 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use super::echo;
-use super::site::{Site, all_see, ask, id, until};
-use phalanx_node::Operator;
+use super::site::{NodeFixture, id, send_request, until, wait_converged};
+use phalanx_node::AdminHandle;
 
 /// An address of this machine that no member has.
-const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+const ATTACKER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// The number of concurrent connections. It is twice the number of unsecured connections that one
 /// address may have.
-const AT_A_TIME: usize = 32;
+const CONCURRENCY: usize = 32;
 /// The least number of handshakes.
 const HANDSHAKES: usize = 500;
 /// The least number of probes that each member makes during the test.
@@ -34,31 +34,31 @@ const PROBES: u64 = 3;
 /// Strangers make handshakes and close the connection, write random data, or send nothing.
 /// Meanwhile, existing connections stay open, and heartbeats, probes and requests are answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_handshakes_costs_no_link_and_no_probe() {
-    let site = Site::tls();
-    let options = MessagingOptions {
+async fn handshake_flood_disturbs_no_connection_or_probe() {
+    let fixture = NodeFixture::tls();
+    let options = MessagingConfig {
         heartbeat_interval: Duration::from_millis(500),
         heartbeat_timeout: Duration::from_secs(10),
-        ..MessagingOptions::default()
+        ..MessagingConfig::default()
     };
-    let one = site.start_with("1", None, options).await;
-    let two = site.start_with("2", Some(&one), options).await;
-    all_see(&[&one, &two]).await;
+    let one = fixture.start_with("1", None, options).await;
+    let two = fixture.start_with("2", Some(&one), options).await;
+    wait_converged(&[&one, &two]).await;
     let _echo = one.messenger().handle("echo", echo);
-    assert_eq!(ask(&two, "1", "echo", "x").await.unwrap(), "x");
+    assert_eq!(send_request(&two, "1", "echo", "x").await.unwrap(), "x");
     let nodes = [&one, &two];
     let before = links(&nodes);
     let probed = nodes.map(probes);
 
     let mut flood = JoinSet::new();
     let count = Arc::new(AtomicUsize::new(0));
-    for number in 0..AT_A_TIME {
-        let (connector, target, count) = (connector(&site), one.addr(), Arc::clone(&count));
+    for number in 0..CONCURRENCY {
+        let (connector, target, count) = (connector(&fixture), one.addr(), Arc::clone(&count));
         flood.spawn(async move {
             loop {
                 // The listener closes connections above its limit. The test expects that.
-                let knocked = knock(number, &connector, target).await;
-                count.fetch_add(usize::from(knocked.is_ok()), Ordering::Relaxed);
+                let result = connect_unauthenticated(number, &connector, target).await;
+                count.fetch_add(usize::from(result.is_ok()), Ordering::Relaxed);
                 tokio::task::yield_now().await;
             }
         });
@@ -69,35 +69,37 @@ async fn a_flood_of_handshakes_costs_no_link_and_no_probe() {
         pairs.all(|(node, before)| probes(node) >= before + PROBES)
     })
     .await;
-    assert_eq!(ask(&two, "1", "echo", "y").await.unwrap(), "y");
+    assert_eq!(send_request(&two, "1", "echo", "y").await.unwrap(), "y");
     flood.shutdown().await;
 
     assert_eq!(links(&nodes), before);
-    let failed = nodes.map(|node| Operator::new(node).stats().membership.swim.probes_failed);
+    let failed = nodes.map(|node| AdminHandle::new(node).stats().membership.swim.probes_failed);
     assert_eq!(failed, [0, 0]);
 }
 
 /// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
 /// wait for busy handlers, and are all answered later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_with_foreign_key_share_budget() {
+async fn members_sharing_one_key_share_memory_budget() {
     const LEN: usize = 4 << 20;
     const SUBJECTS: [&str; 2] = ["first", "second"];
-    let options = MessagingOptions {
+    let options = MessagingConfig {
         handlers_max: std::num::NonZeroUsize::MIN,
         request_timeout: Duration::from_secs(600),
-        ..MessagingOptions::default()
+        ..MessagingConfig::default()
     };
-    for site in [Site::tls(), Site::quic()] {
-        let receiver = site.start_with("receiver", None, options).await;
-        site.issue("shared");
+    for fixture in [NodeFixture::tls(), NodeFixture::quic()] {
+        let receiver = fixture.start_with("receiver", None, options).await;
+        fixture.issue("shared");
         let mut senders = Vec::new();
         for number in 0..12 {
-            let builder = site.builder("shared").member_id(format!("sender-{number}"));
+            let builder = fixture
+                .builder("shared")
+                .member_id(format!("sender-{number}"));
             let builder = builder.messaging(options).contact_point(receiver.addr());
             senders.push(builder.start().await.unwrap());
         }
-        all_see(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
+        wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
         let (resume, resumed) = tokio::sync::watch::channel(false);
         let _handlers = SUBJECTS.map(|subject| {
             let resumed = resumed.clone();
@@ -121,7 +123,7 @@ async fn members_with_foreign_key_share_budget() {
                 });
             }
         }
-        let received = || Operator::new(&receiver).stats().messaging.bytes_in;
+        let received = || AdminHandle::new(&receiver).stats().messaging.bytes_in;
         until(|| received() >= 20 << 20).await;
         // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -133,13 +135,13 @@ async fn members_with_foreign_key_share_budget() {
     }
 }
 
-async fn knock(
+async fn connect_unauthenticated(
     number: usize,
     connector: &TlsConnector,
     target: SocketAddr,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let socket = TcpSocket::new_v4()?;
-    socket.bind((STRANGER, 0).into())?;
+    socket.bind((ATTACKER_IP, 0).into())?;
     // The connection is closed with a reset, so that its port is free at once.
     socket.set_zero_linger()?;
     let mut stream = socket.connect(target).await?;
@@ -155,11 +157,11 @@ async fn knock(
     Ok(())
 }
 
-fn connector(site: &Site) -> TlsConnector {
+fn connector(fixture: &NodeFixture) -> TlsConnector {
     let mut roots = RootCertStore::empty();
-    let authority = site.authority_pem().unwrap();
-    let authority = CertificateDer::from_pem_slice(authority.as_bytes());
-    roots.add(authority.unwrap()).unwrap();
+    let ca = fixture.ca_pem().unwrap();
+    let ca = CertificateDer::from_pem_slice(ca.as_bytes());
+    roots.add(ca.unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -179,7 +181,7 @@ fn links(nodes: &[&Node]) -> Vec<(SocketAddr, bool)> {
 }
 
 fn probes(node: &Node) -> u64 {
-    Operator::new(node)
+    AdminHandle::new(node)
         .stats()
         .membership
         .swim

@@ -4,54 +4,54 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use phalanx::{MessageError, MessagingOptions, Node};
+use phalanx::{MessageError, MessagingConfig, Node};
 
 use super::echo;
-use super::site::{PATIENCE, Site, all_see, ask, id, until, within};
-use phalanx_node::Operator;
+use super::site::{NodeFixture, TIMEOUT, id, send_request, until, wait_converged, with_timeout};
+use phalanx_node::AdminHandle;
 
 /// A member comes back in a new generation at another address. The same messenger reaches it there.
 #[tokio::test]
-async fn a_member_that_comes_back_elsewhere_is_reached_there() {
-    for site in Site::all() {
-        let (one, two) = site.pair().await;
+async fn requests_reach_member_restarted_at_new_address() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
         let echoes = two.messenger().handle("echo", echo);
-        let asked = async || ask(&one, "2", "echo", "x").await;
-        assert_eq!(asked().await.unwrap(), "x");
-        let former = two.addr();
+        let call = async || send_request(&one, "2", "echo", "x").await;
+        assert_eq!(call().await.unwrap(), "x");
+        let previous_addr = two.addr();
         two.abort().await;
         drop(echoes);
-        let two = site.start("2", Some(&one)).await;
-        assert_ne!(two.addr(), former);
+        let two = fixture.start("2", Some(&one)).await;
+        assert_ne!(two.addr(), previous_addr);
         let _echo = two.messenger().handle("echo", echo);
-        all_see(&[&one, &two]).await;
+        wait_converged(&[&one, &two]).await;
         until(|| one.member(&id("2")).unwrap().record().addr == two.addr()).await;
-        assert_eq!(asked().await.unwrap(), "x");
+        assert_eq!(call().await.unwrap(), "x");
         // The other direction works too.
         let _here = one.messenger().handle("echo", echo);
-        let back = ask(&two, "1", "echo", "y").await;
+        let back = send_request(&two, "1", "echo", "y").await;
         assert_eq!(back.unwrap(), "y");
-        assert_eq!(Operator::new(&one).stats().messaging.connections, 1);
-        two.leave(PATIENCE).await;
-        let gone = asked().await;
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+        two.leave(TIMEOUT).await;
+        let gone = call().await;
         assert_eq!(gone, Err(MessageError::NotAMember));
-        until(|| Operator::new(&one).stats().messaging.connections == 0).await;
+        until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
     }
 }
 
 /// The node waits for a dead member to confirm that it leaves. A caller learns in the meantime
 /// which of the two nodes is gone.
 #[tokio::test]
-async fn a_node_that_leaves_says_that_it_does() {
-    let site = Site::plain();
-    let (one, two) = site.pair().await;
+async fn leaving_node_fails_requests_with_node_stopped() {
+    let fixture = NodeFixture::plain();
+    let (one, two) = fixture.pair().await;
     two.abort().await;
     let messenger = one.messenger();
     let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(1)).await });
     let mut errors = Vec::new();
     while !leaves.is_finished() {
-        let asked = messenger.request(&id("2"), "x", "").await;
-        errors.push(asked.unwrap_err());
+        let reply = messenger.request(&id("2"), "x", "").await;
+        errors.push(reply.unwrap_err());
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let has_begun = |error: &MessageError| !matches!(error, MessageError::Unreachable { .. });
@@ -65,14 +65,14 @@ async fn a_node_that_leaves_says_that_it_does() {
 /// Each node sends requests to the next one without a pause, while everything that trust depends on
 /// is replaced: the certificates, then the CA, then the gossip keys.
 #[tokio::test]
-async fn certificates_ca_and_gossip_keys_are_replaced_without_a_failed_request() {
-    for site in [Site::tls(), Site::quic()] {
-        replace_without_a_failed_request(site).await;
+async fn credential_rotation_fails_no_request() {
+    for fixture in [NodeFixture::tls(), NodeFixture::quic()] {
+        rotate_credentials_under_load(fixture).await;
     }
 }
 
-async fn replace_without_a_failed_request(mut site: Site) {
-    let nodes = site.trio().await;
+async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
+    let nodes = fixture.trio().await;
     let _echo = nodes
         .each_ref()
         .map(|node| node.messenger().handle("echo", echo));
@@ -96,25 +96,27 @@ async fn replace_without_a_failed_request(mut site: Site) {
 
     for has_new_ca in [false, false, true] {
         if has_new_ca {
-            site.replace_authority();
+            fixture.replace_ca();
         }
-        let before = introductions(&nodes);
+        let before = identity_digests(&nodes);
         for (node, name) in nodes.iter().zip(["1", "2", "3"]) {
-            site.issue(name);
-            within(node.reload_trust()).await.unwrap();
+            fixture.issue(name);
+            with_timeout(node.reload_tls()).await.unwrap();
             until_300_more_replies().await;
         }
         until(|| {
-            let now = introductions(&nodes);
+            let now = identity_digests(&nodes);
             now.iter().zip(&before).all(|(now, before)| now != before)
         })
         .await;
         until_300_more_replies().await;
     }
-    let rotated = within(Operator::new(&nodes[1]).rotate_keys()).await;
+    let rotated = with_timeout(AdminHandle::new(&nodes[1]).rotate_keys()).await;
     let newest = rotated.unwrap().newest_epoch;
     until(|| {
-        let mut keys = nodes.iter().map(|node| Operator::new(node).gossip_keys());
+        let mut keys = nodes
+            .iter()
+            .map(|node| AdminHandle::new(node).gossip_keys());
         keys.all(|keys| keys.unwrap().active_epoch == newest)
     })
     .await;
@@ -122,47 +124,47 @@ async fn replace_without_a_failed_request(mut site: Site) {
 
     stop.store(true, Ordering::SeqCst);
     for caller in callers {
-        within(caller).await.unwrap();
+        with_timeout(caller).await.unwrap();
     }
     // Connections with former certificates are closed.
-    until(|| Operator::new(&nodes[0]).stats().messaging.connections <= 4).await;
+    until(|| AdminHandle::new(&nodes[0]).stats().messaging.connections <= 4).await;
     let _who = nodes[0]
         .messenger()
         .handle("who", async |request: phalanx::Request| {
             let certificate = request.sender_certificate().copied();
             Ok::<_, phalanx::HandlerError>(certificate.map_or_else(Vec::new, Vec::from))
         });
-    let who = ask(&nodes[1], "1", "who", "").await.unwrap();
-    assert_eq!(who[..], site.certificate("2").unwrap());
+    let who = send_request(&nodes[1], "1", "who", "").await.unwrap();
+    assert_eq!(who[..], fixture.certificate("2").unwrap());
 }
 
 /// Returns the introduction of each member, as each node knows it. Each certificate has its own
 /// introduction.
-fn introductions(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IntroductionTag>> {
+fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IdentityDigest>> {
     let members = nodes.iter().flat_map(|node| node.members().to_vec());
-    members.map(|member| member.record().introduction).collect()
+    members.map(|member| member.record().identity).collect()
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed_and_made_again_when_it_is_wanted() {
-    for site in Site::all() {
-        let options = MessagingOptions {
+async fn idle_connection_closes_and_reopens_on_demand() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
             idle_timeout: Duration::from_millis(200),
-            ..MessagingOptions::default()
+            ..MessagingConfig::default()
         };
-        let (one, two) = site.pair_with(options).await;
+        let (one, two) = fixture.pair_with(options).await;
         let _echo = two.messenger().handle("echo", echo);
         let mut before = 0;
         for _ in 0..3 {
-            let reply = ask(&one, "2", "echo", "x").await;
+            let reply = send_request(&one, "2", "echo", "x").await;
             assert_eq!(reply.unwrap(), "x");
-            until(|| Operator::new(&one).stats().messaging.connections == 0).await;
-            until(|| Operator::new(&two).stats().messaging.connections == 0).await;
-            let bytes = Operator::new(&one).stats().messaging.bytes_out;
+            until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
+            until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
+            let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
             assert!(bytes > before, "what has ended still counts");
             before = bytes;
         }
-        let suspected = Operator::new(&one).stats().membership.swim.probes_failed;
+        let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;
         assert_eq!(suspected, 0);
     }
 }
@@ -170,9 +172,9 @@ async fn an_idle_connection_is_closed_and_made_again_when_it_is_wanted() {
 /// A messenger may exist longer than its node. It does not keep the node running, and its calls
 /// end.
 #[tokio::test]
-async fn a_messenger_does_not_keep_its_node_running() {
-    let site = Site::plain();
-    let (one, two) = site.pair().await;
+async fn messenger_does_not_keep_node_alive() {
+    let fixture = NodeFixture::plain();
+    let (one, two) = fixture.pair().await;
     let messenger = two.messenger();
     let _echo = messenger.handle("echo", echo);
     drop(two);
@@ -182,7 +184,7 @@ async fn a_messenger_does_not_keep_its_node_running() {
     })
     .await;
     until(|| messenger.stats().subjects == 0).await;
-    let error = within(messenger.request(&id("1"), "x", ""))
+    let error = with_timeout(messenger.request(&id("1"), "x", ""))
         .await
         .unwrap_err();
     assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");

@@ -7,7 +7,7 @@ use phalanx::{HandlerError, IncomingStream, Request};
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
-use super::site::{PATIENCE, Site, all_see, ask, id, open, within};
+use super::site::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
 
 /// The book shows this program.
 #[path = "../../../examples/dashboard.rs"]
@@ -16,8 +16,8 @@ mod example;
 mod own_route;
 
 #[tokio::test]
-async fn the_route_of_a_program_has_the_metrics_of_its_node() {
-    let node = Site::plain().start("1", None).await;
+async fn application_registry_includes_node_metrics() {
+    let node = NodeFixture::plain().start("1", None).await;
     let registry = prometheus::Registry::new();
     registry.register(Box::new(node.collector())).unwrap();
     let addr = own_route::serve(registry).await.unwrap();
@@ -28,14 +28,14 @@ async fn the_route_of_a_program_has_the_metrics_of_its_node() {
 }
 
 #[tokio::test]
-async fn latency_what_is_in_flight_and_bytes_move_in_a_scrape() {
-    for site in Site::all() {
-        let two = site.start("2", None).await;
-        site.issue("1");
-        let one = site.builder("1").contact_point(two.addr());
-        let (one, management) = example::start_watched(one).await.unwrap();
-        all_see(&[&one, &two]).await;
-        let value = async |name| metric(management, name).await;
+async fn messaging_metrics_track_calls_and_bytes() {
+    for fixture in NodeFixture::all() {
+        let two = fixture.start("2", None).await;
+        fixture.issue("1");
+        let one = fixture.builder("1").contact_point(two.addr());
+        let (one, admin_addr) = example::start_with_admin(one).await.unwrap();
+        wait_converged(&[&one, &two]).await;
+        let value = async |name| metric(admin_addr, name).await;
         let [count, sum] =
             ["count", "sum"].map(|part| format!("phalanx_messaging_call_seconds_{part}"));
         let [calls, streams] = ["calls", "streams"]
@@ -66,18 +66,18 @@ async fn latency_what_is_in_flight_and_bytes_move_in_a_scrape() {
         let payload = vec![7; 10_000];
         let call = tokio::spawn({
             let (one, payload) = (one.clone(), payload.clone());
-            async move { ask(&one, "2", "echo", payload).await }
+            async move { send_request(&one, "2", "echo", payload).await }
         });
-        until(management, &calls, |value| value == 1.0).await;
+        until(admin_addr, &calls, |value| value == 1.0).await;
         let stream = open(&one, "2", "log").await.unwrap();
-        until(management, &streams, |value| value == 1.0).await;
+        until(admin_addr, &streams, |value| value == 1.0).await;
         assert_eq!(value(&count).await, 0.0, "the call is not over");
 
         may_end.add_permits(1);
-        assert_eq!(within(call).await.unwrap().unwrap(), payload);
+        assert_eq!(with_timeout(call).await.unwrap().unwrap(), payload);
         drop(stream);
         for name in [&calls, &streams] {
-            until(management, name, |value| value == 0.0).await;
+            until(admin_addr, name, |value| value == 0.0).await;
         }
         assert_eq!(value(&count).await, 1.0);
         assert!(value(&sum).await > 0.0);
@@ -93,8 +93,8 @@ async fn latency_what_is_in_flight_and_bytes_move_in_a_scrape() {
     }
 }
 
-async fn metric(management: SocketAddr, name: &str) -> f64 {
-    let metrics = within(example::scrape(management)).await.unwrap();
+async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
+    let metrics = with_timeout(example::scrape(admin_addr)).await.unwrap();
     let mut lines = metrics.lines();
     let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     let value = value.unwrap_or_else(|| panic!("no {name} in {metrics}"));
@@ -102,8 +102,8 @@ async fn metric(management: SocketAddr, name: &str) -> f64 {
 }
 
 /// Reads the metrics until the value is as expected.
-async fn until(management: SocketAddr, name: &str, holds: impl Fn(f64) -> bool) {
-    let met = async { while !holds(metric(management, name).await) {} };
-    let waited = tokio::time::timeout(PATIENCE, met).await;
+async fn until(admin_addr: SocketAddr, name: &str, condition: impl Fn(f64) -> bool) {
+    let met = async { while !condition(metric(admin_addr, name).await) {} };
+    let waited = tokio::time::timeout(TIMEOUT, met).await;
     assert!(waited.is_ok(), "{name} is not as it should be");
 }

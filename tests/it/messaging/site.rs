@@ -5,32 +5,32 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use phalanx::{MessageError, MessagingOptions, Node, NodeBuilder};
+use phalanx::{MessageError, MessagingConfig, Node, NodeBuilder};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_node::transport::Transport;
 use phalanx_node::transport::messages::ByteStream;
-use phalanx_trust::TrustOptions;
+use phalanx_trust::TlsConfig;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tempfile::TempDir;
 
-pub(super) use crate::support::{PATIENCE, until, within};
+pub(super) use crate::support::{TIMEOUT, until, with_timeout};
 
-pub(super) struct Site {
+pub(super) struct NodeFixture {
     root: TempDir,
     /// The transport of messages.
     pub(super) transport: Transport,
-    authority: Option<CertifiedIssuer<'static, KeyPair>>,
+    ca: Option<CertifiedIssuer<'static, KeyPair>>,
 }
 
-impl Site {
+impl NodeFixture {
     pub(super) fn plain() -> Self {
         Self {
             root: tempfile::tempdir().unwrap(),
             transport: Transport::Tcp,
-            authority: None,
+            ca: None,
         }
     }
 
@@ -40,7 +40,7 @@ impl Site {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
         Self {
-            authority: Some(CertifiedIssuer::self_signed(params, key).unwrap()),
+            ca: Some(CertifiedIssuer::self_signed(params, key).unwrap()),
             ..Self::plain()
         }
     }
@@ -53,8 +53,8 @@ impl Site {
     }
 
     /// Issues certificates with another CA from now on.
-    pub(super) fn replace_authority(&mut self) {
-        self.authority = Self::tls().authority;
+    pub(super) fn replace_ca(&mut self) {
+        self.ca = Self::tls().ca;
     }
 
     /// Returns sites with plaintext, TLS over TCP, and QUIC.
@@ -63,19 +63,19 @@ impl Site {
     }
 
     pub(super) fn is_tls(&self) -> bool {
-        self.authority.is_some()
+        self.ca.is_some()
     }
 
     /// Returns the CA's certificate, which is not secret.
-    pub(super) fn authority_pem(&self) -> Option<String> {
-        Some(self.authority.as_ref()?.pem())
+    pub(super) fn ca_pem(&self) -> Option<String> {
+        Some(self.ca.as_ref()?.pem())
     }
 
-    pub(super) fn files(&self, name: &str) -> TrustOptions {
-        TrustOptions {
+    pub(super) fn files(&self, name: &str) -> TlsConfig {
+        TlsConfig {
             certificate_chain: self.chain(name),
             private_key: self.root.path().join(format!("{name}.key")),
-            ..TrustOptions::default()
+            ..TlsConfig::default()
         }
     }
 
@@ -85,21 +85,21 @@ impl Site {
 
     /// Writes a new certificate for a node. Does nothing in plaintext.
     pub(super) fn issue(&self, name: &str) {
-        let Some(authority) = &self.authority else {
+        let Some(ca) = &self.ca else {
             return;
         };
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![format!("node-{name}")]).unwrap();
-        let certificate = params.signed_by(&key, authority).unwrap();
+        let certificate = params.signed_by(&key, ca).unwrap();
         let files = self.files(name);
         fs::write(files.private_key, key.serialize_pem()).unwrap();
-        let chain = certificate.pem() + &authority.pem();
+        let chain = certificate.pem() + &ca.pem();
         fs::write(files.certificate_chain, chain).unwrap();
     }
 
     /// Returns the hash of a node's certificate, or `None` in plaintext.
     pub(super) fn certificate(&self, name: &str) -> Option<[u8; 32]> {
-        self.authority.as_ref()?;
+        self.ca.as_ref()?;
         let leaf = CertificateDer::from_pem_file(self.chain(name)).unwrap();
         Some(sha256(&leaf))
     }
@@ -119,7 +119,7 @@ impl Site {
         &self,
         name: &str,
         contact: Option<&Node>,
-        options: MessagingOptions,
+        options: MessagingConfig,
     ) -> Node {
         self.issue(name);
         let builder = self.builder(name).messaging(options);
@@ -131,19 +131,19 @@ impl Site {
     }
 
     pub(super) async fn start(&self, name: &str, contact: Option<&Node>) -> Node {
-        self.start_with(name, contact, MessagingOptions::default())
+        self.start_with(name, contact, MessagingConfig::default())
             .await
     }
 
     pub(super) async fn pair(&self) -> (Node, Node) {
-        self.pair_with(MessagingOptions::default()).await
+        self.pair_with(MessagingConfig::default()).await
     }
 
     /// Returns the members 1 and 2.
-    pub(super) async fn pair_with(&self, options: MessagingOptions) -> (Node, Node) {
+    pub(super) async fn pair_with(&self, options: MessagingConfig) -> (Node, Node) {
         let one = self.start_with("1", None, options).await;
         let two = self.start_with("2", Some(&one), options).await;
-        all_see(&[&one, &two]).await;
+        wait_converged(&[&one, &two]).await;
         (one, two)
     }
 
@@ -151,24 +151,24 @@ impl Site {
     pub(super) async fn trio(&self) -> [Node; 3] {
         let (one, two) = self.pair().await;
         let three = self.start("3", Some(&one)).await;
-        all_see(&[&one, &two, &three]).await;
+        wait_converged(&[&one, &two, &three]).await;
         [one, two, three]
     }
 }
 
 /// Sends a request to a member.
-pub(super) async fn ask(
+pub(super) async fn send_request(
     node: &Node,
     to: &str,
     subject: &str,
     payload: impl Into<Bytes>,
 ) -> Result<Bytes, MessageError> {
-    within(node.messenger().request(&id(to), subject, payload)).await
+    with_timeout(node.messenger().request(&id(to), subject, payload)).await
 }
 
 /// Opens a stream to a member.
 pub(super) async fn open(node: &Node, to: &str, subject: &str) -> Result<ByteStream, MessageError> {
-    within(node.messenger().open_stream(&id(to), subject)).await
+    with_timeout(node.messenger().open_stream(&id(to), subject)).await
 }
 
 pub(super) fn id(name: &str) -> MemberId {
@@ -176,7 +176,7 @@ pub(super) fn id(name: &str) -> MemberId {
 }
 
 /// Waits until all of them see each other as alive.
-pub(super) async fn all_see(nodes: &[&Node]) {
+pub(super) async fn wait_converged(nodes: &[&Node]) {
     let alive = |node: &Node| {
         let members = node.members();
         let alive = members.iter().filter(|it| it.state() == MemberState::Alive);

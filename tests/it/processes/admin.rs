@@ -13,7 +13,8 @@ use phalanx_trust::{DevCertificates, certificates_from_pem, certificates_to_pem}
 use serde_json::Value;
 
 use super::broker::{
-    PATIENCE, Security, Site, alive, all_but, all_see, phalanx, request, request_with,
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request, request_with,
+    wait_for_view,
 };
 use crate::support::{is_installed, now, wait_until};
 
@@ -21,42 +22,42 @@ const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
 /// One cluster serves the whole test, because its start takes longer than all requests.
 #[test]
-fn an_operator_looks_at_a_cluster_and_takes_members_out() {
-    let site = Site::new(3);
-    let security = site.certificates();
-    let mut brokers = site.form(&security);
-    metrics_are_as_promtool_wants_them(&site);
-    commands_show_the_cluster(&site);
+fn admin_commands_inspect_and_remove_members() {
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let mut brokers = fixture.start_cluster(&security);
+    assert_metrics_pass_promtool(&fixture);
+    assert_commands_show_cluster(&fixture);
 
     // A live member cannot be forgotten, and the other id is unknown.
     for (id, status) in [(1, "409"), (9, "404")] {
         let path = format!("/members/{id}/forget");
-        let (head, body) = request(site.admin_port(0), "POST", &path).unwrap();
+        let (head, body) = request(fixture.admin_port(0), "POST", &path).unwrap();
         assert_eq!(&head[9..12], status, "{body}");
     }
     brokers[2].signal("KILL");
     brokers[2].wait();
-    all_see(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
-    let (code, out, err) = ask(&site, 0, &["forget", "2"]);
+    wait_for_view(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
+    let (code, out, err) = run_admin(&fixture, 0, &["forget", "2"]);
     assert_eq!(code, Some(0), "{err}");
     assert!(out.contains("remove 2"), "{out}");
-    all_see(&[&brokers[0], &brokers[1]], &alive(0..2));
+    wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
     let recent = brokers[1].get("/events/recent").unwrap().to_string();
     for kind in ["MemberSuspected", "MemberDied", "MemberForgotten"] {
         assert!(recent.contains(kind), "{kind}: {recent}");
     }
-    brokers[2] = site.start(2, &security[2]);
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    brokers[2] = fixture.start(2, &security[2]);
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 
-    let (code, out, _) = ask(&site, 1, &["leave"]);
+    let (code, out, _) = run_admin(&fixture, 1, &["leave"]);
     assert_eq!((code, out.as_str()), (Some(0), "the node has left\n"));
     assert_eq!(brokers[1].wait().code(), Some(0));
-    all_see(&[&brokers[0]], &all_but(0..3, 1, "left"));
+    wait_for_view(&[&brokers[0]], &all_but(0..3, 1, "left"));
 }
 
-fn commands_show_the_cluster(site: &Site) {
-    let topology = wait_until("a probe of each member is over", PATIENCE, || {
-        let (_, out, err) = ask(site, 0, &["topology", "--format", "json"]);
+fn assert_commands_show_cluster(fixture: &BrokerFixture) {
+    let topology = wait_until("a probe of each member is over", TIMEOUT, || {
+        let (_, out, err) = run_admin(fixture, 0, &["topology", "--format", "json"]);
         let topology: Value = serde_json::from_str(&out).map_err(|_| err)?;
         let links = topology["links"].as_array().unwrap();
         let is_measured = |link: &Value| link["probes"]["round_trip_micros"].is_u64();
@@ -65,7 +66,7 @@ fn commands_show_the_cluster(site: &Site) {
     });
     assert_eq!(topology["observer"], "0");
     assert_eq!(topology["links"][0]["member"], "1");
-    for (args, words) in [
+    for (args, expected_text) in [
         (&["topology"][..], "X25519MLKEM768"),
         (&["members"], "this node"),
         (
@@ -74,22 +75,22 @@ fn commands_show_the_cluster(site: &Site) {
         ),
         (&["events"], "2 joined"),
     ] {
-        let (code, out, err) = ask(site, 0, args);
+        let (code, out, err) = run_admin(fixture, 0, args);
         assert_eq!(code, Some(0), "{args:?}: {err}");
-        assert!(out.contains(words), "{args:?}: {out}");
+        assert!(out.contains(expected_text), "{args:?}: {out}");
     }
 }
 
-fn metrics_are_as_promtool_wants_them(site: &Site) {
-    wait_until("a probe is answered", PATIENCE, || {
-        let (_, metrics) = request(site.admin_port(0), "GET", "/metrics")?;
+fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
+    wait_until("a probe is answered", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
         let count = metrics
             .lines()
             .find_map(|line| line.strip_prefix("phalanx_probe_round_trip_seconds_count "));
-        let is_answered = count.is_some_and(|count| count != "0");
-        is_answered.then_some(()).ok_or(metrics)
+        let is_acked = count.is_some_and(|count| count != "0");
+        is_acked.then_some(()).ok_or(metrics)
     });
-    let (head, metrics) = request(site.admin_port(0), "GET", "/metrics").unwrap();
+    let (head, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     assert!(head.contains("text/plain; version=0.0.4"), "{head}");
     for line in [
         "phalanx_members{state=\"alive\"} 3\n",
@@ -120,20 +121,20 @@ fn metrics_are_as_promtool_wants_them(site: &Site) {
         .write_all(metrics.as_bytes())
         .unwrap();
     let output = check.wait_with_output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
+    let text = [output.stdout, output.stderr].concat();
     assert!(
         output.status.success(),
         "{}\n{metrics}",
-        String::from_utf8_lossy(&said)
+        String::from_utf8_lossy(&text)
     );
 }
 
 #[test]
-fn events_are_streamed_and_gone_on_with() {
-    let site = Site::new(2);
-    let security = [Security::Plain, Security::Plain];
-    let mut brokers = site.form(&security);
-    let mut stream = Events::open(site.admin_port(0), "");
+fn event_stream_resumes_from_last_event_id() {
+    let fixture = BrokerFixture::new(2);
+    let security = [BrokerSecurity::Plain, BrokerSecurity::Plain];
+    let mut brokers = fixture.start_cluster(&security);
+    let mut stream = EventStreamClient::open(fixture.admin_port(0), "");
     let (event, _, snapshot) = stream.next();
     assert_eq!(event, "snapshot");
     assert_eq!(snapshot["members"].as_array().unwrap().len(), 2);
@@ -153,17 +154,18 @@ fn events_are_streamed_and_gone_on_with() {
             break id;
         }
     };
-    brokers[1] = site.start(1, &security[1]);
+    brokers[1] = fixture.start(1, &security[1]);
     let next = stream.next();
 
     // A client that connects again receives the events that it has missed, and no snapshot.
-    let mut resumed = Events::open(site.admin_port(0), &format!("Last-Event-ID: {left}\r\n"));
+    let mut resumed =
+        EventStreamClient::open(fixture.admin_port(0), &format!("Last-Event-ID: {left}\r\n"));
     assert_eq!(resumed.next(), next);
-    let mut stranger = Events::open(site.admin_port(0), "Last-Event-ID: 1-1\r\n");
-    assert_eq!(stranger.next().0, "missed");
-    assert_eq!(stranger.next().0, "snapshot");
+    let mut unknown_id = EventStreamClient::open(fixture.admin_port(0), "Last-Event-ID: 1-1\r\n");
+    assert_eq!(unknown_id.next().0, "missed");
+    assert_eq!(unknown_id.next().0, "snapshot");
 
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
     let mut follow = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .args([
             "events",
@@ -171,14 +173,14 @@ fn events_are_streamed_and_gone_on_with() {
             "--format",
             "json",
             "--admin",
-            &url(&site, 0),
+            &url(&fixture, 0),
         ])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
     let lines = BufReader::new(follow.stdout.take().unwrap()).lines();
-    wait_until("the stream is open", PATIENCE, || {
-        let (_, metrics) = request(site.admin_port(0), "GET", "/metrics").unwrap();
+    wait_until("the stream is open", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
         let is_open = metrics.contains("phalanx_management_streams 4");
         is_open.then_some(()).ok_or(metrics)
     });
@@ -191,60 +193,60 @@ fn events_are_streamed_and_gone_on_with() {
 }
 
 #[test]
-fn a_guarded_server_answers_whoever_shows_the_token_over_tls() {
-    let site = Site::new(1);
-    let (authority, chain, key) = certificate(site.directory(), "management");
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+fn admin_server_requires_token_over_tls() {
+    let fixture = BrokerFixture::new(1);
+    let (ca, chain, key) = certificate(fixture.directory(), "management");
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.extend([
         ("MANAGEMENT_SERVER_ADDRESS", "0.0.0.0".to_owned()),
         ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
         ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
         ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
     ]);
-    let _broker = site.start_as(0, &variables);
-    let https = url(&site, 0)
+    let _broker = fixture.start_with_env(0, &variables);
+    let https = url(&fixture, 0)
         .replace("http:", "https:")
         .replace("127.0.0.1", "localhost");
-    let ask = |token: &str| {
+    let list_members = |token: &str| {
         let mut command = phalanx(&[]);
-        command.env("PHALANX_ADMIN_CA", &authority);
+        command.env("PHALANX_ADMIN_CA", &ca);
         if !token.is_empty() {
             command.env("PHALANX_ADMIN_TOKEN", token);
         }
         run(command.args(["members", "--format", "json", "--admin", &https]))
     };
-    wait_until("it answers", PATIENCE, || {
-        let (code, _, err) = ask(TOKEN);
+    wait_until("it answers", TIMEOUT, || {
+        let (code, _, err) = list_members(TOKEN);
         (code == Some(0)).then_some(()).ok_or(err)
     });
-    for (token, words) in [
+    for (token, expected_text) in [
         ("", "the node requires a token. Set PHALANX_ADMIN_TOKEN"),
         (
             "8d6bff1b2c0e4a7f94",
             "the token in PHALANX_ADMIN_TOKEN is wrong",
         ),
     ] {
-        let (code, out, err) = ask(token);
+        let (code, out, err) = list_members(token);
         assert_eq!((code, out.as_str()), (Some(1), ""));
         assert!(
             err.starts_with("error: answer from https://localhost:"),
             "{err}"
         );
-        assert!(err.contains(words), "{err}");
+        assert!(err.contains(expected_text), "{err}");
     }
     let (code, _, err) =
         run(phalanx(&[("PHALANX_ADMIN_TOKEN", TOKEN.to_owned())])
             .args(["members", "--admin", &https]));
     assert_eq!(code, Some(1));
     assert!(err.contains("PHALANX_ADMIN_CA"), "{err}");
-    let plain = request(site.admin_port(0), "GET", "/members");
+    let plain = request(fixture.admin_port(0), "GET", "/members");
     assert!(plain.is_err() || plain.is_ok_and(|(head, _)| !head.contains("200")));
 }
 
 #[test]
-fn an_unguarded_server_does_not_leave_loopback() {
-    let site = Site::new(1);
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+fn admin_server_needs_token_beyond_loopback() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.push(("MANAGEMENT_SERVER_ADDRESS", "0.0.0.0".to_owned()));
     let (code, _, err) = run(phalanx(&variables).arg("broker"));
     assert_eq!(code, Some(2), "{err}");
@@ -253,8 +255,8 @@ fn an_unguarded_server_does_not_leave_loopback() {
     }
     // The configurations of Camunda's charts have no certificate for the management port.
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
-    let broker = site.start_as(0, &variables);
-    wait_until("it warns", PATIENCE, || {
+    let broker = fixture.start_with_env(0, &variables);
+    wait_until("it warns", TIMEOUT, || {
         let log = broker.process.stderr();
         let warns = log.contains("has no certificate") && log.contains("ssl.certificate");
         warns.then_some(()).ok_or(log)
@@ -262,19 +264,19 @@ fn an_unguarded_server_does_not_leave_loopback() {
 }
 
 #[test]
-fn strangers_in_a_browser_and_wrong_tokens_are_refused_and_counted() {
-    let site = Site::new(1);
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+fn admin_server_rejects_bad_token_host_and_origin() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     variables.push(("MANAGEMENT_SERVER_BASEPATH", "/zeebe/".to_owned()));
-    let broker = site.start_as(0, &variables);
-    let port = site.admin_port(0);
+    let broker = fixture.start_with_env(0, &variables);
+    let port = fixture.admin_port(0);
     let bearer = format!("Authorization: Bearer {TOKEN}\r\n");
     let status = |method, path, headers: &str| {
-        let answer = request_with(port, method, path, headers);
-        answer.map_or_else(|error| error, |(head, _)| head[9..12].to_owned())
+        let response = request_with(port, method, path, headers);
+        response.map_or_else(|error| error, |(head, _)| head[9..12].to_owned())
     };
-    wait_until("it is ready", PATIENCE, || {
+    wait_until("it is ready", TIMEOUT, || {
         let ready = status("GET", "/ready", "");
         (ready == "204").then_some(()).ok_or(ready)
     });
@@ -354,25 +356,25 @@ fn strangers_in_a_browser_and_wrong_tokens_are_refused_and_counted() {
 /// Measurements with and without them alternate, so that other work on this machine affects both.
 /// The test repeats them if the machine is too busy.
 #[test]
-fn a_hundred_clients_do_not_delay_the_probes_of_a_node() {
-    let site = Site::new(2);
+fn admin_load_does_not_delay_probes() {
+    let fixture = BrokerFixture::new(2);
     let brokers = [0, 1].map(|id| {
-        let mut variables = site.variables(id, &Security::Plain, &[0, 1]);
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
         variables.push((
             "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL",
             "300ms".to_owned(),
         ));
-        site.start_as(id, &variables)
+        fixture.start_with_env(id, &variables)
     });
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    let port = site.admin_port(0);
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let port = fixture.admin_port(0);
     let failed = || {
         let names = ["phalanx_suspicions_total", "phalanx_probe_failures_total"];
         names.map(|name| metric(port, name))
     };
     let is_undisturbed = |_| {
         let before = failed();
-        let windows = (0..7).map(|_| (mean_round_trip(port, 4), among_a_hundred_clients(port, 4)));
+        let windows = (0..7).map(|_| (mean_round_trip(port, 4), round_trip_under_load(port, 4)));
         let (mut quiet, mut busy): (Vec<f64>, Vec<f64>) = windows.unzip();
         let (quiet, busy) = (median(&mut quiet), median(&mut busy));
         let (ratio, after) = (busy / quiet, failed());
@@ -389,24 +391,24 @@ fn a_hundred_clients_do_not_delay_the_probes_of_a_node() {
 /// The most by which these clients may multiply the time of a probe.
 const RATIO_MAX: f64 = 3.0;
 /// The time between two reads of one client.
-const SCRAPE_PAUSE: Duration = Duration::from_millis(500);
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Like [`mean_round_trip`], while a hundred clients are active.
-fn among_a_hundred_clients(port: u16, count: u32) -> f64 {
-    let _streams: Vec<_> = (0..50).map(|_| Events::open(port, "")).collect();
-    let is_over = AtomicBool::new(false);
+fn round_trip_under_load(port: u16, count: u32) -> f64 {
+    let _streams: Vec<_> = (0..50).map(|_| EventStreamClient::open(port, "")).collect();
+    let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..50 {
             scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
+                while !is_done.load(Ordering::Relaxed) {
                     let (head, _) = request(port, "GET", "/metrics").unwrap();
                     assert!(head.starts_with("HTTP/1.0 200"), "{head}");
-                    thread::sleep(SCRAPE_PAUSE);
+                    thread::sleep(SCRAPE_INTERVAL);
                 }
             });
         }
         let round_trip = mean_round_trip(port, count);
-        is_over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         round_trip
     })
 }
@@ -420,10 +422,10 @@ fn median(values: &mut [f64]) -> f64 {
 fn mean_round_trip(port: u16, count: u32) -> f64 {
     let read = |part| metric(port, &format!("phalanx_probe_round_trip_seconds_{part}"));
     let (count_before, sum_before) = (read("count"), read("sum"));
-    wait_until("probes are answered", PATIENCE, || {
-        let answered = read("count") - count_before;
-        let is_enough = answered >= f64::from(count);
-        is_enough.then_some(()).ok_or_else(|| answered.to_string())
+    wait_until("probes are answered", TIMEOUT, || {
+        let acked = read("count") - count_before;
+        let is_enough = acked >= f64::from(count);
+        is_enough.then_some(()).ok_or_else(|| acked.to_string())
     });
     (read("sum") - sum_before) / (read("count") - count_before)
 }
@@ -440,14 +442,14 @@ fn metric(port: u16, name: &str) -> f64 {
 }
 
 #[test]
-fn completions_and_manual_pages_are_written() {
-    let site = Site::new(1);
+fn cli_writes_completions_and_man_pages() {
+    let fixture = BrokerFixture::new(1);
     for shell in ["bash", "zsh", "fish"] {
         let (code, out, _) = run(phalanx(&[]).args(["completions", shell]));
         assert_eq!(code, Some(0));
         assert!(out.contains("topology"), "{shell}");
     }
-    let dir = site.directory().join("man");
+    let dir = fixture.directory().join("man");
     let (code, _, err) = run(phalanx(&[]).args(["man", "--dir"]).arg(&dir));
     assert_eq!(code, Some(0), "{err}");
     for page in ["phalanx.1", "phalanx-forget.1", "phalanx-certs-reload.1"] {
@@ -457,9 +459,9 @@ fn completions_and_manual_pages_are_written() {
 }
 
 /// A stream of events, which is read message by message.
-struct Events(BufReader<TcpStream>);
+struct EventStreamClient(BufReader<TcpStream>);
 
-impl Events {
+impl EventStreamClient {
     fn open(port: u16, headers: &str) -> Self {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
         stream
@@ -495,26 +497,26 @@ impl Events {
 /// Creates a CA, and a certificate for `localhost`. Returns the files of the CA, of the certificate
 /// and of its key.
 pub(super) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, PathBuf) {
-    let made = DevCertificates::new(now()).unwrap();
-    let made = made.write_node(directory, name).unwrap();
-    let chain = std::fs::read(&made.certificate_chain).unwrap();
+    let files = DevCertificates::new(now()).unwrap();
+    let files = files.write_node(directory, name).unwrap();
+    let chain = std::fs::read(&files.certificate_chain).unwrap();
     let chain = certificates_from_pem(&chain).unwrap();
-    let authority = directory.join(format!("{name}-ca.pem"));
-    std::fs::write(&authority, certificates_to_pem(&chain[1..])).unwrap();
-    (authority, made.certificate_chain, made.private_key)
+    let ca = directory.join(format!("{name}-ca.pem"));
+    std::fs::write(&ca, certificates_to_pem(&chain[1..])).unwrap();
+    (ca, files.certificate_chain, files.private_key)
 }
 
 fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn url(site: &Site, id: usize) -> String {
-    format!("http://127.0.0.1:{}", site.admin_port(id))
+fn url(fixture: &BrokerFixture, id: usize) -> String {
+    format!("http://127.0.0.1:{}", fixture.admin_port(id))
 }
 
 /// Runs a command that asks a broker.
-fn ask(site: &Site, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
-    run(phalanx(&[]).args(args).args(["--admin", &url(site, id)]))
+fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
+    run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
 }
 
 /// Returns exit code, standard output and standard error.

@@ -8,11 +8,11 @@ use std::process::Command;
 use regex::Regex;
 use serde_json::Value;
 
-use super::broker::{PATIENCE, Security, Site, alive, all_see, request};
+use super::broker::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
 use crate::support::{is_installed, wait_until};
 
 #[test]
-fn alerts_and_panels_speak_of_what_a_live_node_measures() {
+fn alerts_and_panels_use_existing_metrics() {
     let scrape = scrape();
     let names: Vec<&str> = scrape
         .lines()
@@ -62,7 +62,7 @@ fn alerts_and_panels_speak_of_what_a_live_node_measures() {
 }
 
 #[test]
-fn alerts_are_told_when_they_should_be_and_say_what_to_do() {
+fn alert_rules_pass_promtool_tests() {
     let (alerts, tests) = (
         read("prometheus/alerts.yml"),
         read("prometheus/alerts_test.yml"),
@@ -112,16 +112,16 @@ fn alerts_are_told_when_they_should_be_and_say_what_to_do() {
 
 /// Returns the metrics of one of two nodes, after it has refused a stranger.
 fn scrape() -> String {
-    let site = Site::new(3);
-    let security = site.certificates();
-    let brokers = [0, 1].map(|id| site.start_with(id, &security[id], &[0, 1]));
-    all_see(&[&brokers[0], &brokers[1]], &alive(0..2));
-    let mut stranger = site.start_with(2, &Security::Plain, &[0]);
-    assert_eq!(stranger.wait().code(), Some(4));
-    wait_until("the refusal is counted", PATIENCE, || {
-        let (_, metrics) = request(site.admin_port(0), "GET", "/metrics")?;
-        let is_there = metrics.contains("phalanx_refusals_total{");
-        is_there.then(|| metrics.clone()).ok_or(metrics)
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let brokers = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0, 1]));
+    wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
+    let mut plaintext_broker = fixture.start_with(2, &BrokerSecurity::Plain, &[0]);
+    assert_eq!(plaintext_broker.wait().code(), Some(4));
+    wait_until("the refusal is counted", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        let is_counted = metrics.contains("phalanx_refusals_total{");
+        is_counted.then(|| metrics.clone()).ok_or(metrics)
     })
 }
 
@@ -143,11 +143,11 @@ fn promtool(args: &[&str], file: &Path) {
         .arg(file)
         .output()
         .unwrap();
-    let said = [output.stdout, output.stderr].concat();
+    let text = [output.stdout, output.stderr].concat();
     assert!(
         output.status.success(),
         "{}",
-        String::from_utf8_lossy(&said)
+        String::from_utf8_lossy(&text)
     );
 }
 

@@ -1,4 +1,4 @@
-//! [`Site`]: the brokers of one test, with their ports and certificates. [`Broker`]: a running
+//! [`BrokerFixture`]: the brokers of one test, with their ports and certificates. [`BrokerProcess`]: a running
 //! broker.
 
 use std::collections::BTreeMap;
@@ -9,18 +9,18 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use phalanx_trust::{DevCertificates, DevNode};
+use phalanx_trust::{DevCertificates, DevNodeFiles};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::recipes::NodeFiles;
-use crate::support::{Process, free_ports, now, wait_until};
+use crate::recipes::NodeCertFiles;
+use crate::support::{ChildProcess, free_ports, now, wait_until};
 
 /// This is longer than any wait takes, so only a test that fails reaches it.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The brokers of one test, numbered from 0. Each has all others as contact points.
-pub(super) struct Site {
+pub(super) struct BrokerFixture {
     directory: TempDir,
     ports: Vec<u16>,
     size: usize,
@@ -28,12 +28,12 @@ pub(super) struct Site {
 
 /// Plaintext, or TLS with these files. Their paths may be relative to the site's directory.
 #[derive(Clone, Debug)]
-pub(super) enum Security {
+pub(super) enum BrokerSecurity {
     Plain,
-    Tls(NodeFiles),
+    Tls(NodeCertFiles),
 }
 
-impl Site {
+impl BrokerFixture {
     /// Creates a site for `size` brokers.
     pub(super) fn new(size: u16) -> Self {
         Self {
@@ -48,16 +48,16 @@ impl Site {
     }
 
     /// Returns certificates of one CA for all brokers.
-    pub(super) fn certificates(&self) -> Vec<Security> {
-        let authority = DevCertificates::new(now()).unwrap();
+    pub(super) fn certificates(&self) -> Vec<BrokerSecurity> {
+        let ca = DevCertificates::new(now()).unwrap();
         let node = |id| {
-            let DevNode {
+            let DevNodeFiles {
                 certificate_chain,
                 private_key,
-            } = authority
+            } = ca
                 .write_node(&self.directory().join("certificates"), &format!("node{id}"))
                 .unwrap();
-            Security::Tls(NodeFiles {
+            BrokerSecurity::Tls(NodeCertFiles {
                 chain: certificate_chain,
                 key: private_key,
                 trusted: None,
@@ -83,7 +83,7 @@ impl Site {
     pub(super) fn variables(
         &self,
         id: usize,
-        security: &Security,
+        security: &BrokerSecurity,
         contacts: &[usize],
     ) -> Vec<(&'static str, String)> {
         let contacts = contacts
@@ -103,7 +103,7 @@ impl Site {
             ),
             ("MANAGEMENT_SERVER_PORT", self.admin_port(id).to_string()),
         ];
-        if let Security::Tls(files) = security {
+        if let BrokerSecurity::Tls(files) = security {
             let text = |path: &Path| path.display().to_string();
             variables.extend([
                 ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()),
@@ -127,64 +127,69 @@ impl Site {
     }
 
     /// Starts broker `id` with all brokers as contact points, including itself.
-    pub(super) fn start(&self, id: usize, security: &Security) -> Broker {
+    pub(super) fn start(&self, id: usize, security: &BrokerSecurity) -> BrokerProcess {
         let all: Vec<usize> = (0..self.size).collect();
         self.start_with(id, security, &all)
     }
 
     /// Starts broker `id` with these contact points.
-    pub(super) fn start_with(&self, id: usize, security: &Security, contacts: &[usize]) -> Broker {
-        self.start_as(id, &self.variables(id, security, contacts))
+    pub(super) fn start_with(
+        &self,
+        id: usize,
+        security: &BrokerSecurity,
+        contacts: &[usize],
+    ) -> BrokerProcess {
+        self.start_with_env(id, &self.variables(id, security, contacts))
     }
 
     /// Starts broker `id` with exactly these variables.
-    pub(super) fn start_as(&self, id: usize, variables: &[(&str, String)]) -> Broker {
-        self.start_from(id, variables, &[])
+    pub(super) fn start_with_env(&self, id: usize, variables: &[(&str, String)]) -> BrokerProcess {
+        self.start_with_args(id, variables, &[])
     }
 
     /// Starts broker `id` with exactly these variables and arguments.
-    pub(super) fn start_from(
+    pub(super) fn start_with_args(
         &self,
         id: usize,
         variables: &[(&str, String)],
         args: &[&str],
-    ) -> Broker {
+    ) -> BrokerProcess {
         let mut command = phalanx(variables);
         command
             .arg("broker")
             .args(args)
             .current_dir(self.directory());
-        Broker {
+        BrokerProcess {
             id,
             admin_port: self.admin_port(id),
-            process: Process::spawn(&format!("broker{id}"), &mut command, self.directory()),
+            process: ChildProcess::spawn(&format!("broker{id}"), &mut command, self.directory()),
         }
     }
 
     /// Starts all brokers, and waits until each sees all others as alive.
-    pub(super) fn form(&self, security: &[Security]) -> Vec<Broker> {
-        let brokers: Vec<Broker> = security
+    pub(super) fn start_cluster(&self, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
+        let brokers: Vec<BrokerProcess> = security
             .iter()
             .enumerate()
             .map(|(id, security)| self.start(id, security))
             .collect();
-        let all: Vec<&Broker> = brokers.iter().collect();
-        all_see(&all, &alive(0..brokers.len()));
+        let all: Vec<&BrokerProcess> = brokers.iter().collect();
+        wait_for_view(&all, &alive(0..brokers.len()));
         brokers
     }
 }
 
 /// A running broker. It is killed when this is dropped.
-pub(super) struct Broker {
+pub(super) struct BrokerProcess {
     pub(super) id: usize,
-    pub(super) process: Process,
+    pub(super) process: ChildProcess,
     admin_port: u16,
 }
 
-impl Broker {
+impl BrokerProcess {
     /// Returns the state of each member in its view, itself included, or an error if it does not
     /// answer.
-    pub(super) fn states(&self) -> Result<States, String> {
+    pub(super) fn states(&self) -> Result<MemberStates, String> {
         let members = self.get("/members")?;
         let members = members.as_array().ok_or("no array")?;
         let text = |member: &Value, name| member[name].as_str().unwrap().to_owned();
@@ -205,7 +210,7 @@ impl Broker {
 
     /// Waits until it has counted refusals with `code`. It does that after it has sent them.
     pub(super) fn wait_for_refusals(&self, code: &str, count: u64) {
-        wait_until(code, PATIENCE, || match self.refusals(code) {
+        wait_until(code, TIMEOUT, || match self.refusals(code) {
             seen if seen >= count => Ok(()),
             seen => Err(format!("{seen} of {count} refusals")),
         });
@@ -226,30 +231,34 @@ impl Broker {
 
     /// Waits until it has ended by itself.
     pub(super) fn wait(&mut self) -> ExitStatus {
-        self.process.wait(PATIENCE)
+        self.process.wait(TIMEOUT)
     }
 }
 
 /// Member ids, each with the state in a view.
-pub(super) type States = BTreeMap<String, String>;
+pub(super) type MemberStates = BTreeMap<String, String>;
 
 /// Returns these ids, all alive.
-pub(super) fn alive(ids: impl IntoIterator<Item = usize>) -> States {
+pub(super) fn alive(ids: impl IntoIterator<Item = usize>) -> MemberStates {
     ids.into_iter()
         .map(|id| (id.to_string(), "alive".to_owned()))
         .collect()
 }
 
 /// Returns these ids, all alive except one.
-pub(super) fn all_but(ids: impl IntoIterator<Item = usize>, one: usize, state: &str) -> States {
+pub(super) fn all_but(
+    ids: impl IntoIterator<Item = usize>,
+    one: usize,
+    state: &str,
+) -> MemberStates {
     let mut states = alive(ids);
     states.insert(one.to_string(), state.to_owned());
     states
 }
 
 /// Waits until each of `brokers` sees exactly `expected`.
-pub(super) fn all_see(brokers: &[&Broker], expected: &States) {
-    wait_until(&format!("all see {expected:?}"), PATIENCE, || {
+pub(super) fn wait_for_view(brokers: &[&BrokerProcess], expected: &MemberStates) {
+    wait_until(&format!("all see {expected:?}"), TIMEOUT, || {
         brokers.iter().try_for_each(|broker| match broker.states() {
             Ok(states) if states == *expected => Ok(()),
             seen => Err(format!("by {}: {seen:?}", broker.id)),
@@ -280,10 +289,10 @@ pub(super) fn request_with(
 ) -> Result<(String, String), String> {
     let text = |error: std::io::Error| error.to_string();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(text)?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
     write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).map_err(text)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or("no HTTP")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map_err(text)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or("no HTTP")?;
     Ok((head.to_owned(), body.to_owned()))
 }

@@ -5,8 +5,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_see, phalanx};
-use crate::support::{Process, wait_until};
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::support::{ChildProcess, wait_until};
 
 const TLS: &str = "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER";
 
@@ -82,14 +84,14 @@ fn show(
 }
 
 #[test]
-fn camundas_own_files_are_read_without_a_false_alarm() {
-    let guarded = [&POD[..], &[TOKEN]].concat();
+fn camunda_configs_load_without_false_warnings() {
+    let with_token = [&POD[..], &[TOKEN]].concat();
     let old = [&POD[..], &OLD_POD].concat();
     for (config, variables, id, contacts) in [
         (None, &old, 1, 3),
         (Some("chart-8.6-broker.yaml"), &old, 1, 3),
-        (Some("chart-8.8.yaml"), &guarded, 1, 3),
-        (Some("chart-8.10.yaml"), &guarded, 1, 3),
+        (Some("chart-8.8.yaml"), &with_token, 1, 3),
+        (Some("chart-8.10.yaml"), &with_token, 1, 3),
         (Some("broker-template.yaml"), &POD.to_vec(), 0, 0),
         (Some("compose-8.6.yaml"), &POD.to_vec(), 0, 0),
     ] {
@@ -110,16 +112,16 @@ fn camundas_own_files_are_read_without_a_false_alarm() {
             let name = value("zeebe.broker.cluster.clusterName");
             assert_eq!(name, "orders-zeebe", "{config:?}");
         }
-        expect_calm(config, &warnings);
+        assert_only_ignored_settings(config, &warnings);
     }
     for config in ["chart-8.6-gateway.yaml", "gateway-template.yaml"] {
         let (_, warnings) = show("gateway", Some(config), &POD);
-        expect_calm(Some(config), &warnings);
+        assert_only_ignored_settings(Some(config), &warnings);
     }
 }
 
 /// Checks that all warnings are about settings of Zeebe that have no meaning for Phalanx.
-fn expect_calm(config: Option<&str>, warnings: &str) {
+fn assert_only_ignored_settings(config: Option<&str>, warnings: &str) {
     for warning in warnings.lines() {
         assert!(
             warning.ends_with("Phalanx ignores it"),
@@ -131,9 +133,9 @@ fn expect_calm(config: Option<&str>, warnings: &str) {
 /// The test uses one file from each generation of Camunda's charts. Three brokers on one machine
 /// need different ports, and know each other by address.
 #[test]
-fn three_brokers_form_a_tls_cluster_from_camundas_files() {
-    let site = Site::new(3);
-    let start = |(id, security): (usize, Security)| {
+fn camunda_configs_form_tls_cluster() {
+    let fixture = BrokerFixture::new(3);
+    let start = |(id, security): (usize, BrokerSecurity)| {
         let (chain, key) = paths(&security);
         let dotted = ["enabled", "certificateChainPath", "privateKeyPath"];
         let dotted = dotted.map(|name| format!("zeebe.broker.network.security.{name}"));
@@ -164,44 +166,44 @@ fn three_brokers_form_a_tls_cluster_from_camundas_files() {
             (&key_path, key),
             (
                 "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
-                contacts(&site, 3),
+                contacts(&fixture, 3),
             ),
             (
                 "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT",
-                site.port(id).to_string(),
+                fixture.port(id).to_string(),
             ),
             ("MANAGEMENT_SERVER_ADDRESS", "127.0.0.1".to_owned()),
-            ("MANAGEMENT_SERVER_PORT", site.admin_port(id).to_string()),
+            ("MANAGEMENT_SERVER_PORT", fixture.admin_port(id).to_string()),
         ];
         variables.extend(own.map(|(name, value)| (name, value.to_owned())));
         let file = self::file(file);
-        site.start_from(id, &variables, &["--config", file.to_str().unwrap()])
+        fixture.start_with_args(id, &variables, &["--config", file.to_str().unwrap()])
     };
-    expect_tls_cluster(&site, start);
+    expect_tls_cluster(&fixture, start);
 }
 
 /// Replicas of a deployment have the same environment, and in this test even the same host.
 #[test]
-fn three_gateways_from_one_template_all_join() {
-    let site = Site::new(1);
-    let broker = site.start(0, &Security::Plain);
+fn gateways_with_identical_config_all_join() {
+    let fixture = BrokerFixture::new(1);
+    let broker = fixture.start(0, &BrokerSecurity::Plain);
     let variables = [
         ("ZEEBE_GATEWAY_CLUSTER_HOST", "127.0.0.1".to_owned()),
         ("ZEEBE_GATEWAY_CLUSTER_PORT", "0".to_owned()),
         (
             "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS",
-            contacts(&site, 1),
+            contacts(&fixture, 1),
         ),
         ("MANAGEMENT_SERVER_PORT", "-1".to_owned()),
     ];
-    let gateways: Vec<Process> = (0..3)
+    let gateways: Vec<ChildProcess> = (0..3)
         .map(|replica| {
             let mut command = phalanx(&variables);
             let name = format!("gateway{replica}");
-            Process::spawn(&name, command.arg("gateway"), site.directory())
+            ChildProcess::spawn(&name, command.arg("gateway"), fixture.directory())
         })
         .collect();
-    wait_until("the broker sees three gateways", PATIENCE, || {
+    wait_until("the broker sees three gateways", TIMEOUT, || {
         let states = broker.states()?;
         let is_gateway = |(id, state): &(&String, &String)| {
             id.starts_with("gateway-") && state.as_str() == "alive"
@@ -223,8 +225,8 @@ fn tls_names() -> [String; 3] {
     .map(|name| format!("{TLS}_{name}"))
 }
 
-fn paths(security: &Security) -> (String, String) {
-    let Security::Tls(files) = security else {
+fn paths(security: &BrokerSecurity) -> (String, String) {
+    let BrokerSecurity::Tls(files) = security else {
         panic!("the site makes certificates");
     };
     let text = |path: &Path| path.display().to_string();
@@ -232,16 +234,19 @@ fn paths(security: &Security) -> (String, String) {
 }
 
 /// Returns the contact points for the first `size` brokers of a site.
-fn contacts(site: &Site, size: usize) -> String {
-    let contact = |id| format!("127.0.0.1:{}", site.port(id));
+fn contacts(fixture: &BrokerFixture, size: usize) -> String {
+    let contact = |id| format!("127.0.0.1:{}", fixture.port(id));
     (0..size).map(contact).collect::<Vec<_>>().join(",")
 }
 
 /// Starts a broker for each certificate of the site, and waits until they are one cluster.
-fn expect_tls_cluster(site: &Site, start: impl FnMut((usize, Security)) -> Broker) {
-    let certificates = site.certificates().into_iter().enumerate();
-    let brokers: Vec<Broker> = certificates.map(start).collect();
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+fn expect_tls_cluster(
+    fixture: &BrokerFixture,
+    start: impl FnMut((usize, BrokerSecurity)) -> BrokerProcess,
+) {
+    let certificates = fixture.certificates().into_iter().enumerate();
+    let brokers: Vec<BrokerProcess> = certificates.map(start).collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
         let log = broker.process.stderr();
         assert!(log.contains("TLS 1.3 on every connection"), "{log}");

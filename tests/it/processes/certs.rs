@@ -10,8 +10,8 @@ use std::process::{Command, Output};
 use rcgen::KeyPair;
 use serde_json::Value;
 
-use super::broker::{Broker, Security, Site, alive, all_see, phalanx};
-use crate::recipes::NodeFiles;
+use super::broker::{BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, wait_for_view};
+use crate::recipes::NodeCertFiles;
 use crate::support::is_installed;
 
 /// Runs `phalanx certs ARGS` in `directory`.
@@ -25,16 +25,16 @@ fn certs(directory: &Path, args: &str) -> Output {
 }
 
 /// Runs a command that must succeed. Returns its output and its warnings.
-fn made(directory: &Path, args: &str) -> (String, String) {
+fn assert_succeeds(directory: &Path, args: &str) -> (String, String) {
     let output = certs(directory, args);
-    let [answer, errors] =
+    let [stdout, errors] =
         [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     assert_eq!(output.status.code(), Some(0), "{args}: {errors}");
-    (answer, errors)
+    (stdout, errors)
 }
 
 /// Runs a command that must fail with one line that has these words.
-fn refused(directory: &Path, args: &str, words: &[&str]) {
+fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
     let output = certs(directory, args);
     let errors = String::from_utf8(output.stderr).unwrap();
     assert_eq!(
@@ -71,20 +71,20 @@ fn openssl(directory: &Path, args: &str) -> Option<String> {
 /// One command creates files that work at once. A node that loads them warns that they are for
 /// development.
 #[test]
-fn development_certificates_make_a_cluster() {
-    let site = Site::new(2);
-    made(site.directory(), "dev shared");
-    made(site.directory(), "dev each --nodes 2");
+fn dev_certificates_form_cluster() {
+    let fixture = BrokerFixture::new(2);
+    assert_succeeds(fixture.directory(), "dev shared");
+    assert_succeeds(fixture.directory(), "dev each --nodes 2");
     for names in [["shared/dev"; 2], ["each/node0", "each/node1"]] {
         let security = names.map(|name| {
-            let file = |ending| site.directory().join(format!("{name}.{ending}"));
-            Security::Tls(NodeFiles {
+            let file = |ending| fixture.directory().join(format!("{name}.{ending}"));
+            BrokerSecurity::Tls(NodeCertFiles {
                 chain: file("pem"),
                 key: file("key"),
                 trusted: None,
             })
         });
-        let brokers = site.form(&security);
+        let brokers = fixture.start_cluster(&security);
         let log = brokers[0].process.stderr();
         assert!(log.contains("was made for development"), "{log}");
     }
@@ -93,24 +93,24 @@ fn development_certificates_make_a_cluster() {
 /// The steps are a CA, certificates with settings, and the start. The third broker creates its
 /// private key itself.
 #[test]
-fn a_cluster_forms_in_three_steps() {
-    let site = Site::new(3);
-    let directory = site.directory();
+fn generated_certificates_and_configs_form_cluster() {
+    let fixture = BrokerFixture::new(3);
+    let directory = fixture.directory();
     fs::write(directory.join("password"), "open sesame\n").unwrap();
-    made(directory, "ca authority --key-password-file password");
-    let contact = format!("--contact 127.0.0.1:{}", site.port(0));
+    assert_succeeds(directory, "ca authority --key-password-file password");
+    let contact = format!("--contact 127.0.0.1:{}", fixture.port(0));
     let node = format!("--ca authority/ca.pem --ca-key-password-file password {contact}");
-    let (_, warnings) = made(directory, &format!("node nodes {node} --id 0,1"));
+    let (_, warnings) = assert_succeeds(directory, &format!("node nodes {node} --id 0,1"));
     assert_eq!(warnings, "");
-    made(
+    assert_succeeds(
         directory,
         "request nodes --id 2 --host node{memberId}.example",
     );
     let args = format!("node signed {node} --id 2 --request nodes/node2.csr --installed-in nodes");
-    let (said, _) = made(directory, &args);
+    let (stdout, _) = assert_succeeds(directory, &args);
     assert!(
-        said.contains("2: CN=node-2, for node2.example, valid until"),
-        "{said}"
+        stdout.contains("2: CN=node-2, for node2.example, valid until"),
+        "{stdout}"
     );
     assert!(!directory.join("signed/node2.key").exists());
     fs::rename(
@@ -123,15 +123,15 @@ fn a_cluster_forms_in_three_steps() {
             ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
             (
                 "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT",
-                site.port(id).to_string(),
+                fixture.port(id).to_string(),
             ),
-            ("MANAGEMENT_SERVER_PORT", site.admin_port(id).to_string()),
+            ("MANAGEMENT_SERVER_PORT", fixture.admin_port(id).to_string()),
         ];
-        site.start_from(id, &variables, &["--config", settings])
+        fixture.start_with_args(id, &variables, &["--config", settings])
     };
     let settings = ["nodes/node0.yaml", "nodes/node1.yaml", "signed/node2.yaml"];
-    let brokers: Vec<Broker> = settings.into_iter().enumerate().map(start).collect();
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    let brokers: Vec<BrokerProcess> = settings.into_iter().enumerate().map(start).collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
         let log = broker.process.stderr();
         assert!(!log.contains("WARN"), "{log}");
@@ -140,10 +140,10 @@ fn a_cluster_forms_in_three_steps() {
 
 /// The broker accepts each file without a warning, and each binds certificates to member ids.
 #[test]
-fn settings_fit_the_nodes_that_they_are_for() {
-    let site = tempfile::tempdir().unwrap();
-    let site = site.path();
-    made(site, "ca ca");
+fn generated_configs_pass_config_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_succeeds(dir, "ca ca");
     for (options, file, expected) in [
         (
             "--id 0,1,2 --contact a.example:1",
@@ -164,14 +164,14 @@ fn settings_fit_the_nodes_that_they_are_for() {
         ),
     ] {
         let out = format!("{}-{file}", options.len());
-        let (_, warnings) = made(site, &format!("node {out} --ca ca/ca.pem {options}"));
+        let (_, warnings) = assert_succeeds(dir, &format!("node {out} --ca ca/ca.pem {options}"));
         assert_eq!(
             warnings.is_empty(),
             options.contains("--contact"),
             "{warnings}"
         );
         let file = format!("{out}/{file}");
-        let text = fs::read_to_string(site.join(&file)).unwrap();
+        let text = fs::read_to_string(dir.join(&file)).unwrap();
         for words in [expected, &["enabled: true", "peerIdentity.commonName: "]].concat() {
             assert!(text.contains(words), "{words}: {text}");
         }
@@ -182,49 +182,52 @@ fn settings_fit_the_nodes_that_they_are_for() {
         };
         let mut check = phalanx(&[]);
         check.args(["config", "check", "--section", section, "--config", &file]);
-        let output = check.current_dir(site).output().unwrap();
+        let output = check.current_dir(dir).output().unwrap();
         let errors = String::from_utf8(output.stderr).unwrap();
         assert!(
             output.status.success() && errors.is_empty(),
             "{options}: {errors}"
         );
     }
-    made(
-        site,
+    assert_succeeds(
+        dir,
         "node variables --ca ca/ca.pem --id 0 --settings env --contact a:1 --contact b:2 --installed-in /etc/x",
     );
-    let text = fs::read_to_string(site.join("variables/node0.env")).unwrap();
+    let text = fs::read_to_string(dir.join("variables/node0.env")).unwrap();
     for line in [
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b:2",
         "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true",
         "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=/etc/x/node0.key",
         "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-{memberId}",
     ] {
-        assert!(text.lines().any(|held| held == line), "{line}: {text}");
+        assert!(
+            text.lines().any(|written| written == line),
+            "{line}: {text}"
+        );
     }
 }
 
 /// openssl verifies certificates with each kind of key, and in both roles.
 #[test]
-fn openssl_agrees() {
-    let site = tempfile::tempdir().unwrap();
-    let site = site.path();
+fn openssl_verifies_generated_certificates() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
     for kind in ["ecdsa-p256", "ecdsa-p384", "ed25519", "rsa-3072"] {
-        made(site, &format!("ca {kind} --key-algorithm {kind}"));
+        assert_succeeds(dir, &format!("ca {kind} --key-algorithm {kind}"));
         let names = "--host a.example --host 10.1.2.3 --spiffe spiffe://example.org/{memberId}";
-        made(
-            site,
+        assert_succeeds(
+            dir,
             &format!("node {kind} --ca {kind}/ca.pem --id 0 --key-algorithm {kind} {names}"),
         );
         for purpose in ["sslserver", "sslclient"] {
             let verify = format!(
                 "verify -x509_strict -CAfile {kind}/ca.pem -purpose {purpose} -verify_ip 127.0.0.1"
             );
-            if openssl(site, &format!("{verify} {kind}/node0.pem")).is_none() {
+            if openssl(dir, &format!("{verify} {kind}/node0.pem")).is_none() {
                 return;
             }
         }
-        let text = openssl(site, &format!("x509 -noout -text -in {kind}/node0.pem")).unwrap();
+        let text = openssl(dir, &format!("x509 -noout -text -in {kind}/node0.pem")).unwrap();
         for words in [
             "CN = node-0",
             "DNS:a.example",
@@ -236,46 +239,46 @@ fn openssl_agrees() {
     }
     // This CA was created with the commands in Zeebe's documentation.
     openssl(
-        site,
+        dir,
         "req -new -newkey rsa:2048 -nodes -out ca.csr -keyout ca.key -subj /O=Company/CN=ca",
     );
     openssl(
-        site,
+        dir,
         "x509 -trustout -signkey ca.key -days 9 -req -in ca.csr -out ca.pem",
     );
-    let (said, _) = made(site, "node ours --ca ca.pem --id 0");
-    assert!(said.contains("because the CA ends then"), "{said}");
-    made(site, "verify ours/node0.pem --key ours/node0.key");
+    let (stdout, _) = assert_succeeds(dir, "node ours --ca ca.pem --id 0");
+    assert!(stdout.contains("because the CA ends then"), "{stdout}");
+    assert_succeeds(dir, "verify ours/node0.pem --key ours/node0.key");
 }
 
 /// The command prints the facts of a file and the result of its checks, and has the right exit
 /// code.
 #[test]
-fn a_file_is_shown_and_judged() {
-    let site = tempfile::tempdir().unwrap();
-    let site = site.path();
-    made(site, "ca ca --name ours");
-    made(site, "ca other --name theirs");
-    made(
-        site,
+fn certs_verify_prints_details_and_verdict() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_succeeds(dir, "ca ca --name ours");
+    assert_succeeds(dir, "ca other --name theirs");
+    assert_succeeds(
+        dir,
         "node nodes --ca ca/ca.pem --id 0,1 --host node{memberId}.example",
     );
-    made(site, "node strange --ca other/ca.pem --id 1");
-    let read = |file: &str| fs::read_to_string(site.join(file)).unwrap();
+    assert_succeeds(dir, "node strange --ca other/ca.pem --id 1");
+    let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap();
     let node = read("nodes/node0.pem");
     let (leaf, _) = node.split_at(node.rfind("-----BEGIN").unwrap());
-    fs::write(site.join("alone.pem"), leaf).unwrap();
+    fs::write(dir.join("alone.pem"), leaf).unwrap();
     fs::write(
-        site.join("mixed.pem"),
+        dir.join("mixed.pem"),
         leaf.to_owned() + &read("other/ca.pem"),
     )
     .unwrap();
-    fs::write(site.join("password"), "secret\n").unwrap();
-    fs::write(site.join("rules.yaml"), "
+    fs::write(dir.join("password"), "secret\n").unwrap();
+    fs::write(dir.join("rules.yaml"), "
 zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0.pem, privateKeyPath: nodes/node0.key,
   peerIdentity: {commonName: 'node-{memberId}'}}
 ").unwrap();
-    let judge = "--chain nodes/node0.pem --key nodes/node0.key";
+    let verifier_args = "--chain nodes/node0.pem --key nodes/node0.key";
     for (args, code, words) in [
         (
             "nodes/node0.pem --key nodes/node0.key".to_owned(),
@@ -289,27 +292,27 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             "refused: UnknownIssuer (unknown-issuer)",
         ),
         (
-            format!("nodes/node1.pem {judge}"),
+            format!("nodes/node1.pem {verifier_args}"),
             0,
             "signed by CN=ours, which is in the chain file; valid until",
         ),
         (
-            format!("nodes/node1.pem {judge} --host node1.example"),
+            format!("nodes/node1.pem {verifier_args} --host node1.example"),
             0,
             "ok: ",
         ),
         (
-            format!("nodes/node1.pem {judge} --host node9.example"),
+            format!("nodes/node1.pem {verifier_args} --host node9.example"),
             1,
             "refused: NameMismatch",
         ),
         (
-            format!("strange/node1.pem {judge}"),
+            format!("strange/node1.pem {verifier_args}"),
             1,
             "signed by CN=theirs",
         ),
         (
-            format!("strange/node1.pem {judge} --trust other/ca.pem"),
+            format!("strange/node1.pem {verifier_args} --trust other/ca.pem"),
             0,
             "in the trusted certificates",
         ),
@@ -324,17 +327,21 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             "refused: IdentityMismatch",
         ),
     ] {
-        let output = certs(site, &format!("verify {args}"));
-        let said = String::from_utf8(output.stdout).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{args}: {said}");
+        let output = certs(dir, &format!("verify {args}"));
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{args}: {stdout}");
         for words in [words, "key's SHA-256"] {
-            assert!(said.contains(words), "{args}: {words}: {said}");
+            assert!(stdout.contains(words), "{args}: {words}: {stdout}");
         }
-        assert_eq!(said.contains("\n  remedy: "), code == 1, "{args}: {said}");
-        let output = certs(site, &format!("inspect {args} --format json"));
-        let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
-        assert_eq!(answer["verdict"]["ok"], code == 0, "{args}");
-        let has_facts = answer["certificates"][0]["issuer"].is_string();
+        assert_eq!(
+            stdout.contains("\n  remedy: "),
+            code == 1,
+            "{args}: {stdout}"
+        );
+        let output = certs(dir, &format!("inspect {args} --format json"));
+        let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(json["verdict"]["ok"], code == 0, "{args}");
+        let has_facts = json["certificates"][0]["issuer"].is_string();
         assert!(has_facts, "{args}");
     }
     for (args, code, words) in [
@@ -351,18 +358,18 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             "but to certificate 2, CN=ours",
         ),
     ] {
-        assert_eq!(certs(site, args).status.code(), Some(code), "{args}");
-        refused(site, args, &[words]);
+        assert_eq!(certs(dir, args).status.code(), Some(code), "{args}");
+        assert_fails(dir, args, &[words]);
     }
     let export = "pkcs12 -export -in nodes/node0.pem -inkey nodes/node0.key -out node0.p12 -passout pass:secret";
-    if openssl(site, export).is_some() {
-        let (said, _) = made(site, "inspect node0.p12 --password-file password");
+    if openssl(dir, export).is_some() {
+        let (stdout, _) = assert_succeeds(dir, "inspect node0.p12 --password-file password");
         assert!(
-            said.starts_with("certificate 1\n  subject        CN=node-0\n"),
-            "{said}"
+            stdout.starts_with("certificate 1\n  subject        CN=node-0\n"),
+            "{stdout}"
         );
-        refused(site, "inspect node0.p12", &["passphrase is wrong"]);
-        let text = openssl(site, "x509 -noout -fingerprint -sha256 -in nodes/node0.pem").unwrap();
+        assert_fails(dir, "inspect node0.p12", &["passphrase is wrong"]);
+        let text = openssl(dir, "x509 -noout -fingerprint -sha256 -in nodes/node0.pem").unwrap();
         let fingerprint = text
             .trim()
             .rsplit('=')
@@ -370,19 +377,19 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             .unwrap()
             .replace(':', "")
             .to_lowercase();
-        assert!(said.contains(&fingerprint), "{said}");
+        assert!(stdout.contains(&fingerprint), "{stdout}");
     }
 }
 
 /// Nodes accept certificates of public CAs if these have the name of a contact point. Only the
 /// configuration has the contact points.
 #[test]
-fn a_public_certificate_is_accepted_if_a_contact_point_is_named_so() {
+fn public_certificate_must_match_contact_point() {
     if !is_installed("openssl") {
         println!("skipped: openssl is not installed");
         return;
     }
-    let site = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let make = "
         new() { openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $1.key -subj \"/CN=$1\" -out $1.csr; }
         sign() { openssl x509 -req -in $1.csr -CA $2.pem -CAkey $2.key -set_serial $3 -days 9 -extfile $4 -out $1.pem; }
@@ -397,7 +404,7 @@ fn a_public_certificate_is_accepted_if_a_contact_point_is_named_so() {
     let mut shell = Command::new("sh");
     let output = shell
         .args(["-ec", make])
-        .current_dir(site.path())
+        .current_dir(dir.path())
         .output()
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -415,17 +422,17 @@ fn a_public_certificate_is_accepted_if_a_contact_point_is_named_so() {
         ),
         (" --host a.example", 1, "refused: NameMismatch"),
     ] {
-        let root = site.path().join("root.pem");
+        let root = dir.path().join("root.pem");
         let args = format!("certs verify node2.pem --chain node1.pem --key node1.key{host}");
         let mut command = phalanx(&[("SSL_CERT_FILE", root.display().to_string())]);
         let output = command
             .args(args.split(' '))
-            .current_dir(site.path())
+            .current_dir(dir.path())
             .output()
             .unwrap();
-        let said = String::from_utf8(output.stdout).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{host}: {said}");
-        assert!(said.contains(words), "{host}: {said}");
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{host}: {stdout}");
+        assert!(stdout.contains(words), "{host}: {stdout}");
     }
 }
 
@@ -447,18 +454,18 @@ fn tree(directory: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn wrong_input_is_one_line_and_leaves_nothing_behind() {
-    let site = tempfile::tempdir().unwrap();
-    let site = site.path();
-    fs::write(site.join("password"), "right\n").unwrap();
-    fs::write(site.join("empty"), "\n").unwrap();
-    made(site, "ca ca");
-    made(site, "ca other");
-    let (said, _) = made(site, "ca locked --key-password-file password");
+fn failed_certs_command_writes_no_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join("password"), "right\n").unwrap();
+    fs::write(dir.join("empty"), "\n").unwrap();
+    assert_succeeds(dir, "ca ca");
+    assert_succeeds(dir, "ca other");
+    let (stdout, _) = assert_succeeds(dir, "ca locked --key-password-file password");
     let next = "--ca locked/ca.pem --ca-key-password-file password ";
-    assert!(said.contains(next), "{said}");
-    made(site, "node made --ca ca/ca.pem --id 0 --settings none");
-    let before = tree(site);
+    assert!(stdout.contains(next), "{stdout}");
+    assert_succeeds(dir, "node made --ca ca/ca.pem --id 0 --settings none");
+    let before = tree(dir);
     for (args, words) in [
         ("ca ca", &["ca/ca.key", "already exists"][..]),
         ("ca empty/x", &["empty/x", "cannot write"]),
@@ -510,14 +517,14 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
             &["node0.key", "CERTIFICATE REQUEST"],
         ),
     ] {
-        refused(site, args, words);
-        assert!(tree(site) == before, "{args} left something behind");
+        assert_fails(dir, args, words);
+        assert!(tree(dir) == before, "{args} left something behind");
     }
 }
 
 /// People may write the text of a key where its path belongs, and the error may end in a log.
 #[test]
-fn the_text_of_a_key_is_never_repeated() {
+fn certs_error_never_echoes_private_key() {
     let key = KeyPair::generate().unwrap().serialize_pem();
     let mut command = phalanx(&[]);
     let output = command

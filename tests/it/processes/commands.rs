@@ -5,14 +5,14 @@ use std::fs;
 use serde_json::Value;
 
 use super::admin::run;
-use super::broker::{PATIENCE, Security, Site, phalanx};
-use crate::support::{Process, wait_until};
+use super::broker::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::support::{ChildProcess, wait_until};
 
 #[test]
-fn a_node_is_asked_where_a_variable_says_and_a_scheme_may_be_left_out() {
-    let site = Site::new(1);
-    let _brokers = site.form(&[Security::Plain]);
-    let address = format!("127.0.0.1:{}", site.admin_port(0));
+fn admin_address_comes_from_flag_or_env() {
+    let fixture = BrokerFixture::new(1);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let address = format!("127.0.0.1:{}", fixture.admin_port(0));
     let by_variable = [("PHALANX_ADMIN", address.clone())];
     for command in [
         phalanx(&by_variable).arg("members"),
@@ -38,7 +38,7 @@ fn a_node_is_asked_where_a_variable_says_and_a_scheme_may_be_left_out() {
 }
 
 #[test]
-fn an_address_that_is_none_is_wrong_usage_and_not_waited_for() {
+fn invalid_admin_address_is_usage_error() {
     for wrong in ["ftp://127.0.0.1:9600", "127.0.0.1:9600/members", ""] {
         for args in [
             &["members", "--until", "0=alive"][..],
@@ -53,7 +53,7 @@ fn an_address_that_is_none_is_wrong_usage_and_not_waited_for() {
 }
 
 #[test]
-fn a_certificate_file_that_is_missing_is_wrong_usage() {
+fn missing_certificate_file_is_usage_error() {
     for command in ["inspect", "rehearse"] {
         let (code, _, err) = run(phalanx(&[]).args(["certs", command, "missing.pem"]));
         assert_eq!(code, Some(2), "{command}: {err}");
@@ -62,12 +62,12 @@ fn a_certificate_file_that_is_missing_is_wrong_usage() {
 }
 
 #[test]
-fn a_live_view_outlives_its_node() {
-    let site = Site::new(1);
-    let brokers = site.form(&[Security::Plain]);
-    let address = format!("127.0.0.1:{}", site.admin_port(0));
+fn top_command_survives_node_restart() {
+    let fixture = BrokerFixture::new(1);
+    let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let address = format!("127.0.0.1:{}", fixture.admin_port(0));
     let mut command = phalanx(&[("PHALANX_ADMIN", address)]);
-    let top = Process::spawn("top", command.arg("top"), site.directory());
+    let top = ChildProcess::spawn("top", command.arg("top"), fixture.directory());
     let pages = || {
         String::from_utf8(top.stdout())
             .unwrap()
@@ -75,41 +75,45 @@ fn a_live_view_outlives_its_node() {
             .count()
     };
     let more_than = |seen: usize| {
-        wait_until("it shows more", PATIENCE, || {
+        wait_until("it shows more", TIMEOUT, || {
             (pages() > seen).then_some(()).ok_or_else(|| top.stderr())
         });
     };
     more_than(0);
     drop(brokers);
-    wait_until("it says so", PATIENCE, || {
-        let said = top.stderr();
-        said.contains("no answer since 20")
+    wait_until("it says so", TIMEOUT, || {
+        let stderr = top.stderr();
+        stderr
+            .contains("no answer since 20")
             .then_some(())
-            .ok_or(said)
+            .ok_or(stderr)
     });
     let seen = pages();
-    let _brokers = site.form(&[Security::Plain]);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
     more_than(seen);
 }
 
 #[test]
-fn a_health_check_tells_ready_from_running() {
-    let site = Site::new(2);
-    let nobody = site.cluster_ports().last().unwrap().to_string();
-    let contact = site.start_with(0, &Security::Plain, &[0]);
+fn ready_command_fails_until_node_joins() {
+    let fixture = BrokerFixture::new(2);
+    let unused_port = fixture.cluster_ports().last().unwrap().to_string();
+    let contact = fixture.start_with(0, &BrokerSecurity::Plain, &[0]);
     let ready = |id: usize| {
-        let address = format!("127.0.0.1:{}", site.admin_port(id));
+        let address = format!("127.0.0.1:{}", fixture.admin_port(id));
         run(phalanx(&[("PHALANX_ADMIN", address)]).arg("ready"))
     };
-    wait_until("the first is ready", PATIENCE, || match ready(0) {
+    wait_until("the first is ready", TIMEOUT, || match ready(0) {
         (Some(0), out, _) if out == "ready\n" => Ok(()),
         other => Err(format!("{other:?}")),
     });
     // This node runs, but it cannot join, because its advertised address does not reach it.
-    let mut variables = site.variables(1, &Security::Plain, &[0]);
-    variables.push(("ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT", nobody));
-    let outside = site.start_as(1, &variables);
-    wait_until("it is refused", PATIENCE, || {
+    let mut variables = fixture.variables(1, &BrokerSecurity::Plain, &[0]);
+    variables.push((
+        "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
+        unused_port,
+    ));
+    let outside = fixture.start_with_env(1, &variables);
+    wait_until("it is refused", TIMEOUT, || {
         outside.get("/members")?;
         let count = outside.refusals("DialBackFailed") + contact.refusals("DialBackFailed");
         (count > 0)
@@ -126,7 +130,7 @@ fn a_health_check_tells_ready_from_running() {
 }
 
 #[test]
-fn a_local_cluster_is_told_to_programs_line_by_line() {
+fn local_command_prints_json_lines() {
     let (code, out, err) =
         run(phalanx(&[]).args(["local", "--nodes", "2", "--check", "--format", "json"]));
     assert_eq!(code, Some(0), "{err}");
@@ -152,7 +156,7 @@ fn a_local_cluster_is_told_to_programs_line_by_line() {
 }
 
 #[test]
-fn valid_scenarios_are_listed_for_programs() {
+fn simulate_check_lists_scenarios_as_json() {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/simulations/partitions/bridge-node.yaml"
@@ -166,7 +170,7 @@ fn valid_scenarios_are_listed_for_programs() {
 }
 
 #[test]
-fn a_node_that_cannot_start_says_so_in_the_form_of_its_log() {
+fn startup_error_uses_configured_log_format() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("config.yaml");
     fs::write(&config, "zeebe: {broker: {cluster: {nodeId: many}}}").unwrap();

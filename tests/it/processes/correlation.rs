@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use phalanx_trust::DevCertificates;
 use serde_json::Value;
 
-use super::broker::{Broker, PATIENCE, Security, Site};
-use crate::recipes::NodeFiles;
+use super::broker::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT};
+use crate::recipes::NodeCertFiles;
 use crate::support::{now, wait_until};
 
 /// The codes that end a connection during the TLS handshake or before it. Such a connection has no
 /// span.
-const AT_THE_DOOR: [&str; 3] = ["BadSignature", "IdentityMismatch", "SecurityMismatch"];
+const HANDSHAKE_CODES: [&str; 3] = ["BadSignature", "IdentityMismatch", "SecurityMismatch"];
 
 const CLIENT_AUTH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
 const CLUSTER_ID: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERID";
@@ -36,36 +36,40 @@ tls | tls | ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=nobody | Ident
 demanding | believing | none=none | BadSignature";
 
 #[test]
-fn a_refusal_goes_by_one_name_at_both_ends() {
-    let site = Site::new(4);
-    let tls = site.certificates();
-    let authority = DevCertificates::new(now()).unwrap();
-    let directory = site.directory().join("strangers");
-    let made = authority.write_node(&directory, "node1").unwrap();
-    let stranger = Security::Tls(NodeFiles {
-        chain: made.certificate_chain,
-        key: made.private_key,
+fn refusal_has_same_correlation_id_at_both_ends() {
+    let fixture = BrokerFixture::new(4);
+    let tls = fixture.certificates();
+    let ca = DevCertificates::new(now()).unwrap();
+    let directory = fixture.directory().join("strangers");
+    let files = ca.write_node(&directory, "node1").unwrap();
+    let untrusted = BrokerSecurity::Tls(NodeCertFiles {
+        chain: files.certificate_chain,
+        key: files.private_key,
         trusted: None,
     });
-    let believing = trusting(&site, &stranger, &tls[0]);
-    let nobody = site.cluster_ports().last().unwrap().to_string();
+    let trusts_cluster = trusting(&fixture, &untrusted, &tls[0]);
+    let unused_port = fixture.cluster_ports().last().unwrap().to_string();
     let token = (TOKEN, "a-token-of-this-cluster-123456");
     for (name, security, inside) in [
-        ("plain", &Security::Plain, &[token, (CLUSTER_ID, "one")][..]),
+        (
+            "plain",
+            &BrokerSecurity::Plain,
+            &[token, (CLUSTER_ID, "one")][..],
+        ),
         ("tls", &tls[0], &[token]),
         // In this row, the member does not trust the joiner's certificate.
         ("demanding", &tls[0], &[(CLIENT_AUTH, "required")]),
     ] {
-        let start = |id, security: &Security, extra: Option<(&str, &str)>| {
-            let mut variables: Vec<(&str, String)> = site.variables(id, security, &[0]);
+        let start = |id, security: &BrokerSecurity, extra: Option<(&str, &str)>| {
+            let mut variables: Vec<(&str, String)> = fixture.variables(id, security, &[0]);
             for (name, value) in inside.iter().copied().chain(extra) {
                 variables.retain(|(known, _)| *known != name);
-                variables.push((name, value.replace("NOBODY", &nobody)));
+                variables.push((name, value.replace("NOBODY", &unused_port)));
             }
-            site.start_from(id, &variables, &["--log-format", "json"])
+            fixture.start_with_args(id, &variables, &["--log-format", "json"])
         };
         let member = start(0, security, None);
-        wait_until("the member answers", PATIENCE, || member.states());
+        wait_until("the member answers", TIMEOUT, || member.states());
         for row in ROWS.trim().lines() {
             let columns: Vec<_> = row.split(" | ").collect();
             let [of, joiner, variable, code] = columns[..] else {
@@ -75,25 +79,29 @@ fn a_refusal_goes_by_one_name_at_both_ends() {
                 continue;
             }
             let security = match joiner {
-                "plain" => &Security::Plain,
+                "plain" => &BrokerSecurity::Plain,
                 "tls" => &tls[1],
-                "stranger" => &stranger,
-                _ => &believing,
+                "stranger" => &untrusted,
+                _ => &trusts_cluster,
             };
             let extra = variable.split_once('=').filter(|(name, _)| *name != "none");
-            expect_one_name(&member, start(1, security, extra), code);
+            expect_same_correlation_id(&member, start(1, security, extra), code);
         }
     }
 }
 
 /// Returns `one`, but it also trusts the CA of `other`.
-fn trusting(site: &Site, one: &Security, other: &Security) -> Security {
-    let (Security::Tls(one), Security::Tls(other)) = (one, other) else {
+fn trusting(
+    fixture: &BrokerFixture,
+    one: &BrokerSecurity,
+    other: &BrokerSecurity,
+) -> BrokerSecurity {
+    let (BrokerSecurity::Tls(one), BrokerSecurity::Tls(other)) = (one, other) else {
         panic!("both have certificates");
     };
-    let trusted = site.directory().join("others.pem");
+    let trusted = fixture.directory().join("others.pem");
     std::fs::copy(&other.chain, &trusted).unwrap();
-    Security::Tls(NodeFiles {
+    BrokerSecurity::Tls(NodeCertFiles {
         chain: one.chain.clone(),
         key: one.key.clone(),
         trusted: Some(trusted),
@@ -102,12 +110,18 @@ fn trusting(site: &Site, one: &Security, other: &Security) -> Security {
 
 /// Waits until both ends have refused with this code, and checks that both use the same name for
 /// the connection.
-fn expect_one_name(member: &Broker, joiner: Broker, code: &str) {
-    let found = wait_until(&format!("both say {code}"), PATIENCE, || {
-        let (here, there) = (names(member, code), names(&joiner, code));
-        let common: BTreeSet<_> = here.intersection(&there).cloned().collect();
+fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
+    let found = wait_until(&format!("both say {code}"), TIMEOUT, || {
+        let (member_side, joiner_side) = (
+            correlation_ids(member, code),
+            correlation_ids(&joiner, code),
+        );
+        let common: BTreeSet<_> = member_side.intersection(&joiner_side).cloned().collect();
         match common.is_empty() {
-            true => Err(format!("{here:?}, {there:?}\n{}", joiner.process.stderr())),
+            true => Err(format!(
+                "{member_side:?}, {joiner_side:?}\n{}",
+                joiner.process.stderr()
+            )),
             false => Ok(common),
         }
     });
@@ -116,14 +130,14 @@ fn expect_one_name(member: &Broker, joiner: Broker, code: &str) {
         assert!(is_short, "{name}");
     }
     expect_listed(member, &joiner, code);
-    if !AT_THE_DOOR.contains(&code) {
+    if !HANDSHAKE_CODES.contains(&code) {
         expect_spans(member, &joiner, &found);
     }
-    expect_last_words(joiner, member, code);
+    expect_final_log_line(joiner, member, code);
 }
 
 /// Returns the names that the log gives to the connections that were refused with `code`.
-fn names(broker: &Broker, code: &str) -> BTreeSet<String> {
+fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
     lines(broker)
         .iter()
         .filter(|line| line["code"] == code)
@@ -132,7 +146,7 @@ fn names(broker: &Broker, code: &str) -> BTreeSet<String> {
 }
 
 /// Returns the lines of the log, except a last line that is not complete.
-fn lines(broker: &Broker) -> Vec<Value> {
+fn lines(broker: &BrokerProcess) -> Vec<Value> {
     let log = broker.process.stderr();
     let whole = log.rsplit_once('\n').map_or("", |(whole, _)| whole);
     let object = |line| serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {line}"));
@@ -140,33 +154,33 @@ fn lines(broker: &Broker) -> Vec<Value> {
 }
 
 /// Checks that the member's refusals and events have names that are also in the joiner's log.
-fn expect_listed(member: &Broker, joiner: &Broker, code: &str) {
-    wait_until("refusals and events say so", PATIENCE, || {
-        let there = names(joiner, code);
+fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
+    wait_until("refusals and events say so", TIMEOUT, || {
+        let joiner_side = correlation_ids(joiner, code);
         let refusals = member.get("/refusals")?;
         let mut refusals = refusals.as_array().unwrap().iter();
         let listed = refusals.find(|refusal| refusal["code"] == code);
         let listed = listed.and_then(|refusal| refusal["last_correlation"].as_str());
         let events = member.get("/events/recent")?;
-        let told = events["events"].as_array().unwrap().iter().any(|event| {
+        let has_event = events["events"].as_array().unwrap().iter().any(|event| {
             event["code"] == code
                 && event["correlation"]
                     .as_str()
-                    .is_some_and(|name| there.contains(name))
+                    .is_some_and(|name| joiner_side.contains(name))
         });
-        let is_listed = listed.is_some_and(|name| there.contains(name));
-        match is_listed && told {
+        let is_listed = listed.is_some_and(|name| joiner_side.contains(name));
+        match is_listed && has_event {
             true => Ok(()),
             false => Err(format!(
-                "listed: {listed:?}, told: {told}, there: {there:?}"
+                "listed: {listed:?}, told: {has_event}, there: {joiner_side:?}"
             )),
         }
     });
 }
 
 /// Checks that lines of both ends are within the span of the connection and the span of the join.
-fn expect_spans(member: &Broker, joiner: &Broker, found: &BTreeSet<String>) {
-    let within = |broker: &Broker| {
+fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet<String>) {
+    let within = |broker: &BrokerProcess| {
         lines(broker).into_iter().find_map(|line| {
             let spans = line["spans"].as_array()?.clone();
             let connection = spans.iter().find(|span| {
@@ -179,16 +193,17 @@ fn expect_spans(member: &Broker, joiner: &Broker, found: &BTreeSet<String>) {
             Some((connection.clone(), join["role"].clone()))
         })
     };
-    let ((here, contact), (there, role)) = wait_until("both log within spans", PATIENCE, || {
-        let both = within(member).zip(within(joiner));
-        both.ok_or_else(|| format!("{found:?}\n{}", joiner.process.stderr()))
-    });
+    let ((member_side, contact), (joiner_side, role)) =
+        wait_until("both log within spans", TIMEOUT, || {
+            let both = within(member).zip(within(joiner));
+            both.ok_or_else(|| format!("{found:?}\n{}", joiner.process.stderr()))
+        });
     assert_eq!((&contact, &role), (&"contact".into(), &"joiner".into()));
     assert_eq!(
-        (&here["role"], &there["role"]),
+        (&member_side["role"], &joiner_side["role"]),
         (&"listener".into(), &"dialer".into())
     );
-    for span in [&here, &there] {
+    for span in [&member_side, &joiner_side] {
         assert_eq!(span["purpose"], "join", "{span}");
         assert!(
             span["peer"].as_str().unwrap().starts_with("127.0.0.1:"),
@@ -198,7 +213,7 @@ fn expect_spans(member: &Broker, joiner: &Broker, found: &BTreeSet<String>) {
 }
 
 /// Checks that a node that is refused for good has the name in its last line.
-fn expect_last_words(mut joiner: Broker, member: &Broker, code: &str) {
+fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code: &str) {
     if code == "DialBackFailed" {
         return;
     }
@@ -206,11 +221,11 @@ fn expect_last_words(mut joiner: Broker, member: &Broker, code: &str) {
     let last = lines(&joiner).pop().unwrap();
     let message = last["message"].as_str().unwrap();
     let ours = "this node cannot join, because it refuses ";
-    let is_last_word = message.starts_with(ours) || message.contains(" refused this node: ");
-    assert!(is_last_word, "{last}");
+    let is_final_error = message.starts_with(ours) || message.contains(" refused this node: ");
+    assert!(is_final_error, "{last}");
     assert_eq!(last["level"], "ERROR", "{last}");
     assert!(
-        names(member, code)
+        correlation_ids(member, code)
             .iter()
             .any(|name| message.contains(name)),
         "{last}"

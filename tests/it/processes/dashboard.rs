@@ -1,26 +1,28 @@
 //! Tests of the dashboard in a real browser.
 
-use super::broker::{Broker, PATIENCE, Security, Site, all_but, all_see, request};
-use super::flood::knock;
-use crate::support::browser::keep;
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, all_but, request, wait_for_view,
+};
+use super::flood::send_and_close;
+use crate::support::browser::save_screenshot;
 use crate::support::wait_until;
-use crate::support::webdriver::Page;
+use crate::support::webdriver::BrowserPage;
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 const TAB: &str = "\u{E004}";
 const ENTER: &str = "\u{E007}";
-const DESK: (u32, u32) = (1280, 1240);
+const DESKTOP: (u32, u32) = (1280, 1240);
 const PHONE: (u32, u32) = (390, 844);
 
 #[test]
-fn a_browser_shows_a_cluster_that_forms_a_node_that_dies_and_a_stranger_that_is_refused() {
-    let Some(page) = Page::open() else {
+fn browser_dashboard_shows_joins_refusals_and_deaths() {
+    let Some(page) = BrowserPage::open() else {
         return;
     };
-    let site = Site::new(4);
-    let security = site.certificates();
+    let fixture = BrokerFixture::new(4);
+    let security = fixture.certificates();
     let start = |id: usize| {
-        let mut variables = site.variables(id, &security[id], &[0, 1, 2]);
+        let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
         variables.extend([
             ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()),
             // A slow browser must be able to see the suspicion.
@@ -29,11 +31,11 @@ fn a_browser_shows_a_cluster_that_forms_a_node_that_dies_and_a_stranger_that_is_
                 "8s".to_owned(),
             ),
         ]);
-        site.start_as(id, &variables)
+        fixture.start_with_env(id, &variables)
     };
     let mut brokers = vec![start(0)];
-    page.look("light", DESK);
-    visit(&page, &site);
+    page.emulate("light", DESKTOP);
+    visit(&page, &fixture);
     page.wait_for("#verdict", "This node is alone in its cluster");
     page.wait_for("#attention", "1 of 3 brokers are alive.");
     brokers.extend([start(1), start(2)]);
@@ -53,28 +55,28 @@ fn a_browser_shows_a_cluster_that_forms_a_node_that_dies_and_a_stranger_that_is_
             "29 days left",
         );
     }
-    every_pair_is_asked_for(&page);
+    assert_connectivity_check(&page);
 
-    a_stranger_is_refused(&page, &site);
-    a_node_stands_still_and_dies(&page, &mut brokers);
-    picture(&page, "dashboard-light");
-    page.look("dark", DESK);
-    picture(&page, "dashboard-dark");
-    it_is_usable_on_a_phone_and_by_keyboard(&page);
-    it_asks_nobody_else(&page, &site);
-    it_says_when_the_node_is_gone(&page, brokers);
+    assert_refusal_is_shown(&page, &fixture);
+    assert_death_is_shown(&page, &mut brokers);
+    screenshot(&page, "dashboard-light");
+    page.emulate("dark", DESKTOP);
+    screenshot(&page, "dashboard-dark");
+    assert_accessible(&page);
+    assert_no_external_requests(&page, &fixture);
+    assert_disconnect_is_shown(&page, brokers);
 }
 
-pub(super) fn visit(page: &Page, site: &Site) {
-    wait_until("the page is there", PATIENCE, || {
-        let (head, _) = request(site.admin_port(0), "GET", "/")?;
-        let is_there = head.starts_with("HTTP/1.0 200");
-        is_there.then_some(()).ok_or(head)
+pub(super) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
+    wait_until("the page is there", TIMEOUT, || {
+        let (head, _) = request(fixture.admin_port(0), "GET", "/")?;
+        let is_served = head.starts_with("HTTP/1.0 200");
+        is_served.then_some(()).ok_or(head)
     });
-    page.go(&url(site));
+    page.navigate(&url(fixture));
 }
 
-fn every_pair_is_asked_for(page: &Page) {
+fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
     page.run("document.getElementById('examine').click()");
     page.wait_for("#examined", "All 6 pairs are fine");
@@ -88,9 +90,9 @@ fn every_pair_is_asked_for(page: &Page) {
 }
 
 /// The stranger uses plaintext, and comes again and again.
-fn a_stranger_is_refused(page: &Page, site: &Site) {
-    let mut stranger = site.start_with(3, &Security::Plain, &[0]);
-    assert_eq!(stranger.wait().code(), Some(4));
+fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
+    let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
+    assert_eq!(plaintext_broker.wait().code(), Some(4));
     let card = "#refusals article[data-code='SecurityMismatch']";
     page.wait_for(
         card,
@@ -105,9 +107,9 @@ fn a_stranger_is_refused(page: &Page, site: &Site) {
     page.wait_for("#verdict", "All 3 members are alive");
 }
 
-fn a_node_stands_still_and_dies(page: &Page, brokers: &mut [Broker]) {
+fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     brokers[2].process.stop();
-    wait_until("somebody suspects it", PATIENCE, || {
+    wait_until("somebody suspects it", TIMEOUT, || {
         let cells = cells(page, "suspects");
         let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
         is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
@@ -115,7 +117,7 @@ fn a_node_stands_still_and_dies(page: &Page, brokers: &mut [Broker]) {
     page.wait_for("#attention", "2 is suspected by ");
     brokers[2].signal("KILL");
     brokers[2].wait();
-    all_see(&[&brokers[0]], &all_but(0..3, 2, "dead"));
+    wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
     page.wait_for("#verdict", "2 of 3 members are alive");
     page.wait_for("#attention", "2 has been dead since ");
     page.wait_for("#attention", "2 of 3 brokers are alive.");
@@ -136,27 +138,27 @@ fn a_node_stands_still_and_dies(page: &Page, brokers: &mut [Broker]) {
     );
 }
 
-fn it_is_usable_on_a_phone_and_by_keyboard(page: &Page) {
-    page.look("dark", PHONE);
+fn assert_accessible(page: &BrowserPage) {
+    page.emulate("dark", PHONE);
     let widths = page.run("return [document.documentElement.scrollWidth, innerWidth]");
     assert_eq!(widths[0], widths[1], "nothing is cut off at the side");
     let heights = page.run(
         "const { scrollHeight, clientHeight } = document.getElementById('timeline'); return [scrollHeight, clientHeight]",
     );
     assert_eq!(heights[0], heights[1], "every event is seen");
-    picture(page, "dashboard-phone");
-    let ground = || page.run("return getComputedStyle(document.body).backgroundColor");
-    let dark = ground();
-    page.look("light", PHONE);
-    assert_ne!(ground(), dark);
+    screenshot(page, "dashboard-phone");
+    let background = || page.run("return getComputedStyle(document.body).backgroundColor");
+    let dark = background();
+    page.emulate("light", PHONE);
+    assert_ne!(background(), dark);
 
     page.run("document.activeElement.blur(); scrollTo(0, 0)");
-    let mut met = Vec::new();
+    let mut focused = Vec::new();
     for _ in 0..6 {
         page.press(TAB);
-        met.push(page.focused());
+        focused.push(page.focused());
         let outline = page.run("return getComputedStyle(document.activeElement).outlineStyle");
-        assert_eq!(outline, "solid", "the focus is seen: {met:?}");
+        assert_eq!(outline, "solid", "the focus is seen: {focused:?}");
     }
     let expected = [
         ("link", "Go to the cluster"),
@@ -167,35 +169,36 @@ fn it_is_usable_on_a_phone_and_by_keyboard(page: &Page) {
         ("button", "Test all pairs"),
     ];
     let expected = expected.map(|(role, name)| (role.to_owned(), name.to_owned()));
-    assert_eq!(met, expected);
+    assert_eq!(focused, expected);
     page.run("document.getElementById('filter').focus()");
     page.press("suspected");
     page.wait_for("#timeline", "2 is suspected by ");
     assert!(!page.text("#timeline").contains("joined"));
 }
 
-fn it_asks_nobody_else(page: &Page, site: &Site) {
-    let asked = page.run("return performance.getEntriesByType('resource').map(({ name }) => name)");
-    let asked: Vec<_> = asked
+fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
+    let requested =
+        page.run("return performance.getEntriesByType('resource').map(({ name }) => name)");
+    let requested: Vec<_> = requested
         .as_array()
         .unwrap()
         .iter()
         .map(|name| name.as_str().unwrap())
         .collect();
     assert!(
-        asked.iter().any(|name| name.ends_with("/topology")),
-        "{asked:?}"
+        requested.iter().any(|name| name.ends_with("/topology")),
+        "{requested:?}"
     );
-    let is_ours = |name: &&str| name.starts_with(&url(site)) || name.starts_with("data:");
-    assert!(asked.iter().all(is_ours), "{asked:?}");
+    let is_ours = |name: &&str| name.starts_with(&url(fixture)) || name.starts_with("data:");
+    assert!(requested.iter().all(is_ours), "{requested:?}");
     // A node that is not ready yet reports that with an HTTP status, which the browser takes for an
     // error.
-    let mut complaints = page.complaints();
-    complaints.retain(|complaint| !complaint.contains("/ready"));
-    assert_eq!(complaints, [""; 0]);
+    let mut errors = page.console_errors();
+    errors.retain(|error| !error.contains("/ready"));
+    assert_eq!(errors, [""; 0]);
 }
 
-fn it_says_when_the_node_is_gone(page: &Page, brokers: Vec<Broker>) {
+fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     drop(brokers);
     page.wait_for("#link", "no answer since ");
     page.wait_for("#link", "the page shows the state of that time");
@@ -203,15 +206,15 @@ fn it_says_when_the_node_is_gone(page: &Page, brokers: Vec<Broker>) {
 }
 
 #[test]
-fn a_browser_asks_for_the_token_and_keeps_it_to_its_tab() {
-    let Some(page) = Page::open() else {
+fn browser_dashboard_keeps_token_in_session_storage() {
+    let Some(page) = BrowserPage::open() else {
         return;
     };
-    let site = Site::new(2);
-    let mut variables = site.variables(0, &Security::Plain, &[0, 1]);
+    let fixture = BrokerFixture::new(2);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0, 1]);
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
-    let _broker = site.start_as(0, &variables);
-    visit(&page, &site);
+    let _broker = fixture.start_with_env(0, &variables);
+    visit(&page, &fixture);
     page.wait_for("#verdict", "This node requires its token");
     let shown = page.run("return [panels.hidden, members.childElementCount]");
     assert_eq!(shown, serde_json::json!([true, 0]));
@@ -221,23 +224,23 @@ fn a_browser_asks_for_the_token_and_keeps_it_to_its_tab() {
     page.press(&format!("{TOKEN}{ENTER}"));
     page.wait_for("#verdict", "1 of 2 voters answer");
     page.wait_for("#certificates", "This cluster has no TLS");
-    let _other = site.start(1, &Security::Plain);
+    let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");
-    page.go(&url(&site));
+    page.navigate(&url(&fixture));
     page.wait_for("#verdict", "All 2 members are alive");
     let kept = page
         .run("return [location.href, document.cookie, localStorage.length, sessionStorage.length]");
     assert_eq!(
         kept,
-        serde_json::json!([format!("{}/", url(&site)), "", 0, 1])
+        serde_json::json!([format!("{}/", url(&fixture)), "", 0, 1])
     );
-    a_crowd_of_strangers_is_one_line(&page, &site);
+    assert_refusals_are_collapsed(&page, &fixture);
 }
 
 /// Each stranger comes from another port.
-fn a_crowd_of_strangers_is_one_line(page: &Page, site: &Site) {
+fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
-        knock(site.port(0), b"GET / HTTP/1.1\r\n\r\n");
+        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
     }
     page.wait_for("#timeline li[data-kind='Refused']", "the last of 10");
     let lines =
@@ -247,7 +250,7 @@ fn a_crowd_of_strangers_is_one_line(page: &Page, site: &Site) {
 }
 
 /// Returns the spoken texts of the cells of one kind, in order.
-fn cells(page: &Page, kind: &str) -> Vec<String> {
+fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
     let script = format!(
         "return [...document.querySelectorAll('#matrix td.{kind}')].map((cell) => cell.getAttribute('aria-label'))"
     );
@@ -258,11 +261,11 @@ fn cells(page: &Page, kind: &str) -> Vec<String> {
         .collect()
 }
 
-fn url(site: &Site) -> String {
-    format!("http://127.0.0.1:{}", site.admin_port(0))
+fn url(fixture: &BrokerFixture) -> String {
+    format!("http://127.0.0.1:{}", fixture.admin_port(0))
 }
 
-fn picture(page: &Page, name: &str) {
+fn screenshot(page: &BrowserPage, name: &str) {
     page.run("scrollTo(0, 0)");
-    keep(name, &page.picture());
+    save_screenshot(name, &page.screenshot());
 }

@@ -4,11 +4,13 @@
 use std::process::Output;
 
 use phalanx_time::Timestamp;
-use phalanx_trust::{DevCertificates, DevNode};
+use phalanx_trust::{DevCertificates, DevNodeFiles};
 use serde_json::Value;
 
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_see, phalanx};
-use crate::recipes::NodeFiles;
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::recipes::NodeCertFiles;
 use crate::support::{now, wait_until};
 
 /// Runs `phalanx doctor` for broker `id`.
@@ -44,36 +46,36 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
     (part("code"), part("step"), part("by_us"), one.clone())
 }
 
-fn pair(site: &Site, security: &[Security]) -> [Broker; 2] {
-    let cluster = [0, 1].map(|id| site.start_with(id, &security[id], &[0, 1]));
-    all_see(&[&cluster[0], &cluster[1]], &alive(0..2));
+fn pair(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> [BrokerProcess; 2] {
+    let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0, 1]));
+    wait_for_view(&[&cluster[0], &cluster[1]], &alive(0..2));
     cluster
 }
 
-fn files(made: DevNode) -> Security {
-    Security::Tls(NodeFiles {
-        chain: made.certificate_chain,
-        key: made.private_key,
+fn files(node: DevNodeFiles) -> BrokerSecurity {
+    BrokerSecurity::Tls(NodeCertFiles {
+        chain: node.certificate_chain,
+        key: node.private_key,
         trusted: None,
     })
 }
 
 /// The findings also tell how the connection would be secured.
 #[test]
-fn a_join_that_would_succeed_is_rehearsed_and_nobody_notices() {
-    let site = Site::new(3);
-    for security in [site.certificates(), vec![Security::Plain; 3]] {
-        let cluster = pair(&site, &security);
-        let variables = site.variables(2, &security[2], &[0, 1, 2]);
+fn doctor_dry_run_leaves_cluster_unchanged() {
+    let fixture = BrokerFixture::new(3);
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 3]] {
+        let cluster = pair(&fixture, &security);
+        let variables = fixture.variables(2, &security[2], &[0, 1, 2]);
         let (found, is_good) = findings(&variables);
         assert!(is_good, "{found:#?}");
-        let whom: Vec<_> = found
+        let targets: Vec<_> = found
             .iter()
             .map(|one| one["to"].as_str().unwrap())
             .collect();
-        let itself = format!("127.0.0.1:{}", site.port(2));
-        assert_eq!(whom, ["0", "1", &itself]);
-        let is_tls = matches!(security[2], Security::Tls(_));
+        let itself = format!("127.0.0.1:{}", fixture.port(2));
+        assert_eq!(targets, ["0", "1", &itself]);
+        let is_tls = matches!(security[2], BrokerSecurity::Tls(_));
         for one in &found[..2] {
             let tls = one["tls"].as_str().unwrap_or_default();
             assert_eq!(tls.starts_with("TLS 1.3 "), is_tls, "{one}");
@@ -85,8 +87,8 @@ fn a_join_that_would_succeed_is_rehearsed_and_nobody_notices() {
         }
         let again = findings(&variables);
         assert_eq!(again, (found, true), "nothing is left over either");
-        let third = site.start(2, &security[2]);
-        all_see(&[&cluster[0], &cluster[1], &third], &alive(0..3));
+        let third = fixture.start(2, &security[2]);
+        wait_for_view(&[&cluster[0], &cluster[1], &third], &alive(0..3));
     }
 }
 
@@ -100,37 +102,39 @@ no such name | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=nowhere.invalid:1 | Unr
 nobody where it says it is | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed | dial back | theirs";
 
 #[test]
-fn whatever_would_refuse_the_join_is_found_before() {
-    let site = Site::new(4);
-    let certificates = site.certificates();
-    let cluster = pair(&site, &certificates);
-    let stranger = DevCertificates::new(now()).unwrap();
-    let stranger = stranger.write_node(site.directory(), "stranger").unwrap();
-    let with = |security: &Security| site.variables(2, security, &[0]);
+fn doctor_predicts_join_refusals() {
+    let fixture = BrokerFixture::new(4);
+    let certificates = fixture.certificates();
+    let cluster = pair(&fixture, &certificates);
+    let untrusted = DevCertificates::new(now()).unwrap();
+    let untrusted = untrusted
+        .write_node(fixture.directory(), "stranger")
+        .unwrap();
+    let with = |security: &BrokerSecurity| fixture.variables(2, security, &[0]);
     let mut rows = vec![
         (
-            with(&Security::Plain),
+            with(&BrokerSecurity::Plain),
             ["plaintext", "SecurityMismatch", "prove", "theirs"],
         ),
         (
-            with(&files(stranger)),
+            with(&files(untrusted)),
             ["a stranger", "BadSignature", "secure", "ours"],
         ),
     ];
-    let nobody = site.port(3).to_string();
+    let unused_port = fixture.port(3).to_string();
     for row in ROWS.trim().lines() {
         let row: Vec<_> = row.split(" | ").collect();
         let (name, value) = row[1].split_once('=').unwrap();
         let mut variables = with(&certificates[2]);
-        variables.retain(|(held, _)| *held != name);
-        variables.push((name, value.replace("NOBODY", &nobody)));
+        variables.retain(|(existing, _)| *existing != name);
+        variables.push((name, value.replace("NOBODY", &unused_port)));
         rows.push((variables, [row[0], row[2], row[3], row[4]]));
     }
-    for (variables, [what, code, step, whose]) in rows {
-        let (found, reached, by_us, all) = only_failure(&variables);
-        let expected = (code.into(), step.into(), (whose == "ours").into());
-        assert_eq!((found, reached, by_us), expected, "{what}: {all:#}");
-        cluster[0].wait_for_refusals(code, u64::from(whose == "theirs"));
+    for (variables, [what, code, step, side]) in rows {
+        let (found, failed_step, by_us, all) = only_failure(&variables);
+        let expected = (code.into(), step.into(), (side == "ours").into());
+        assert_eq!((found, failed_step, by_us), expected, "{what}: {all:#}");
+        cluster[0].wait_for_refusals(code, u64::from(side == "theirs"));
     }
     for broker in &cluster {
         assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
@@ -139,10 +143,10 @@ fn whatever_would_refuse_the_join_is_found_before() {
 
 /// The node has TLS, and the cluster uses plaintext.
 #[test]
-fn a_tls_node_finds_a_plaintext_cluster_before_it_joins() {
-    let site = Site::new(3);
-    let _cluster = pair(&site, &[Security::Plain, Security::Plain]);
-    let variables = site.variables(2, &site.certificates()[2], &[0]);
+fn doctor_detects_plaintext_cluster_from_tls_node() {
+    let fixture = BrokerFixture::new(3);
+    let _cluster = pair(&fixture, &[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    let variables = fixture.variables(2, &fixture.certificates()[2], &[0]);
     let (code, step, _, all) = only_failure(&variables);
     let expected = ("SecurityMismatch".into(), "secure".into());
     assert_eq!((code, step), expected, "{all:#}");
@@ -151,13 +155,13 @@ fn a_tls_node_finds_a_plaintext_cluster_before_it_joins() {
 /// An error that would prevent the start of the node has the same text and exit code as at the
 /// start.
 #[test]
-fn files_that_cannot_be_used_are_found_as_at_the_start() {
-    let site = Site::new(1);
+fn doctor_reports_same_certificate_error_as_startup() {
+    let fixture = BrokerFixture::new(1);
     let expired = DevCertificates::new(Timestamp::from_secs(1_600_000_000))
         .unwrap()
-        .write_node(site.directory(), "expired")
+        .write_node(fixture.directory(), "expired")
         .unwrap();
-    let variables = site.variables(0, &files(expired), &[0]);
+    let variables = fixture.variables(0, &files(expired), &[0]);
     let found = doctor(&variables);
     let started = phalanx(&variables).arg("broker").output().unwrap();
     let error = |output: &Output| {
@@ -172,19 +176,19 @@ fn files_that_cannot_be_used_are_found_as_at_the_start() {
 /// An operator can run the command on the host of a node that runs but cannot join, with that
 /// node's configuration.
 #[test]
-fn a_node_that_runs_already_is_examined_beside_it() {
-    let site = Site::new(4);
-    for security in [site.certificates(), vec![Security::Plain; 4]] {
-        let cluster = pair(&site, &security);
-        let (found, is_good) = findings(&site.variables(1, &security[1], &[0, 1]));
+fn doctor_works_while_node_is_running() {
+    let fixture = BrokerFixture::new(4);
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 4]] {
+        let cluster = pair(&fixture, &security);
+        let (found, is_good) = findings(&fixture.variables(1, &security[1], &[0, 1]));
         assert!(is_good, "it is a member: {found:#?}");
 
         // No process answers at the address that this node advertises.
-        let mut variables = site.variables(2, &security[2], &[0, 2]);
+        let mut variables = fixture.variables(2, &security[2], &[0, 2]);
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT";
-        variables.push((port, site.port(3).to_string()));
-        let outside = site.start_as(2, &variables);
-        wait_until("it is refused", PATIENCE, || {
+        variables.push((port, fixture.port(3).to_string()));
+        let outside = fixture.start_with_env(2, &variables);
+        wait_until("it is refused", TIMEOUT, || {
             let refusals = outside.get("/refusals")?;
             let is_refused = refusals[0]["code"] == "DialBackFailed";
             is_refused.then_some(()).ok_or_else(|| refusals.to_string())
@@ -203,9 +207,9 @@ fn a_node_that_runs_already_is_examined_beside_it() {
 
         // If another program has the port, the command reports the same error as the start of the
         // node.
-        let mut variables = site.variables(2, &security[2], &[0]);
+        let mut variables = fixture.variables(2, &security[2], &[0]);
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT";
-        variables.push((port, site.port(0).to_string()));
+        variables.push((port, fixture.port(0).to_string()));
         let output = doctor(&variables);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(3), "{errors}");
@@ -215,36 +219,39 @@ fn a_node_that_runs_already_is_examined_beside_it() {
 
 /// Both findings are warnings, because such clusters work.
 #[test]
-fn keys_that_are_shared_or_lie_in_the_wrong_place_are_pointed_out() {
-    let site = Site::new(2);
-    let mut security = site.certificates();
+fn doctor_warns_about_shared_and_exposed_keys() {
+    let fixture = BrokerFixture::new(2);
+    let mut security = fixture.certificates();
     security[1] = security[0].clone();
-    let cluster = pair(&site, &security);
-    let admin = format!("http://127.0.0.1:{}", site.admin_port(0));
+    let cluster = pair(&fixture, &security);
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[])
         .args(["doctor", "--admin", &admin])
         .output()
         .unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("members 0 and 1 have the same key"), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        stderr.contains("members 0 and 1 have the same key"),
+        "{stderr}"
+    );
     drop(cluster);
 
-    let made = phalanx(&[])
+    let created = phalanx(&[])
         .args(["certs", "ca", "authority"])
-        .current_dir(site.directory())
+        .current_dir(fixture.directory())
         .output()
         .unwrap();
-    assert!(made.status.success());
-    let Security::Tls(files) = &security[0] else {
+    assert!(created.status.success());
+    let BrokerSecurity::Tls(files) = &security[0] else {
         unreachable!("certificates are for TLS");
     };
-    let variables = site.variables(0, &security[0], &[0]);
-    let said = || String::from_utf8(doctor(&variables).stderr).unwrap();
-    assert_eq!(said(), "");
+    let variables = fixture.variables(0, &security[0], &[0]);
+    let stderr = || String::from_utf8(doctor(&variables).stderr).unwrap();
+    assert_eq!(stderr(), "");
     for name in ["ca.pem", "ca.key"] {
-        let beside = files.key.with_file_name(name);
-        std::fs::copy(site.directory().join("authority").join(name), beside).unwrap();
+        let copy = files.key.with_file_name(name);
+        std::fs::copy(fixture.directory().join("authority").join(name), copy).unwrap();
     }
-    let said = said();
-    assert!(said.contains("has the private key of the CA"), "{said}");
+    let stderr = stderr();
+    assert!(stderr.contains("has the private key of the CA"), "{stderr}");
 }

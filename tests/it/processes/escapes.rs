@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::broker::{PATIENCE, Security, Site, phalanx, request};
+use super::broker::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
 use crate::support::wait_until;
 
 const PAYLOAD: &str = "marker\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{202e}\u{2066}\nforged";
@@ -22,14 +22,14 @@ const COMMANDS: [&str; 7] = [
 ];
 
 /// Starts a server that answers each path with a status and a body. Returns its address.
-fn serve(answer: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let respond = move |mut stream: TcpStream| -> io::Result<()> {
         let lines = BufReader::new(&stream).lines().map_while(Result::ok);
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         let path = head.first().and_then(|line| line.split(' ').nth(1));
-        let (status, body) = answer(path.unwrap_or_default());
+        let (status, body) = handler(path.unwrap_or_default());
         let length = body.len();
         write!(
             stream,
@@ -87,32 +87,32 @@ fn assert_json_keeps_payload(command: &str, output: &[u8]) {
 }
 
 #[test]
-fn answers_are_escaped_in_both_formats() {
-    let site = Site::new(2);
-    let _brokers = site.form(&[Security::Plain, Security::Plain]);
-    let port = site.admin_port(0);
-    wait_until("there is an event", PATIENCE, || {
+fn cli_escapes_control_characters_in_responses() {
+    let fixture = BrokerFixture::new(2);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    let port = fixture.admin_port(0);
+    wait_until("there is an event", TIMEOUT, || {
         let (_, body) = request(port, "GET", "/events/recent")?;
         body.contains("\"text\"").then_some(()).ok_or(body)
     });
-    wait_until("there is a link", PATIENCE, || {
+    wait_until("there is a link", TIMEOUT, || {
         let (_, body) = request(port, "GET", "/topology")?;
         body.contains("\"connections\"").then_some(()).ok_or(body)
     });
     let admin = serve(move |path| {
         let metadata = json!({ "member": PAYLOAD, "version": 1, "values": { PAYLOAD: PAYLOAD }, "binary": {} });
-        let answer = match path {
+        let response = match path {
             "/doctor" => json!([{ "from": PAYLOAD, "to": PAYLOAD, "ok": true }]),
             "/metadata" => json!([metadata]),
             "/metadata/a" => metadata,
             _ => {
                 let (_, body) = request(port, "GET", path).unwrap();
-                let mut answer = serde_json::from_str(&body).unwrap();
-                inject(&mut answer);
-                answer
+                let mut response = serde_json::from_str(&body).unwrap();
+                inject(&mut response);
+                response
             }
         };
-        (200, answer.to_string())
+        (200, response.to_string())
     });
     for command in COMMANDS {
         for format in ["human", "json"] {
@@ -127,7 +127,7 @@ fn answers_are_escaped_in_both_formats() {
 }
 
 #[test]
-fn errors_are_escaped_in_all_commands() {
+fn cli_escapes_control_characters_in_errors() {
     let admin = serve(|_| (500, json!({ "error": PAYLOAD }).to_string()));
     let others = [
         "ready",
@@ -155,7 +155,7 @@ fn errors_are_escaped_in_all_commands() {
 }
 
 #[test]
-fn followed_events_are_escaped() {
+fn cli_escapes_control_characters_in_event_stream() {
     let event = json!({ "id": "1", "at": PAYLOAD, "kind": "Ready", "text": PAYLOAD });
     let admin = serve(move |_| (200, format!("event: happened\ndata: {event}\n\n")));
     for format in ["human", "json"] {

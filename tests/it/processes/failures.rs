@@ -6,10 +6,10 @@ use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
 use phalanx_time::Timestamp;
-use phalanx_trust::{DevCertificates, DevNode};
+use phalanx_trust::{DevCertificates, DevNodeFiles};
 
-use super::broker::{Security, Site, phalanx};
-use crate::recipes::NodeFiles;
+use super::broker::{BrokerFixture, BrokerSecurity, phalanx};
+use crate::recipes::NodeCertFiles;
 use crate::support::{free_ports, now};
 
 /// Each row has the exit code, the setting, its value, and more words that must be in the line.
@@ -42,30 +42,30 @@ const ROWS: &str = "
 2 | PHALANX_LOG | info,phalanx=loud | write a level";
 
 #[test]
-fn each_failure_is_one_line_with_setting_variable_and_remedy() {
-    let site = Site::new(1);
+fn startup_errors_name_setting_and_remedy() {
+    let fixture = BrokerFixture::new(1);
     let made = |name: &str, at: Timestamp| {
-        let authority = DevCertificates::new(at).unwrap();
-        let made = authority.write_node(site.directory(), name).unwrap();
-        let DevNode {
+        let ca = DevCertificates::new(at).unwrap();
+        let made = ca.write_node(fixture.directory(), name).unwrap();
+        let DevNodeFiles {
             certificate_chain: chain,
             private_key: key,
         } = made;
-        Security::Tls(NodeFiles {
+        BrokerSecurity::Tls(NodeCertFiles {
             chain,
             key,
             trusted: None,
         })
     };
-    let sound = made("sound", now());
+    let valid = made("sound", now());
     made("other", now());
     let old = made("old", Timestamp::from_secs(1_600_000_000));
-    let write = |name: &str, text: &str| fs::write(site.directory().join(name), text).unwrap();
+    let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
     write("empty.pem", "");
     write("cut.pem", "-----BEGIN CERTIFICATE-----\nMIIC");
     let garbage = "-----BEGIN CERTIFICATE-----\nMIIC\n-----END CERTIFICATE-----\n";
     write("garbage.pem", garbage);
-    fs::create_dir(site.directory().join("directory.pem")).unwrap();
+    fs::create_dir(fixture.directory().join("directory.pem")).unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let tcp_port = taken.local_addr().unwrap().port().to_string();
     // The system never uses this port for outgoing connections. Such a connection would occupy its
@@ -83,16 +83,16 @@ fn each_failure_is_one_line_with_setting_variable_and_remedy() {
         let value = value.replace("UDP_PORT", &udp_port.to_string());
         let security = match setting.contains(".security.") {
             _ if value == "old.pem" => &old,
-            true => &sound,
-            false => &Security::Plain,
+            true => &valid,
+            false => &BrokerSecurity::Plain,
         };
-        let mut variables: Vec<(&str, String)> = site.variables(0, security, &[]);
+        let mut variables: Vec<(&str, String)> = fixture.variables(0, security, &[]);
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
         let words = words.split("; ").chain([setting, &variable, &value]);
         let output = phalanx(&variables)
             .arg("broker")
-            .current_dir(site.directory())
+            .current_dir(fixture.directory())
             .output()
             .unwrap();
         expect_line(row, &output, exit.parse().unwrap(), words);
@@ -100,7 +100,7 @@ fn each_failure_is_one_line_with_setting_variable_and_remedy() {
 }
 
 #[test]
-fn a_gateway_names_the_settings_of_its_own_section() {
+fn gateway_startup_error_names_gateway_setting() {
     let variables = [
         ("ZEEBE_GATEWAY_CLUSTER_HOST", "127.0.0.1"),
         ("ZEEBE_GATEWAY_CLUSTER_PORT", "0"),
@@ -124,14 +124,14 @@ fn a_gateway_names_the_settings_of_its_own_section() {
 
 /// One variable has a typing error, one switch lacks its files, and one file does not exist.
 #[test]
-fn a_configuration_that_cannot_be_loaded_is_one_line_and_exit_2() {
+fn broker_with_invalid_config_exits_with_2() {
     let enabled = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned());
     let key = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH";
-    let slip = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLE", "true".to_owned());
+    let typo = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLE", "true".to_owned());
     let no_files = [enabled, (key, "node.key".to_owned())];
     let rows: [(&[_], &[&str], &[&str]); 3] = [
         (
-            &[slip],
+            &[typo],
             &["broker"],
             &["did you mean ZEEBE_BROKER_NETWORK_SECURITY_ENABLED?"],
         ),

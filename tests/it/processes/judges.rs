@@ -2,35 +2,38 @@
 
 use std::process::{Command, Stdio};
 
-use super::broker::Site;
+use super::broker::BrokerFixture;
 use crate::support::is_installed;
 
 #[test]
-fn openssl_gets_in_by_tls_1_3_alone() {
+fn openssl_client_connects_only_with_tls13() {
     if !is_installed("openssl") {
         println!("SKIPPED: openssl is not installed");
         return;
     }
-    let site = Site::new(1);
-    let brokers = site.form(&site.certificates());
-    let address = format!("127.0.0.1:{}", site.port(0));
+    let fixture = BrokerFixture::new(1);
+    let brokers = fixture.start_cluster(&fixture.certificates());
+    let address = format!("127.0.0.1:{}", fixture.port(0));
     let connect = |version: &str| {
         let output = Command::new("openssl")
             .args(["s_client", "-connect", &address, version])
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let said = [&output.stdout[..], &output.stderr].concat();
+        let text = [&output.stdout[..], &output.stderr].concat();
         (
             output.status.success(),
-            String::from_utf8_lossy(&said).into_owned(),
+            String::from_utf8_lossy(&text).into_owned(),
         )
     };
     // This test ignores the end of the connection. The node closes it, because no application
     // protocol was agreed.
-    let (_, said) = connect("-tls1_3");
-    assert!(said.contains("New, TLSv1.3, Cipher is TLS_"), "{said}");
-    let (is_in, said) = connect("-tls1_2");
-    assert!(!is_in && said.contains("alert protocol version"), "{said}");
+    let (_, text) = connect("-tls1_3");
+    assert!(text.contains("New, TLSv1.3, Cipher is TLS_"), "{text}");
+    let (is_connected, text) = connect("-tls1_2");
+    assert!(
+        !is_connected && text.contains("alert protocol version"),
+        "{text}"
+    );
     drop(brokers);
 }

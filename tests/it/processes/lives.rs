@@ -6,18 +6,20 @@
 use std::env;
 use std::time::{Duration, Instant};
 
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_but, all_see, request};
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
+};
 use crate::support::wait_until;
 
 /// The number of runs. The figures in `docs/RESULTS.md` need 10.
 const RUNS: &str = "PHALANX_KILL_RUNS";
 
 #[test]
-fn a_killed_broker_is_suspected_then_dead_and_back_at_once() {
+fn killed_broker_is_declared_dead_and_rejoins() {
     let runs = env::var(RUNS).map_or(2, |runs| runs.parse().unwrap());
-    let site = Site::new(3);
-    let security = site.certificates();
-    let mut brokers = site.form(&security);
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let mut brokers = fixture.start_cluster(&security);
     let mut deaths = Vec::new();
     for run in 0..runs {
         let victim = run % 3;
@@ -37,8 +39,8 @@ fn a_killed_broker_is_suspected_then_dead_and_back_at_once() {
         }
 
         let started = now();
-        brokers[victim] = site.start(victim, &security[victim]);
-        all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+        brokers[victim] = fixture.start(victim, &security[victim]);
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
         let back = started.elapsed();
         println!(
             "run {run}: suspect at both after {suspected:.1?}, dead {dead:.1?}; back after {back:.1?}"
@@ -54,54 +56,54 @@ fn a_killed_broker_is_suspected_then_dead_and_back_at_once() {
 
 /// A machine is paused for some seconds while it is moved, and somebody starts a copy of it.
 #[test]
-fn a_copy_does_not_take_the_id_of_a_member_that_pauses() {
-    let site = Site::new(4);
-    let security = site.certificates();
+fn duplicate_cannot_take_id_of_paused_member() {
+    let fixture = BrokerFixture::new(4);
+    let security = fixture.certificates();
     let brokers: Vec<_> = (0..3)
-        .map(|id| site.start_with(id, &security[id], &[0]))
+        .map(|id| fixture.start_with(id, &security[id], &[0]))
         .collect();
-    let all: Vec<&Broker> = brokers.iter().collect();
-    all_see(&all, &alive(0..3));
-    let mut variables = site.variables(3, &security[2], &[0]);
+    let all: Vec<&BrokerProcess> = brokers.iter().collect();
+    wait_for_view(&all, &alive(0..3));
+    let mut variables = fixture.variables(3, &security[2], &[0]);
     let id = variables.iter_mut();
     let mut id = id.filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
     id.next().expect("it is always set").1 = "2".to_owned();
 
     brokers[2].signal("STOP");
-    let mut copy = site.start_as(3, &variables);
+    let mut copy = fixture.start_with_env(3, &variables);
     let stopped = now();
-    wait_until("three seconds have passed", PATIENCE, || passed(stopped, 3));
+    wait_until("three seconds have passed", TIMEOUT, || passed(stopped, 3));
     brokers[2].signal("CONT");
     let status = copy.wait();
     let log = copy.process.stderr();
     assert_eq!(status.code(), Some(4), "{log}");
     assert!(log.contains("MemberIdInUse"), "{log}");
-    all_see(&all, &alive(0..3));
+    wait_for_view(&all, &alive(0..3));
 }
 
 #[test]
-fn a_broker_told_to_stop_says_goodbye() {
+fn broker_leaves_gracefully_on_signal() {
     for signal in ["TERM", "INT"] {
-        let site = Site::new(3);
-        let mut brokers = site.form(&site.certificates());
-        let told = now();
+        let fixture = BrokerFixture::new(3);
+        let mut brokers = fixture.start_cluster(&fixture.certificates());
+        let signalled = now();
         brokers[0].signal(signal);
-        all_see(&others(&brokers, 0), &all_but(0..3, 0, "left"));
-        let left = told.elapsed();
+        wait_for_view(&others(&brokers, 0), &all_but(0..3, 0, "left"));
+        let left = signalled.elapsed();
         println!("left as seen by all {left:.1?} after SIG{signal}");
         assert_eq!(brokers[0].wait().code(), Some(0));
     }
 }
 
 #[test]
-fn a_second_signal_stops_at_once() {
-    let site = Site::new(2);
-    let mut brokers = site.form(&site.certificates());
+fn second_signal_stops_broker_immediately() {
+    let fixture = BrokerFixture::new(2);
+    let mut brokers = fixture.start_cluster(&fixture.certificates());
     // The paused broker does not confirm that the other one leaves.
     brokers[1].signal("STOP");
     brokers[0].signal("TERM");
     let leaving = "leaving the cluster; a second signal stops the process at once";
-    wait_until("it is leaving", PATIENCE, || {
+    wait_until("it is leaving", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         log.contains(leaving).then_some(()).ok_or(log)
     });
@@ -110,24 +112,22 @@ fn a_second_signal_stops_at_once() {
 }
 
 #[test]
-fn a_contact_point_that_does_not_resolve_is_tried_again_and_keeps_nobody_from_being_ready() {
-    let site = Site::new(1);
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+fn unresolvable_contact_point_does_not_block_readiness() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.push((
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS_0_",
         "nobody.invalid:26502".to_owned(),
     ));
     variables.retain(|(name, _)| *name != "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS");
-    let mut broker = site.start_as(0, &variables);
+    let mut broker = fixture.start_with_env(0, &variables);
     let status = |path| {
-        let head = request(site.admin_port(0), "GET", path).map(|(head, _)| head);
+        let head = request(fixture.admin_port(0), "GET", path).map(|(head, _)| head);
         head.map_or_else(|error| error, |head| head[9..12].to_owned())
     };
-    wait_until("it is ready", PATIENCE, || {
-        match status("/ready").as_str() {
-            "204" => Ok(()),
-            other => Err(other.to_owned()),
-        }
+    wait_until("it is ready", TIMEOUT, || match status("/ready").as_str() {
+        "204" => Ok(()),
+        other => Err(other.to_owned()),
     });
     assert_eq!(
         (status("/startup"), status("/health")),
@@ -135,20 +135,25 @@ fn a_contact_point_that_does_not_resolve_is_tried_again_and_keeps_nobody_from_be
     );
     let log = broker.process.stderr();
     assert!(log.contains("nobody.invalid:26502"), "{log}");
-    let (head, _) = request(site.admin_port(0), "POST", "/members").unwrap();
+    let (head, _) = request(fixture.admin_port(0), "POST", "/members").unwrap();
     assert!(head.starts_with("HTTP/1.0 405"), "{head}");
     broker.signal("TERM");
     assert_eq!(broker.wait().code(), Some(0));
 }
 
-fn others(brokers: &[Broker], one: usize) -> Vec<&Broker> {
+fn others(brokers: &[BrokerProcess], one: usize) -> Vec<&BrokerProcess> {
     brokers.iter().filter(|broker| broker.id != one).collect()
 }
 
 /// Returns the time from `since` until all `brokers` see `member` in one of the states `wanted`.
-fn seen_by_all(brokers: &[&Broker], member: usize, wanted: &[&str], since: Instant) -> Duration {
+fn seen_by_all(
+    brokers: &[&BrokerProcess],
+    member: usize,
+    wanted: &[&str],
+    since: Instant,
+) -> Duration {
     let what = format!("{member} is {wanted:?} at all others");
-    wait_until(&what, PATIENCE, || {
+    wait_until(&what, TIMEOUT, || {
         brokers.iter().try_for_each(|broker| {
             let states = broker.states()?;
             let state = states.get(&member.to_string()).ok_or("not there")?;

@@ -8,11 +8,11 @@ use std::process::{Child, Stdio};
 use serde_json::Value;
 
 use super::admin::run;
-use super::broker::{PATIENCE, Site, phalanx, request};
-use crate::support::{Process, free_ports, wait_until};
+use super::broker::{BrokerFixture, TIMEOUT, phalanx, request};
+use crate::support::{ChildProcess, free_ports, wait_until};
 
 #[test]
-fn a_local_cluster_forms_and_leaves_with_figures_last() {
+fn local_check_reports_join_and_leave_times() {
     for options in [
         &["--keep"][..],
         &["--nodes", "2", "--tls"],
@@ -67,16 +67,16 @@ fn seconds(figures: &str) -> [f64; 2] {
 }
 
 #[test]
-fn a_local_cluster_that_cannot_form_says_why() {
+fn local_cluster_reports_node_startup_failure() {
     let base = *free_ports(16).start();
     // Another program has the port of node 1.
     let _taken = TcpListener::bind(("127.0.0.1", base + 10)).unwrap();
     let mut command = phalanx(&[]);
     command.args(["local", "--check", "--nodes", "2", "--base-port"]);
-    let (code, said, text) = run(command.arg(base.to_string()));
+    let (code, stdout, text) = run(command.arg(base.to_string()));
     assert_eq!(code, Some(1), "{text}");
-    let kept = logs(&said).next().and_then(Path::parent).unwrap();
-    assert!(kept.join("node1.log").exists(), "{said}");
+    let kept = logs(&stdout).next().and_then(Path::parent).unwrap();
+    assert!(kept.join("node1.log").exists(), "{stdout}");
     std::fs::remove_dir_all(kept).unwrap();
     for words in [
         "error: node 1 ended",
@@ -89,24 +89,24 @@ fn a_local_cluster_that_cannot_form_says_why() {
 }
 
 #[test]
-fn nodes_leave_with_the_command_that_started_them() {
+fn local_nodes_exit_with_parent_process() {
     for (signal, exit) in [("INT", Some(0)), ("TERM", Some(0)), ("KILL", None)] {
         let directory = tempfile::tempdir().unwrap();
         let ports = free_ports(16);
         let base = *ports.start();
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
-        let mut local = Process::spawn("local", &mut command, directory.path());
-        wait_until("both see both", PATIENCE, || {
+        let mut local = ChildProcess::spawn("local", &mut command, directory.path());
+        wait_until("both see both", TIMEOUT, || {
             let text = String::from_utf8(local.stdout()).unwrap();
-            let is_whole =
+            let has_converged =
                 text.contains("0     alive   alive") && text.contains("1     alive   alive");
-            is_whole.then_some(()).ok_or(text)
+            has_converged.then_some(()).ok_or(text)
         });
         local.signal(signal);
-        assert_eq!(local.wait(PATIENCE).code(), exit, "SIG{signal}");
+        assert_eq!(local.wait(TIMEOUT).code(), exit, "SIG{signal}");
         for admin in [base + 5, base + 15] {
-            wait_until("no node is left", PATIENCE, || {
+            wait_until("no node is left", TIMEOUT, || {
                 match request(admin, "GET", "/members") {
                     Ok((head, _)) => Err(head),
                     Err(_) => Ok(()),
@@ -117,7 +117,7 @@ fn nodes_leave_with_the_command_that_started_them() {
 }
 
 #[test]
-fn commands_end_with_the_reader_of_their_output() {
+fn commands_exit_when_stdout_is_closed() {
     let ports = free_ports(16);
     let base = *ports.start();
     let base_port = base.to_string();
@@ -131,7 +131,7 @@ fn commands_end_with_the_reader_of_their_output() {
         (child, reader, line)
     };
     let wait = |mut child: Child| {
-        let status = wait_until("it ends", PATIENCE, || {
+        let status = wait_until("it ends", TIMEOUT, || {
             let status = child.try_wait().unwrap();
             status.ok_or_else(|| "it runs".to_owned())
         });
@@ -153,19 +153,19 @@ fn commands_end_with_the_reader_of_their_output() {
 }
 
 #[test]
-fn a_check_that_is_interrupted_says_goodbye() {
+fn interrupted_local_check_leaves_gracefully() {
     let mut command = phalanx(&[]);
     command.args(["local", "--check", "--keep", "--nodes", "2"]);
     let directory = tempfile::tempdir().unwrap();
-    let mut check = Process::spawn("check", &mut command, directory.path());
-    let text = wait_until("both see both", PATIENCE, || {
+    let mut check = ChildProcess::spawn("check", &mut command, directory.path());
+    let text = wait_until("both see both", TIMEOUT, || {
         let text = String::from_utf8(check.stdout()).unwrap();
-        let is_whole = text.contains("1     alive   alive");
-        if is_whole { Ok(text) } else { Err(text) }
+        let has_converged = text.contains("1     alive   alive");
+        if has_converged { Ok(text) } else { Err(text) }
     });
     // It is measuring, or its nodes are already leaving.
     check.signal("INT");
-    let code = check.wait(PATIENCE).code();
+    let code = check.wait(TIMEOUT).code();
     assert!(matches!(code, Some(0 | 130)), "{code:?}");
     for log in logs(&text) {
         let log = std::fs::read_to_string(log).unwrap();
@@ -176,9 +176,9 @@ fn a_check_that_is_interrupted_says_goodbye() {
 }
 
 #[test]
-fn members_can_be_waited_for_and_are_shown_to_people_and_programs() {
-    let site = Site::new(2);
-    let url = format!("http://127.0.0.1:{}", site.admin_port(0));
+fn members_command_waits_for_expected_states() {
+    let fixture = BrokerFixture::new(2);
+    let url = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let members = |options: &[&str]| {
         let mut command = phalanx(&[]);
         command.args(["members", "--admin", &url]).args(options);
@@ -191,21 +191,21 @@ fn members_can_be_waited_for_and_are_shown_to_people_and_programs() {
 
     // The command also waits for the node to answer.
     let mut command = members(&["--until", "0=alive,1=alive"]);
-    let mut waits = Process::spawn("waits", &mut command, site.directory());
-    let brokers = site.form(&site.certificates());
-    assert_eq!(waits.wait(PATIENCE).code(), Some(0));
-    let said = String::from_utf8(waits.stdout()).unwrap();
-    assert_eq!(said.lines().count(), 5, "{said}");
-    assert!(said.contains(" of 2 voters answer\n"), "{said}");
-    assert!(said.starts_with("zeebe-cluster, formed 20"), "{said}");
+    let mut waits = ChildProcess::spawn("waits", &mut command, fixture.directory());
+    let brokers = fixture.start_cluster(&fixture.certificates());
+    assert_eq!(waits.wait(TIMEOUT).code(), Some(0));
+    let stdout = String::from_utf8(waits.stdout()).unwrap();
+    assert_eq!(stdout.lines().count(), 5, "{stdout}");
+    assert!(stdout.contains(" of 2 voters answer\n"), "{stdout}");
+    assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
 
     let (_, json, _) = run(&mut members(&["--format", "json"]));
     let seen: Vec<Value> = serde_json::from_str(&json).unwrap();
     assert_eq!(seen.len(), 2);
     assert_eq!(seen[0]["voters"]["count"], 2, "{json}");
     for (id, member) in seen.iter().enumerate() {
-        let address = format!("127.0.0.1:{}", site.port(id));
-        assert!(said.contains(&address), "{said}");
+        let address = format!("127.0.0.1:{}", fixture.port(id));
+        assert!(stdout.contains(&address), "{stdout}");
         let expected = [
             ("id", id.to_string().into()),
             ("role", "broker".into()),

@@ -5,20 +5,24 @@ use std::io::{PipeReader, Read, Write, pipe};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use super::broker::{PATIENCE, Security, Site, phalanx, request};
+use super::broker::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
 use crate::support::{free_ports, wait_until};
 
 /// The ways in which a log cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Log {
+enum BrokenOutput {
     FullDisk,
-    ReaderGone,
-    ReaderStandsStill,
+    ClosedPipe,
+    BlockedPipe,
 }
 
-const LOGS: [Log; 3] = [Log::FullDisk, Log::ReaderGone, Log::ReaderStandsStill];
+const BROKEN_OUTPUTS: [BrokenOutput; 3] = [
+    BrokenOutput::FullDisk,
+    BrokenOutput::ClosedPipe,
+    BrokenOutput::BlockedPipe,
+];
 
-impl Log {
+impl BrokenOutput {
     /// Returns an output of this kind. It also returns the reader that stands still, because the
     /// pipe must stay open.
     fn open(self) -> (Stdio, Option<PipeReader>) {
@@ -27,7 +31,7 @@ impl Log {
             return (full.unwrap().into(), None);
         }
         let (reader, writer) = pipe().unwrap();
-        let reader = (self == Self::ReaderStandsStill).then_some(reader);
+        let reader = (self == Self::BlockedPipe).then_some(reader);
         if reader.is_some() {
             // Fills the pipe, and waits until it is read.
             let mut filler = writer.try_clone().unwrap();
@@ -39,15 +43,15 @@ impl Log {
 
 /// Starts a command, and waits until the node at `admin` is ready and `is_as_expected` returns
 /// true. Then it ends the command, and returns the output that its reader can read after that.
-fn outlive(
-    log: Log,
+fn run_with_broken_output(
+    log: BrokenOutput,
     command: &mut Command,
     admin: u16,
     is_as_expected: fn(&str) -> bool,
 ) -> String {
     let (stderr, reader) = log.open();
     let mut child = command.stderr(stderr).spawn().unwrap();
-    wait_until(&format!("{log:?}: it serves"), PATIENCE, || {
+    wait_until(&format!("{log:?}: it serves"), TIMEOUT, || {
         request(admin, "GET", "/ready")?;
         let (_, metrics) = request(admin, "GET", "/metrics")?;
         is_as_expected(&metrics).then_some(()).ok_or(metrics)
@@ -55,9 +59,9 @@ fn outlive(
     // If the reader goes on, it receives the last lines.
     let reader = reader.map(|mut reader| {
         thread::spawn(move || {
-            let mut said = String::new();
-            reader.read_to_string(&mut said).unwrap();
-            said
+            let mut text = String::new();
+            reader.read_to_string(&mut text).unwrap();
+            text
         })
     });
     let id = child.id().to_string();
@@ -68,7 +72,7 @@ fn outlive(
             .unwrap()
             .success()
     );
-    let status = wait_until(&format!("{log:?}: it ends"), PATIENCE, || {
+    let status = wait_until(&format!("{log:?}: it ends"), TIMEOUT, || {
         child
             .try_wait()
             .unwrap()
@@ -81,14 +85,14 @@ fn outlive(
 }
 
 #[test]
-fn a_broker_outlives_its_log() {
-    for log in LOGS {
-        let site = Site::new(1);
-        let mut command = phalanx(&site.variables(0, &Security::Plain, &[0]));
-        let admin = site.admin_port(0);
+fn broker_survives_unwritable_log() {
+    for log in BROKEN_OUTPUTS {
+        let fixture = BrokerFixture::new(1);
+        let mut command = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[0]));
+        let admin = fixture.admin_port(0);
         let is_expected = match log {
             // Lines that wait for a reader are not lost.
-            Log::ReaderStandsStill => {
+            BrokenOutput::BlockedPipe => {
                 |metrics: &str| metrics.contains("phalanx_log_lines_lost_total 0")
             }
             _ => |metrics: &str| {
@@ -98,33 +102,33 @@ fn a_broker_outlives_its_log() {
                 lost.is_some_and(|lost| lost != "0")
             },
         };
-        let said = outlive(log, command.arg("broker"), admin, is_expected);
-        let is_heard = said.contains("broker started") && said.contains("left the cluster");
-        assert_eq!(is_heard, log == Log::ReaderStandsStill, "{said}");
+        let text = run_with_broken_output(log, command.arg("broker"), admin, is_expected);
+        let is_logged = text.contains("broker started") && text.contains("left the cluster");
+        assert_eq!(is_logged, log == BrokenOutput::BlockedPipe, "{text}");
     }
 }
 
 #[test]
-fn a_local_cluster_outlives_what_it_says() {
-    for log in LOGS {
+fn local_cluster_survives_unwritable_output() {
+    for log in BROKEN_OUTPUTS {
         let base = *free_ports(16).start();
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
         // The command ends if the reader of its picture is gone.
         let (stdout, _reader) = match log {
-            Log::ReaderGone => (Stdio::null(), None),
+            BrokenOutput::ClosedPipe => (Stdio::null(), None),
             log => log.open(),
         };
-        let whole = |metrics: &str| metrics.contains("phalanx_members{state=\"alive\"} 2");
-        outlive(log, command.stdout(stdout), base + 5, whole);
+        let has_converged = |metrics: &str| metrics.contains("phalanx_members{state=\"alive\"} 2");
+        run_with_broken_output(log, command.stdout(stdout), base + 5, has_converged);
     }
 }
 
 #[test]
 fn plaintext_node_logs_unauthenticated_gossip() {
-    let site = Site::new(1);
-    let broker = site.start(0, &Security::Plain);
-    let line = wait_until("the start is logged", PATIENCE, || {
+    let fixture = BrokerFixture::new(1);
+    let broker = fixture.start(0, &BrokerSecurity::Plain);
+    let line = wait_until("the start is logged", TIMEOUT, || {
         let log = broker.process.stderr();
         let line = log.lines().find(|line| line.contains("broker started"));
         line.map(str::to_owned).ok_or(log)

@@ -6,16 +6,19 @@ use std::io::Write;
 
 use phalanx_trust::DevCertificates;
 
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_but, all_see, phalanx, request};
-use crate::recipes::NodeFiles;
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
+    wait_for_view,
+};
+use crate::recipes::NodeCertFiles;
 use crate::support::{now, wait_until};
 
 /// The number of brokers. The last one is an attacker with the files of the broker before it.
 const SIZE: usize = 4;
 
-fn start(site: &Site, id: usize, security: &Security) -> Broker {
+fn start(fixture: &BrokerFixture, id: usize, security: &BrokerSecurity) -> BrokerProcess {
     let all: Vec<usize> = (0..SIZE).collect();
-    let mut variables = site.variables(id, security, &all);
+    let mut variables = fixture.variables(id, security, &all);
     variables.extend([
         (
             "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
@@ -26,18 +29,18 @@ fn start(site: &Site, id: usize, security: &Security) -> Broker {
             "500ms".to_owned(),
         ),
     ]);
-    site.start_as(id, &variables)
+    fixture.start_with_env(id, &variables)
 }
 
-fn replace(held: &NodeFiles, by: &NodeFiles) {
-    fs::copy(&by.key, &held.key).unwrap();
-    fs::copy(&by.chain, &held.chain).unwrap();
+fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
+    fs::copy(&replacement.key, &current.key).unwrap();
+    fs::copy(&replacement.chain, &current.chain).unwrap();
 }
 
 /// Waits until each of the first two brokers sees only the other one as alive.
-fn until_refused(brokers: &[Broker]) {
+fn until_refused(brokers: &[BrokerProcess]) {
     for broker in &brokers[..2] {
-        wait_until("the certificate is refused", PATIENCE, || {
+        wait_until("the certificate is refused", TIMEOUT, || {
             let mut states = broker.states()?;
             states.retain(|_, state| state == "alive");
             match states == alive(0..2) {
@@ -48,20 +51,20 @@ fn until_refused(brokers: &[Broker]) {
     }
 }
 
-fn exit_code(broker: &mut Broker) -> (Option<i32>, String) {
+fn exit_code(broker: &mut BrokerProcess) -> (Option<i32>, String) {
     (broker.wait().code(), broker.process.stderr())
 }
 
 #[test]
-fn a_leaked_certificate_is_refused_by_all_and_after_a_restart() {
-    let site = Site::new(u16::try_from(SIZE).unwrap());
-    let authority = DevCertificates::new(now()).unwrap();
+fn revoked_certificate_stays_refused_after_restart() {
+    let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
+    let ca = DevCertificates::new(now()).unwrap();
     let issue = |name: &str| {
-        let made = authority.write_node(&site.directory().join(name), name);
-        let made = made.unwrap();
-        NodeFiles {
-            chain: made.certificate_chain,
-            key: made.private_key,
+        let files = ca.write_node(&fixture.directory().join(name), name);
+        let files = files.unwrap();
+        NodeCertFiles {
+            chain: files.certificate_chain,
+            key: files.private_key,
             trusted: None,
         }
     };
@@ -69,20 +72,22 @@ fn a_leaked_certificate_is_refused_by_all_and_after_a_restart() {
     let leaked = issue("leaked");
     replace(&own, &leaked);
     let names = [issue("first"), issue("second"), own.clone(), leaked.clone()];
-    let security = names.map(Security::Tls);
-    let revoked = site.directory().join("revoked");
+    let security = names.map(BrokerSecurity::Tls);
+    let revoked = fixture.directory().join("revoked");
     fs::write(&revoked, "# none yet").unwrap();
-    let mut brokers: Vec<_> = (0..3).map(|id| start(&site, id, &security[id])).collect();
-    brokers.push(site.start(3, &security[3]));
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    let mut brokers: Vec<_> = (0..3)
+        .map(|id| start(&fixture, id, &security[id]))
+        .collect();
+    brokers.push(fixture.start(3, &security[3]));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
 
     let mut command = phalanx(&[]);
     command.args(["certs", "revoke", "--to"]).arg(&revoked);
     let output = command.arg(&leaked.chain).output().unwrap();
     let entry = String::from_utf8(output.stdout).unwrap();
-    let held = fs::read_to_string(&revoked).unwrap();
+    let contents = fs::read_to_string(&revoked).unwrap();
     assert_eq!(
-        held,
+        contents,
         format!("# none yet\n{entry}"),
         "the last line had no end"
     );
@@ -90,23 +95,23 @@ fn a_leaked_certificate_is_refused_by_all_and_after_a_restart() {
 
     // The owner of the certificate comes back as soon as it has another one.
     replace(&own, &issue("new"));
-    all_see(&[&brokers[2]], &all_but(0..SIZE, 3, "dead"));
+    wait_for_view(&[&brokers[2]], &all_but(0..SIZE, 3, "dead"));
     brokers[2].signal("TERM");
     brokers[2].wait();
     until_refused(&brokers);
 
     brokers[0].signal("KILL");
     brokers[0].wait();
-    brokers[0] = start(&site, 0, &security[0]);
+    brokers[0] = start(&fixture, 0, &security[0]);
     until_refused(&brokers);
     brokers[3].signal("KILL");
     brokers[3].wait();
-    brokers[3] = site.start_with(3, &security[3], &[0, 1]);
+    brokers[3] = fixture.start_with(3, &security[3], &[0, 1]);
     let (code, log) = exit_code(&mut brokers[3]);
     assert_eq!(code, Some(4));
     assert!(log.contains("CertificateRevoked"), "{log}");
     // If a node has this file, it does not even start with the certificate.
-    brokers[2] = start(&site, 2, &security[3]);
+    brokers[2] = start(&fixture, 2, &security[3]);
     let (code, log) = exit_code(&mut brokers[2]);
     assert_eq!(code, Some(3));
     assert!(log.contains("is revoked"), "{log}");
@@ -116,7 +121,7 @@ fn a_leaked_certificate_is_refused_by_all_and_after_a_restart() {
     let mut open = OpenOptions::new().append(true).open(&revoked).unwrap();
     open.write_all(b"0123456789abcdef\n").unwrap();
     drop(open);
-    wait_until("the log says so", PATIENCE, || {
+    wait_until("the log says so", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         match log.contains("keeping the old certificates") {
             true => Ok(()),
@@ -124,11 +129,11 @@ fn a_leaked_certificate_is_refused_by_all_and_after_a_restart() {
         }
     });
     until_refused(&brokers);
-    let (head, _) = request(site.admin_port(0), "POST", "/certificates/reload").unwrap();
+    let (head, _) = request(fixture.admin_port(0), "POST", "/certificates/reload").unwrap();
     assert!(head.starts_with("HTTP/1.0 409"), "{head}");
     brokers[1].signal("KILL");
     brokers[1].wait();
-    brokers[1] = start(&site, 1, &security[1]);
+    brokers[1] = start(&fixture, 1, &security[1]);
     let (code, log) = exit_code(&mut brokers[1]);
     assert_eq!(code, Some(3));
     assert!(log.contains("REVOKEDCERTIFICATESPATH"), "{log}");

@@ -8,27 +8,29 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::admin::certificate;
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_see, request};
-use crate::support::{Process, free_ports, is_installed, wait_until};
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
+};
+use crate::support::{ChildProcess, free_ports, is_installed, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
 /// A broker whose management port has a certificate, a token, and a CA for scrapers.
-struct Guarded {
-    broker: Broker,
-    site: Site,
+struct TlsAdminBroker {
+    broker: BrokerProcess,
+    fixture: BrokerFixture,
     /// The CA of the server's certificate. `scraper` is the scraper's certificate and its key.
-    authority: PathBuf,
+    ca: PathBuf,
     scraper: (PathBuf, PathBuf),
 }
 
-impl Guarded {
+impl TlsAdminBroker {
     fn start(client_auth: &str) -> Self {
-        let site = Site::new(1);
-        let (authority, chain, key) = certificate(site.directory(), "management");
-        let (scrapers, client, client_key) = certificate(site.directory(), "client");
+        let fixture = BrokerFixture::new(1);
+        let (ca, chain, key) = certificate(fixture.directory(), "management");
+        let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
         let text = |path: &Path| path.display().to_string();
-        let mut variables = site.variables(0, &Security::Plain, &[]);
+        let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
         variables.extend([
             ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
             ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
@@ -36,30 +38,30 @@ impl Guarded {
             ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
             ("MANAGEMENT_SERVER_SSL_CLIENTAUTH", client_auth.to_owned()),
         ]);
-        let broker = site.start_as(0, &variables);
-        let guarded = Self {
+        let broker = fixture.start_with_env(0, &variables);
+        let server = Self {
             broker,
-            site,
-            authority,
+            fixture,
+            ca,
             scraper: (client, client_key),
         };
-        wait_until("metrics are answered", PATIENCE, || {
-            let status = guarded.status("/metrics", true);
+        wait_until("metrics are answered", TIMEOUT, || {
+            let status = server.status("/metrics", true);
             (status == "200").then_some(()).ok_or(status)
         });
-        guarded
+        server
     }
 
     /// Returns the HTTP status of the answer, or `000` if there is no connection.
     fn status(&self, path: &str, with_certificate: bool) -> String {
-        self.status_at(self.site.admin_port(0), path, with_certificate)
+        self.status_at(self.fixture.admin_port(0), path, with_certificate)
     }
 
     fn status_at(&self, port: u16, path: &str, with_certificate: bool) -> String {
         let mut command = Command::new("curl");
         command
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
-            .arg(&self.authority);
+            .arg(&self.ca);
         if with_certificate {
             let (chain, key) = &self.scraper;
             command.arg("--cert").arg(chain).arg("--key").arg(key);
@@ -71,12 +73,12 @@ impl Guarded {
 }
 
 #[test]
-fn a_scraper_shows_a_certificate_of_its_own_and_reads_metrics_alone() {
+fn scraper_certificate_grants_only_metrics() {
     if !is_installed("curl") {
         println!("SKIPPED: curl is not installed");
         return;
     }
-    let wanting = Guarded::start("want");
+    let wanting = TlsAdminBroker::start("want");
     for (path, with, without) in [
         ("/metrics", "200", "401"),
         ("/actuator/prometheus", "200", "401"),
@@ -87,16 +89,16 @@ fn a_scraper_shows_a_certificate_of_its_own_and_reads_metrics_alone() {
         assert_eq!(wanting.status(path, true), with, "{path}");
         assert_eq!(wanting.status(path, false), without, "{path}");
     }
-    let needing = Guarded::start("need");
+    let needing = TlsAdminBroker::start("need");
     for path in ["/metrics", "/ready"] {
         assert_eq!(needing.status(path, false), "000", "{path}");
     }
     // The CA of the cluster's nodes cannot sign certificates for scrapers, and neither can the CA
     // of this server.
-    let own = Guarded {
+    let own = TlsAdminBroker {
         scraper: (
-            needing.site.directory().join("management.pem"),
-            needing.site.directory().join("management.key"),
+            needing.fixture.directory().join("management.pem"),
+            needing.fixture.directory().join("management.key"),
         ),
         ..needing
     };
@@ -109,12 +111,12 @@ fn metrics_without_token_require_client_certificate() {
         println!("SKIPPED: curl is not installed");
         return;
     }
-    let site = Site::new(1);
+    let fixture = BrokerFixture::new(1);
     let metrics_port = *free_ports(1).start();
-    let (authority, chain, key) = certificate(site.directory(), "management");
-    let (scrapers, client, client_key) = certificate(site.directory(), "client");
+    let (ca, chain, key) = certificate(fixture.directory(), "management");
+    let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
     let text = |path: &Path| path.display().to_string();
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.extend([
         ("MANAGEMENT_SERVER_METRICS_PORT", metrics_port.to_string()),
         ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
@@ -122,35 +124,35 @@ fn metrics_without_token_require_client_certificate() {
         ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
         ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
     ]);
-    let guarded = Guarded {
-        broker: site.start_as(0, &variables),
-        site,
-        authority,
+    let server = TlsAdminBroker {
+        broker: fixture.start_with_env(0, &variables),
+        fixture,
+        ca,
         scraper: (client, client_key),
     };
-    for port in [metrics_port, guarded.site.admin_port(0)] {
+    for port in [metrics_port, server.fixture.admin_port(0)] {
         for path in ["/metrics", "/actuator/prometheus"] {
-            wait_until("metrics are answered", PATIENCE, || {
-                let status = guarded.status_at(port, path, true);
+            wait_until("metrics are answered", TIMEOUT, || {
+                let status = server.status_at(port, path, true);
                 (status == "200").then_some(()).ok_or(status)
             });
-            assert_eq!(guarded.status_at(port, path, false), "401", "{port}{path}");
+            assert_eq!(server.status_at(port, path, false), "401", "{port}{path}");
         }
     }
-    assert_eq!(guarded.status("/members", false), "200");
+    assert_eq!(server.status("/members", false), "200");
 }
 
 /// The rest of the management port stays on loopback, or is off.
 #[test]
-fn metrics_have_a_port_of_their_own_which_answers_nothing_else() {
-    let site = Site::new(1);
+fn metrics_port_serves_only_metrics() {
+    let fixture = BrokerFixture::new(1);
     let port = *free_ports(1).start();
-    let mut variables = site.variables(0, &Security::Plain, &[]);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.extend([
         ("MANAGEMENT_SERVER_METRICS_PORT", port.to_string()),
         ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
     ]);
-    let mut open = site.start_as(0, &variables);
+    let mut open = fixture.start_with_env(0, &variables);
     assert_eq!(open.wait().code(), Some(2), "open to all by accident");
     let log = open.process.stderr();
     assert!(log.contains("management.server.metricsPublic"), "{log}");
@@ -160,12 +162,12 @@ fn metrics_have_a_port_of_their_own_which_answers_nothing_else() {
         if is_alone {
             variables.push(("MANAGEMENT_SERVER_PORT", "-1".to_owned()));
         }
-        let _broker = site.start_as(0, &variables);
+        let _broker = fixture.start_with_env(0, &variables);
         let status = |port, method: &str, path: &str| {
             let (head, _) = request(port, method, path)?;
             Ok::<_, String>(head[9..12].to_owned())
         };
-        wait_until("metrics are answered", PATIENCE, || {
+        wait_until("metrics are answered", TIMEOUT, || {
             let status = status(port, "GET", "/metrics")?;
             (status == "200").then_some(()).ok_or(status)
         });
@@ -174,32 +176,32 @@ fn metrics_have_a_port_of_their_own_which_answers_nothing_else() {
             assert_eq!(status(port, "GET", path).unwrap(), "404", "{path}");
         }
         assert_eq!(status(port, "POST", "/leave").unwrap(), "404");
-        let rest = status(site.admin_port(0), "GET", "/members");
+        let rest = status(fixture.admin_port(0), "GET", "/members");
         assert_eq!(rest.is_err(), is_alone);
     }
 }
 
 #[test]
-fn a_scraper_that_is_turned_away_is_in_the_log_with_the_remedy() {
+fn rejected_scraper_is_logged_with_remedy() {
     if !is_installed("curl") {
         println!("SKIPPED: curl is not installed");
         return;
     }
-    let guarded = Guarded::start("need");
+    let server = TlsAdminBroker::start("need");
     for _ in 0..3 {
-        assert_eq!(guarded.status("/metrics", false), "000");
+        assert_eq!(server.status("/metrics", false), "000");
     }
     let (chain, key) = (
-        guarded.site.directory().join("management.pem"),
-        guarded.site.directory().join("management.key"),
+        server.fixture.directory().join("management.pem"),
+        server.fixture.directory().join("management.key"),
     );
-    let foreign = Guarded {
+    let foreign = TlsAdminBroker {
         scraper: (chain, key),
-        ..guarded
+        ..server
     };
     assert_eq!(foreign.status("/metrics", true), "000");
-    assert!(request(foreign.site.admin_port(0), "GET", "/metrics").is_err());
-    wait_until("the log has each cause", PATIENCE, || {
+    assert!(request(foreign.fixture.admin_port(0), "GET", "/metrics").is_err());
+    wait_until("the log has each cause", TIMEOUT, || {
         let log = foreign.broker.process.stderr();
         let lines = log
             .lines()
@@ -220,21 +222,21 @@ fn a_scraper_that_is_turned_away_is_in_the_log_with_the_remedy() {
 }
 
 #[test]
-fn prometheus_scrapes_by_the_snippet() {
+fn prometheus_scrapes_with_documented_config() {
     if !is_installed("prometheus") || !is_installed("promtool") || !is_installed("curl") {
         println!("SKIPPED: prometheus, promtool or curl is not installed");
         return;
     }
-    let guarded = Guarded::start("want");
-    let (directory, port) = (guarded.site.directory(), *free_ports(1).start());
+    let server = TlsAdminBroker::start("want");
+    let (directory, port) = (server.fixture.directory(), *free_ports(1).start());
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/deploy/prometheus");
-    let place = |from: &Path, name: &str| fs::copy(from, directory.join(name)).unwrap();
-    place(&deploy.join("alerts.yml"), "alerts.yml");
-    place(&guarded.authority, "phalanx-ca.pem");
-    place(&guarded.scraper.0, "scraper.pem");
-    place(&guarded.scraper.1, "scraper.key");
+    let install = |from: &Path, name: &str| fs::copy(from, directory.join(name)).unwrap();
+    install(&deploy.join("alerts.yml"), "alerts.yml");
+    install(&server.ca, "phalanx-ca.pem");
+    install(&server.scraper.0, "scraper.pem");
+    install(&server.scraper.1, "scraper.key");
     let snippet = fs::read_to_string(deploy.join("prometheus.yml")).unwrap();
-    let target = format!("localhost:{}", guarded.site.admin_port(0));
+    let target = format!("localhost:{}", server.fixture.admin_port(0));
     let lines = snippet
         .replace("/etc/prometheus", &directory.display().to_string())
         .replace("15s", "1s")
@@ -247,8 +249,8 @@ fn prometheus_scrapes_by_the_snippet() {
         .arg(&config)
         .output()
         .unwrap();
-    let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
-    assert!(checked.status.success(), "{said}");
+    let text = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+    assert!(checked.status.success(), "{text}");
 
     let mut command = Command::new("prometheus");
     command
@@ -258,8 +260,8 @@ fn prometheus_scrapes_by_the_snippet() {
             directory.join("data").display()
         ))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"));
-    let _prometheus = Process::spawn("prometheus", &mut command, directory);
-    wait_until("it has scraped the node", PATIENCE, || {
+    let _prometheus = ChildProcess::spawn("prometheus", &mut command, directory);
+    wait_until("it has scraped the node", TIMEOUT, || {
         let query = "/api/v1/query?query=phalanx_ready%7Bjob%3D%22phalanx%22%7D";
         let (_, body) = request(port, "GET", query)?;
         match body.contains("\"1\"") {
@@ -272,19 +274,19 @@ fn prometheus_scrapes_by_the_snippet() {
 /// Two identity rules are active. The list shows the members whose certificates match only the
 /// older one.
 #[test]
-fn one_list_has_all_certificates_and_which_rules_they_match() {
-    let site = Site::new(2);
-    let security = site.certificates();
+fn certificate_list_shows_matching_identity_rules() {
+    let fixture = BrokerFixture::new(2);
+    let security = fixture.certificates();
     let brokers = [0, 1].map(|id| {
-        let mut variables = site.variables(id, &security[id], &[0, 1]);
+        let mut variables = fixture.variables(id, &security[id], &[0, 1]);
         variables.push((
             "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
             "node[01],node0".to_owned(),
         ));
-        site.start_as(id, &variables)
+        fixture.start_with_env(id, &variables)
     });
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    let list = wait_until("both are listed", PATIENCE, || {
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let list = wait_until("both are listed", TIMEOUT, || {
         let view = brokers[0].get("/certificates")?;
         let members = view["members"].as_array().unwrap().clone();
         match members.len() {
@@ -311,7 +313,7 @@ fn one_list_has_all_certificates_and_which_rules_they_match() {
         assert!(certificate["days_left"].as_u64().unwrap() > 0);
     }
     // A successful verification is a counter and an event.
-    let (_, metrics) = request(site.admin_port(0), "GET", "/metrics").unwrap();
+    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     let secured = metrics
         .lines()
         .any(|line| line.starts_with("phalanx_handshakes_total{") && line.contains("secured"));

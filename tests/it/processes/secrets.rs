@@ -8,10 +8,10 @@ use std::process::Command;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::broker::{Security, Site, alive, all_see, phalanx, request};
-use crate::capture::pcap::Capture;
+use super::broker::{BrokerFixture, BrokerSecurity, alive, phalanx, request, wait_for_view};
+use crate::capture::pcap::PacketCapture;
 use crate::capture::tcpdump::Tcpdump;
-use crate::recipes::NodeFiles;
+use crate::recipes::NodeCertFiles;
 use crate::support::is_installed;
 
 const SECURITY: &str = "ZEEBE_BROKER_NETWORK_SECURITY";
@@ -28,15 +28,15 @@ const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 /// output of the command line for the same configuration and for a wrong one, and every packet if
 /// tcpdump is installed.
 #[test]
-fn no_planted_secret_is_ever_said() {
+fn secrets_never_appear_in_output_or_traffic() {
     if !is_installed("openssl") {
         println!("SKIPPED: openssl is not installed");
         return;
     }
-    let site = Site::new(4);
-    let files: Vec<NodeFiles> = site.certificates().into_iter().map(files).collect();
+    let fixture = BrokerFixture::new(4);
+    let files: Vec<NodeCertFiles> = fixture.certificates().into_iter().map(files).collect();
     let (store, encrypted) = (key_store(&files[0]), encrypted_key(&files[1]));
-    let ways: [Vec<(String, String)>; 3] = [
+    let key_sources: [Vec<(String, String)>; 3] = [
         vec![
             (name("KEYSTORE_FILEPATH"), text(&store)),
             (name("KEYSTORE_PASSWORD"), STORE_PASSWORD.to_owned()),
@@ -53,48 +53,50 @@ fn no_planted_secret_is_ever_said() {
     ];
     let variables: Vec<_> = (0..3)
         .map(|id| {
-            let mut variables = site.variables(id, &Security::Plain, &[0, 1, 2]);
+            let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1, 2]);
             variables.push(("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()));
             variables.push(("PHALANX_LOG", "trace".to_owned()));
-            plant_token(id, &site, &mut variables);
-            let more = ways[id]
+            plant_token(id, &fixture, &mut variables);
+            let more = key_sources[id]
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.clone()));
             variables.extend(more);
             variables
         })
         .collect();
-    let mut said = Vec::new();
-    let tcpdump = Tcpdump::start(&site.cluster_ports());
-    let brokers: Vec<_> = (0..3).map(|id| site.start_as(id, &variables[id])).collect();
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    let mut outputs = Vec::new();
+    let tcpdump = Tcpdump::start(&fixture.cluster_ports());
+    let brokers: Vec<_> = (0..3)
+        .map(|id| fixture.start_with_env(id, &variables[id]))
+        .collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
-        let admin = site.admin_port(broker.id);
+        let admin = fixture.admin_port(broker.id);
         for path in ["/members", "/refusals", "/startup", "/health", "/ready"] {
-            said.push((
+            outputs.push((
                 format!("{path} of {}", broker.id),
                 request(admin, "GET", path).unwrap().1,
             ));
         }
-        said.push((format!("log of {}", broker.id), broker.process.stderr()));
+        outputs.push((format!("log of {}", broker.id), broker.process.stderr()));
         let stdout = String::from_utf8_lossy(&broker.process.stdout()).into_owned();
-        said.push((format!("output of {}", broker.id), stdout));
+        outputs.push((format!("output of {}", broker.id), stdout));
     }
-    let mut stranger = site.variables(3, &Security::Plain, &[0]);
-    stranger.push(("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()));
-    stranger.push(("ZEEBE_BROKER_CLUSTER_TOKEN", WRONG_TOKEN.to_owned()));
-    let more = ways[2].iter();
-    stranger.extend(more.map(|(name, value)| (name.as_str(), value.clone())));
-    let output = phalanx(&stranger).arg("broker").output().unwrap();
+    let mut intruder = fixture.variables(3, &BrokerSecurity::Plain, &[0]);
+    intruder.push(("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()));
+    intruder.push(("ZEEBE_BROKER_CLUSTER_TOKEN", WRONG_TOKEN.to_owned()));
+    let more = key_sources[2].iter();
+    intruder.extend(more.map(|(name, value)| (name.as_str(), value.clone())));
+    let output = phalanx(&intruder).arg("broker").output().unwrap();
     assert_eq!(output.status.code(), Some(4));
     let line = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(line.contains("TokenMismatch"), "{line}");
-    said.push(("a wrong token".to_owned(), line));
-    said.push(("log of 0 once more".to_owned(), brokers[0].process.stderr()));
-    let sent = tcpdump.map(Tcpdump::finish_unread);
+    outputs.push(("a wrong token".to_owned(), line));
+    outputs.push(("log of 0 once more".to_owned(), brokers[0].process.stderr()));
+    let sent = tcpdump.map(Tcpdump::finish_raw);
     drop(brokers);
     for (id, variables) in variables.iter().enumerate() {
-        said.extend(everything_the_command_line_says(id, variables));
+        outputs.extend(config_command_outputs(id, variables));
     }
     let mut wrong = variables[1].clone();
     wrong.retain(|(name, _)| !name.ends_with("_PRIVATEKEYPASSWORD"));
@@ -106,7 +108,7 @@ fn no_planted_secret_is_ever_said() {
     assert_eq!(output.status.code(), Some(3));
     let line = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(line.contains("the passphrase is wrong"), "{line}");
-    said.push(("a wrong password".to_owned(), line));
+    outputs.push(("a wrong password".to_owned(), line));
 
     let mut planted = vec![
         STORE_PASSWORD.to_owned(),
@@ -120,35 +122,35 @@ fn no_planted_secret_is_ever_said() {
     for files in &files {
         planted.extend(lines_of_key(&files.key));
     }
-    assert!(planted.len() > 7 && said.len() > 20);
-    for (where_said, text) in &said {
+    assert!(planted.len() > 7 && outputs.len() > 20);
+    for (source, text) in &outputs {
         for secret in &planted {
-            assert!(!text.contains(secret.as_str()), "{where_said} has {secret}");
+            assert!(!text.contains(secret.as_str()), "{source} has {secret}");
         }
     }
     if let Some(sent) = sent {
         planted.extend([read(&files[0].key), read(&encrypted)]);
         let mut secrets: Vec<Vec<u8>> = planted.into_iter().map(String::into_bytes).collect();
-        secrets.extend(files.iter().map(|files| core_of_key(&files.key)));
+        secrets.extend(files.iter().map(|files| private_scalar(&files.key)));
         assert_none_was_sent(&sent, &secrets);
     }
 }
 
 /// Searches every packet of a capture, which must have datagrams and streams.
 fn assert_none_was_sent(sent: &[u8], secrets: &[Vec<u8>]) {
-    let capture = Capture::parse(sent).unwrap();
+    let capture = PacketCapture::parse(sent).unwrap();
     assert!(!capture.datagrams.is_empty() && !capture.streams.is_empty());
     for secret in secrets {
-        let is_there = sent.windows(secret.len()).any(|bytes| bytes == secret);
-        assert!(!is_there, "{} was sent", String::from_utf8_lossy(secret));
+        let is_leaked = sent.windows(secret.len()).any(|bytes| bytes == secret);
+        assert!(!is_leaked, "{} was sent", String::from_utf8_lossy(secret));
     }
 }
 
 /// Sets the join token in a file, in a contact point, or as its own setting.
-fn plant_token(id: usize, site: &Site, variables: &mut Vec<(&str, String)>) {
+fn plant_token(id: usize, fixture: &BrokerFixture, variables: &mut Vec<(&str, String)>) {
     match id {
         0 => {
-            let file = site.directory().join("token");
+            let file = fixture.directory().join("token");
             fs::write(&file, format!("{DECODED_TOKEN}\n")).unwrap();
             variables.push(("ZEEBE_BROKER_CLUSTER_TOKENFILE", text(&file)));
         }
@@ -163,11 +165,8 @@ fn plant_token(id: usize, site: &Site, variables: &mut Vec<(&str, String)>) {
     }
 }
 
-fn everything_the_command_line_says(
-    id: usize,
-    variables: &[(&str, String)],
-) -> Vec<(String, String)> {
-    let mut said = Vec::new();
+fn config_command_outputs(id: usize, variables: &[(&str, String)]) -> Vec<(String, String)> {
+    let mut outputs = Vec::new();
     for action in ["show", "check", "env"] {
         for format in [&[][..], &["--format", "json"]] {
             let output = phalanx(variables)
@@ -178,16 +177,16 @@ fn everything_the_command_line_says(
             let text = [output.stdout, output.stderr].concat();
             let text = String::from_utf8_lossy(&text).into_owned();
             assert!(action != "show" || text.contains("******"), "{text}");
-            said.push((format!("config {action} {format:?} of {id}"), text));
+            outputs.push((format!("config {action} {format:?} of {id}"), text));
         }
     }
-    said
+    outputs
 }
 
-fn files(security: Security) -> NodeFiles {
+fn files(security: BrokerSecurity) -> NodeCertFiles {
     match security {
-        Security::Tls(files) => files,
-        Security::Plain => unreachable!("certificates are for TLS"),
+        BrokerSecurity::Tls(files) => files,
+        BrokerSecurity::Plain => unreachable!("certificates are for TLS"),
     }
 }
 
@@ -204,7 +203,7 @@ fn read(path: &Path) -> String {
 }
 
 /// Packs the certificate and its key with openssl.
-fn key_store(files: &NodeFiles) -> PathBuf {
+fn key_store(files: &NodeCertFiles) -> PathBuf {
     let store = files.key.with_extension("p12");
     openssl(
         &["pkcs12", "-export"],
@@ -218,7 +217,7 @@ fn key_store(files: &NodeFiles) -> PathBuf {
     store
 }
 
-fn encrypted_key(files: &NodeFiles) -> PathBuf {
+fn encrypted_key(files: &NodeCertFiles) -> PathBuf {
     let encrypted = files.key.with_extension("p8");
     openssl(
         &["pkcs8", "-topk8", "-v2", "aes-256-cbc"],
@@ -252,7 +251,7 @@ fn openssl(command: &[&str], options: &[(&str, &str)]) {
 
 /// Returns the secret part of a P-256 key in PKCS#8, which is 32 bytes in the middle (RFC 5915,
 /// section 3).
-fn core_of_key(path: &Path) -> Vec<u8> {
+fn private_scalar(path: &Path) -> Vec<u8> {
     let key = PrivateKeyDer::from_pem_file(path).unwrap();
     let (der, before) = (key.secret_der(), [0x02, 0x01, 0x01, 0x04, 0x20]);
     let at = der.windows(before.len()).position(|bytes| bytes == before);

@@ -9,7 +9,7 @@ use regex::Regex;
 use super::broker::phalanx;
 
 #[test]
-fn each_suggested_command_exists() {
+fn commands_suggested_in_messages_exist() {
     let mut commands = BTreeSet::new();
     collect(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),

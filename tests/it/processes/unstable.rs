@@ -1,55 +1,61 @@
 //! A broker is paused again and again. The test checks what an operator sees.
 
-use super::broker::{Broker, Security, Site, alive, all_but, all_see, phalanx, request};
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, all_but, phalanx, request, wait_for_view,
+};
 use super::dashboard::visit;
-use crate::support::webdriver::Page;
+use crate::support::webdriver::BrowserPage;
 
 #[test]
-fn a_broker_that_stands_still_repeatedly_is_unstable_wherever_its_operator_looks() {
-    let site = Site::new(3);
-    let brokers = site.form(&[Security::Plain, Security::Plain, Security::Plain]);
+fn repeatedly_paused_broker_is_reported_as_flapping() {
+    let fixture = BrokerFixture::new(3);
+    let brokers = fixture.start_cluster(&[
+        BrokerSecurity::Plain,
+        BrokerSecurity::Plain,
+        BrokerSecurity::Plain,
+    ]);
     let (others, paused) = ([&brokers[0], &brokers[1]], &brokers[2]);
 
     paused.process.stop();
-    all_see(&others, &all_but(0..3, 2, "dead"));
+    wait_for_view(&others, &all_but(0..3, 2, "dead"));
     paused.signal("CONT");
-    all_see(&others, &alive(0..3));
+    wait_for_view(&others, &alive(0..3));
     paused.process.stop();
-    all_see(&others, &all_but(0..3, 2, "dead"));
+    wait_for_view(&others, &all_but(0..3, 2, "dead"));
     paused.signal("CONT");
-    all_see(&others, &alive(0..3));
+    wait_for_view(&others, &alive(0..3));
 
-    the_events_say_it_once(others[0]);
-    commands_and_metrics_count_it_as_alive(&site);
-    the_dashboard_shows_it(&site);
+    assert_one_flapping_event(others[0]);
+    assert_counted_as_alive(&fixture);
+    assert_dashboard_shows_flapping(&fixture);
 }
 
-fn the_events_say_it_once(broker: &Broker) {
+fn assert_one_flapping_event(broker: &BrokerProcess) {
     let recent = broker.get("/events/recent").unwrap();
     let events = recent["events"].as_array().unwrap().iter();
-    let told = events.filter(|event| event["member"] == "2");
-    let told: Vec<_> = told.map(|event| event["kind"].as_str().unwrap()).collect();
+    let kinds = events.filter(|event| event["member"] == "2");
+    let kinds: Vec<_> = kinds.map(|event| event["kind"].as_str().unwrap()).collect();
     let ends = |kind: &&str| !["MemberSuspected", "MemberRefuted"].contains(kind);
-    let told: Vec<_> = told.into_iter().filter(ends).collect();
+    let kinds: Vec<_> = kinds.into_iter().filter(ends).collect();
     let expected = [
         "MemberJoined",
         "MemberDied",
         "MemberJoined",
         "MemberUnstable",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(kinds, expected);
 }
 
-fn commands_and_metrics_count_it_as_alive(site: &Site) {
-    let admin = format!("127.0.0.1:{}", site.admin_port(0));
+fn assert_counted_as_alive(fixture: &BrokerFixture) {
+    let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
     let args = ["members", "--admin", &admin, "--until", "2=alive"];
     let output = phalanx(&[]).args(args).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    let port = format!("127.0.0.1:{}", site.port(2));
+    let port = format!("127.0.0.1:{}", fixture.port(2));
     let shown = String::from_utf8(output.stdout).unwrap();
     let row = shown.lines().find(|line| line.contains(&port));
     assert!(row.is_some_and(|row| row.contains("unstable")), "{shown}");
-    let (_, metrics) = request(site.admin_port(0), "GET", "/metrics").unwrap();
+    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     for line in [
         r#"phalanx_members{state="alive"} 3"#,
         "phalanx_members_unstable 1",
@@ -62,12 +68,12 @@ fn commands_and_metrics_count_it_as_alive(site: &Site) {
     }
 }
 
-fn the_dashboard_shows_it(site: &Site) {
-    let Some(page) = Page::open() else {
+fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
+    let Some(page) = BrowserPage::open() else {
         return;
     };
-    page.look("light", (1280, 1240));
-    visit(&page, site);
+    page.emulate("light", (1280, 1240));
+    visit(&page, fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "2 is unstable.");
     page.wait_for("#members tr[data-member='2']", "unstable");

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
-use super::broker::{Broker, PATIENCE, Security, Site, alive, all_see, request};
-use crate::capture::pcap::Capture;
+use super::broker::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
+};
+use crate::capture::pcap::PacketCapture;
 use crate::capture::tcpdump::Tcpdump;
 use crate::support::{now, wait_until};
 
@@ -17,12 +19,17 @@ const SIZE: usize = 3;
 
 /// Starts broker `id` at its own address, so that a capture shows the sender of each packet. It is
 /// ready when it knows all others.
-fn start(site: &Site, id: usize, security: &Security, more: &[(&'static str, &str)]) -> Broker {
+fn start(
+    fixture: &BrokerFixture,
+    id: usize,
+    security: &BrokerSecurity,
+    more: &[(&'static str, &str)],
+) -> BrokerProcess {
     let all: Vec<usize> = (0..SIZE).collect();
-    let mut variables = site.variables(id, security, &all);
+    let mut variables = fixture.variables(id, security, &all);
     let contacts = all
         .iter()
-        .map(|id| format!("{}:{}", address(*id), site.port(*id)));
+        .map(|id| format!("{}:{}", address(*id), fixture.port(*id)));
     variables.extend([
         ("ZEEBE_BROKER_NETWORK_HOST", address(id).to_string()),
         (
@@ -36,44 +43,44 @@ fn start(site: &Site, id: usize, security: &Security, more: &[(&'static str, &st
         more.iter()
             .map(|(name, value)| (*name, (*value).to_owned())),
     );
-    site.start_as(id, &variables)
+    fixture.start_with_env(id, &variables)
 }
 
 fn address(id: usize) -> IpAddr {
     Ipv4Addr::new(127, 0, 0, 2 + u8::try_from(id).unwrap()).into()
 }
 
-fn is_ready(site: &Site, id: usize) -> Result<(), String> {
-    let (head, _) = request(site.admin_port(id), "GET", "/ready")?;
+fn is_ready(fixture: &BrokerFixture, id: usize) -> Result<(), String> {
+    let (head, _) = request(fixture.admin_port(id), "GET", "/ready")?;
     match head.starts_with("HTTP/1.0 204") {
         true => Ok(()),
         false => Err(head),
     }
 }
 
-fn until_ready(site: &Site, id: usize) {
-    wait_until(&format!("{id} is ready"), PATIENCE, || is_ready(site, id));
+fn until_ready(fixture: &BrokerFixture, id: usize) {
+    wait_until(&format!("{id} is ready"), TIMEOUT, || is_ready(fixture, id));
 }
 
 /// Pods are replaced from the last to the first, and each must be ready before the next one is
 /// replaced.
 #[test]
-fn a_rolling_update_brings_tls_and_no_restarted_broker_speaks_plaintext() {
-    let site = Site::new(u16::try_from(SIZE).unwrap());
-    let security = site.certificates();
+fn rolling_update_to_tls_sends_no_plaintext() {
+    let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
+    let security = fixture.certificates();
     let mut brokers: Vec<_> = (0..SIZE)
-        .map(|id| start(&site, id, &Security::Plain, &[]))
+        .map(|id| start(&fixture, id, &BrokerSecurity::Plain, &[]))
         .collect();
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
 
     let mut last_restart = now();
     for id in (0..SIZE).rev() {
         brokers[id].signal("TERM");
         brokers[id].wait();
-        let tcpdump = Tcpdump::start(&site.cluster_ports());
+        let tcpdump = Tcpdump::start(&fixture.cluster_ports());
         last_restart = now();
-        brokers[id] = start(&site, id, &security[id], &[]);
-        until_ready(&site, id);
+        brokers[id] = start(&fixture, id, &security[id], &[]);
+        until_ready(&fixture, id);
         if id > 0 {
             let log = brokers[id].process.stderr();
             assert!(log.contains("contact points have no TLS"), "{log}");
@@ -82,17 +89,17 @@ fn a_rolling_update_brings_tls_and_no_restarted_broker_speaks_plaintext() {
             assert_no_plaintext(&tcpdump.finish(), id);
         }
     }
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
     assert!(now().saturating_since(last_restart) < Duration::from_secs(20));
 }
 
 /// Checks that the brokers from `first` on have sent only TLS records, tagged datagrams, and the
 /// fixed answer to plaintext dialers. `it::capture::cluster` shows that such a check finds
 /// plaintext.
-fn assert_no_plaintext(capture: &Capture, first: usize) {
+fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
     let have_tls: Vec<IpAddr> = (first..SIZE).map(address).collect();
     let refusal = Frame::Refused {
-        code: Code::SecurityMismatch,
+        code: RefusalCode::SecurityMismatch,
         after_ms: 0,
     };
     let refusal = refusal.encode().unwrap();
@@ -115,32 +122,32 @@ fn assert_no_plaintext(capture: &Capture, first: usize) {
 /// TLS is dropped only with an explicit setting, because a broker whose switch was forgotten must
 /// not serve alone.
 #[test]
-fn a_rolling_update_drops_tls_only_if_it_is_switched_off_by_hand() {
-    let site = Site::new(u16::try_from(SIZE).unwrap());
-    let security = site.certificates();
+fn rolling_update_to_plaintext_needs_explicit_setting() {
+    let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
+    let security = fixture.certificates();
     let mut brokers: Vec<_> = (0..SIZE)
-        .map(|id| start(&site, id, &security[id], &[]))
+        .map(|id| start(&fixture, id, &security[id], &[]))
         .collect();
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
 
     brokers[2].signal("TERM");
     brokers[2].wait();
-    brokers[2] = start(&site, 2, &Security::Plain, &[]);
-    wait_until("it is refused twice by both", PATIENCE, || {
+    brokers[2] = start(&fixture, 2, &BrokerSecurity::Plain, &[]);
+    wait_until("it is refused twice by both", TIMEOUT, || {
         brokers[2].states()?;
         match brokers[2].refusals("SecurityMismatch") {
             4.. => Ok(()),
             count => Err(count.to_string()),
         }
     });
-    assert!(is_ready(&site, 2).is_err());
+    assert!(is_ready(&fixture, 2).is_err());
 
     let off = [("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false")];
     for id in (0..SIZE).rev() {
         brokers[id].signal("TERM");
         brokers[id].wait();
-        brokers[id] = start(&site, id, &Security::Plain, &off);
-        until_ready(&site, id);
+        brokers[id] = start(&fixture, id, &BrokerSecurity::Plain, &off);
+        until_ready(&fixture, id);
     }
-    all_see(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
 }

@@ -12,7 +12,7 @@ const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chro
 /// Writes a picture into the directory in `PHALANX_PICTURES`, if this variable is set.
 /// `PHALANX_PICTURES=docs/pictures cargo test --test it a_browser` updates the pictures of the
 /// documentation.
-pub(crate) fn keep(name: &str, picture: &[u8]) {
+pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));
     if let Some(directory) = std::env::var_os("PHALANX_PICTURES") {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
@@ -22,9 +22,9 @@ pub(crate) fn keep(name: &str, picture: &[u8]) {
 }
 
 /// An installed browser.
-pub(crate) struct Browser(&'static str);
+pub(crate) struct HeadlessBrowser(&'static str);
 
-impl Browser {
+impl HeadlessBrowser {
     /// Prints a note and returns `None` if no browser is installed.
     pub(crate) fn find() -> Option<Self> {
         let found = NAMES.into_iter().find(|name| is_installed(name));
@@ -34,15 +34,15 @@ impl Browser {
         found.map(Self)
     }
 
-    /// Returns the page as HTML, after its script has run. `part` is the text after the `#` of the
+    /// Returns the page as HTML, after its script has run. `fragment` is the text after the `#` of the
     /// address.
-    pub(crate) fn dump(&self, file: &Path, part: &str) -> String {
-        let output = self.run(&["--dump-dom"], file, part);
+    pub(crate) fn dump(&self, file: &Path, fragment: &str) -> String {
+        let output = self.run(&["--dump-dom"], file, fragment);
         String::from_utf8(output.stdout).expect("a page is UTF-8")
     }
 
     /// Returns a picture of the first `height` pixels of the page, as the bytes of a PNG.
-    pub(crate) fn picture(&self, file: &Path, height: u32) -> Vec<u8> {
+    pub(crate) fn screenshot(&self, file: &Path, height: u32) -> Vec<u8> {
         let dir = TempDir::new().expect("a place for the picture");
         let picture = dir.path().join("page.png");
         let option = format!("--screenshot={}", picture.display());
@@ -52,7 +52,7 @@ impl Browser {
     }
 
     /// Runs the browser. It can reach only this file, because no host name resolves.
-    fn run(&self, options: &[&str], file: &Path, part: &str) -> Output {
+    fn run(&self, options: &[&str], file: &Path, fragment: &str) -> Output {
         let profile = TempDir::new().expect("a place for the profile");
         let output = Command::new(self.0)
             .args([
@@ -64,7 +64,7 @@ impl Browser {
             .args(["--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .args(options)
-            .arg(format!("file://{}#{part}", file.display()))
+            .arg(format!("file://{}#{fragment}", file.display()))
             .output()
             .expect("the browser starts");
         assert!(output.status.success(), "{output:?}");

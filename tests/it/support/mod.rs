@@ -10,8 +10,8 @@ mod wait;
 pub(crate) mod webdriver;
 
 pub(crate) use ports::free_ports;
-pub(crate) use process::{Process, is_installed};
-pub(crate) use wait::{PATIENCE, until, wait_until, within};
+pub(crate) use process::{ChildProcess, is_installed};
+pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
 use phalanx_time::Timestamp;
 

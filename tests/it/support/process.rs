@@ -21,14 +21,14 @@ pub(crate) fn is_installed(program: &str) -> bool {
 
 /// A running process. Its output goes to two files. It is killed when this is dropped. If the test
 /// fails, its standard error is printed.
-pub(crate) struct Process {
+pub(crate) struct ChildProcess {
     name: String,
     child: Child,
     stdout: PathBuf,
     stderr: PathBuf,
 }
 
-impl Process {
+impl ChildProcess {
     /// Starts `command`. Its output goes to `NAME.out` and `NAME.err` in `directory`.
     pub(crate) fn spawn(name: &str, command: &mut Command, directory: &Path) -> Self {
         let stdout = directory.join(format!("{name}.out"));
@@ -84,15 +84,15 @@ impl Process {
     }
 
     /// Waits until it has ended by itself.
-    pub(crate) fn wait(&mut self, patience: Duration) -> ExitStatus {
+    pub(crate) fn wait(&mut self, timeout: Duration) -> ExitStatus {
         let what = format!("{} ends", self.name);
-        wait_until(&what, patience, || {
-            self.ended().ok_or_else(|| self.stderr())
+        wait_until(&what, timeout, || {
+            self.exit_status().ok_or_else(|| self.stderr())
         })
     }
 
     /// Returns how it ended, or `None` if it still runs.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
@@ -107,7 +107,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // An error means that it has already ended.
         let _ = self.child.kill();

@@ -10,23 +10,23 @@ use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::browser::Browser;
-use super::{Process, free_ports, is_installed, wait_until};
+use super::browser::HeadlessBrowser;
+use super::{ChildProcess, free_ports, is_installed, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A window of a browser. The browser ends when this is dropped.
-pub(crate) struct Page {
+pub(crate) struct BrowserPage {
     port: u16,
     session: String,
-    _driver: Process,
+    _driver: ChildProcess,
     _directory: TempDir,
 }
 
-impl Page {
+impl BrowserPage {
     /// Opens an empty window. Prints a note and returns `None` if there is no browser or no driver.
     pub(crate) fn open() -> Option<Self> {
-        Browser::find()?;
+        HeadlessBrowser::find()?;
         if !is_installed("chromedriver") {
             println!("skipped: chromedriver is not installed");
             return None;
@@ -38,11 +38,11 @@ impl Page {
         let mut page = Self {
             port,
             session: String::new(),
-            _driver: Process::spawn("chromedriver", &mut driver, directory.path()),
+            _driver: ChildProcess::spawn("chromedriver", &mut driver, directory.path()),
             _directory: directory,
         };
-        wait_until("the driver is ready", PATIENCE, || {
-            exchange(port, "GET", "/status", None)
+        wait_until("the driver is ready", TIMEOUT, || {
+            driver_request(port, "GET", "/status", None)
         });
         // The browser can reach only this machine, because no host name resolves.
         let options = [
@@ -58,12 +58,12 @@ impl Page {
             "goog:chromeOptions": { "args": options },
             "goog:loggingPrefs": { "browser": "ALL" },
         }}});
-        let opened = exchange(port, "POST", "/session", Some(&wanted)).unwrap();
+        let opened = driver_request(port, "POST", "/session", Some(&wanted)).unwrap();
         page.session = opened["sessionId"].as_str().unwrap().to_owned();
         Some(page)
     }
 
-    pub(crate) fn go(&self, url: &str) {
+    pub(crate) fn navigate(&self, url: &str) {
         self.command("url", &json!({ "url": url }));
     }
 
@@ -85,10 +85,10 @@ impl Page {
     /// Waits until the text of an element has these words.
     pub(crate) fn wait_for(&self, selector: &str, words: &str) {
         let what = format!("{selector} says {words:?}");
-        wait_until(&what, PATIENCE, || {
+        wait_until(&what, TIMEOUT, || {
             let text = self.text(selector);
-            let is_there = !text.is_empty() && text.contains(words);
-            is_there.then_some(()).ok_or(text)
+            let is_found = !text.is_empty() && text.contains(words);
+            is_found.then_some(()).ok_or(text)
         });
     }
 
@@ -105,17 +105,17 @@ impl Page {
     /// Returns the role and the name of the element that has the focus, as a screen reader reads
     /// them.
     pub(crate) fn focused(&self) -> (String, String) {
-        let element = self.ask("element/active");
+        let element = self.get("element/active");
         let element = element.as_object().unwrap().values().next().unwrap();
-        let ask = |what| {
-            let answer = self.ask(&format!("element/{}/{what}", element.as_str().unwrap()));
-            answer.as_str().unwrap().to_owned()
+        let property = |what| {
+            let response = self.get(&format!("element/{}/{what}", element.as_str().unwrap()));
+            response.as_str().unwrap().to_owned()
         };
-        (ask("computedrole"), ask("computedlabel"))
+        (property("computedrole"), property("computedlabel"))
     }
 
     /// Sets the colour scheme, light or dark, and the size in CSS pixels.
-    pub(crate) fn look(&self, scheme: &str, (width, height): (u32, u32)) {
+    pub(crate) fn emulate(&self, scheme: &str, (width, height): (u32, u32)) {
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
         self.chromium(
             "Emulation.setEmulatedMedia",
@@ -126,13 +126,13 @@ impl Page {
     }
 
     /// Returns a picture as the bytes of a PNG.
-    pub(crate) fn picture(&self) -> Vec<u8> {
-        let taken = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
-        Base64::decode_vec(taken["data"].as_str().unwrap()).unwrap()
+    pub(crate) fn screenshot(&self) -> Vec<u8> {
+        let capture = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
+        Base64::decode_vec(capture["data"].as_str().unwrap()).unwrap()
     }
 
     /// Returns the errors and warnings of the browser since the last call.
-    pub(crate) fn complaints(&self) -> Vec<String> {
+    pub(crate) fn console_errors(&self) -> Vec<String> {
         let log = self.command("se/log", &json!({ "type": "browser" }));
         let log = log.as_array().unwrap().iter();
         log.map(|entry| entry["message"].as_str().unwrap().to_owned())
@@ -148,31 +148,36 @@ impl Page {
 
     fn command(&self, name: &str, body: &Value) -> Value {
         let path = format!("/session/{}/{name}", self.session);
-        exchange(self.port, "POST", &path, Some(body)).unwrap()
+        driver_request(self.port, "POST", &path, Some(body)).unwrap()
     }
 
-    fn ask(&self, name: &str) -> Value {
+    fn get(&self, name: &str) -> Value {
         let path = format!("/session/{}/{name}", self.session);
-        exchange(self.port, "GET", &path, None).unwrap()
+        driver_request(self.port, "GET", &path, None).unwrap()
     }
 }
 
-impl Drop for Page {
+impl Drop for BrowserPage {
     /// The driver ends the browser only on request.
     fn drop(&mut self) {
         let path = format!("/session/{}", self.session);
-        if let Err(error) = exchange(self.port, "DELETE", &path, None) {
+        if let Err(error) = driver_request(self.port, "DELETE", &path, None) {
             eprintln!("the browser may live on: {error}");
         }
     }
 }
 
 /// Sends a request to the driver, and returns the value of its answer.
-fn exchange(port: u16, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
+fn driver_request(
+    port: u16,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, String> {
     let text = |error: std::io::Error| error.to_string();
     let body = body.map(Value::to_string).unwrap_or_default();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(text)?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
     write!(
         stream,
         "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
@@ -193,11 +198,12 @@ fn exchange(port: u16, method: &str, path: &str, body: Option<&Value>) -> Result
             None => break,
         }
     }
-    let mut answer = vec![0; length];
-    reader.read_exact(&mut answer).map_err(text)?;
-    let mut answer: Value = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
+    let mut response = vec![0; length];
+    reader.read_exact(&mut response).map_err(text)?;
+    let mut response: Value =
+        serde_json::from_slice(&response).map_err(|error| error.to_string())?;
     match status.contains(" 200 ") {
-        true => Ok(answer["value"].take()),
-        false => Err(answer.to_string()),
+        true => Ok(response["value"].take()),
+        false => Err(response.to_string()),
     }
 }

@@ -4,10 +4,10 @@
 //! the same length. The time ends when the reader confirms that it has all bytes.
 
 use peers::bare::{self, Duplex};
-use peers::ratio::{Goal, Ratio, Unit};
-use peers::site::{Site, Way, check_way, id};
-use peers::{Args, Failed};
-use phalanx::{IncomingStream, Node, Registration};
+use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal};
+use peers::site::{BenchFixture, TransportMode, check_transport, id};
+use peers::{BenchArgs, BoxError};
+use phalanx::{HandlerGuard, IncomingStream, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -16,76 +16,99 @@ const BUFFER_LEN: usize = 64 * 1024;
 /// The number of bytes that are copied over TLS in a round.
 const TLS_LEN: usize = 128 << 20;
 
-pub(crate) async fn measure(args: &Args, site: &Site) -> Result<Vec<Ratio>, Failed> {
+pub(crate) async fn measure(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+) -> Result<Vec<RatioBenchmark>, BoxError> {
     let mut ratios = Vec::new();
-    for (way, peer, goal, len) in [
-        (Way::Plain, "bare TCP", 0.9, 256 << 20),
-        (Way::Tls, "bare TLS", 0.9, TLS_LEN),
-        (Way::Quic, "quinn", 0.9, 32 << 20),
+    for (mode, peer, goal, len) in [
+        (TransportMode::Plain, "bare TCP", 0.9, 256 << 20),
+        (TransportMode::Tls, "bare TLS", 0.9, TLS_LEN),
+        (TransportMode::Quic, "quinn", 0.9, 32 << 20),
     ] {
-        let name = format!("bulk-{}", way.name());
+        let name = format!("bulk-{}", mode.name());
         if args.wants(&name) {
-            let ratio = Ratio::new(name, peer, Unit::BytesPerSecond, Goal::AtLeast(goal));
-            ratios.push(beside_bare(args, site, way, ratio, args.amount(len)).await?);
+            let ratio = RatioBenchmark::new(
+                name,
+                peer,
+                MeasurementUnit::BytesPerSecond,
+                RatioGoal::AtLeast(goal),
+            );
+            ratios.push(compare_with_bare(args, fixture, mode, ratio, args.amount(len)).await?);
         }
     }
     let name = "bulk-tls-of-plain";
     if args.wants(name) {
-        let ratio = Ratio::new(name, "our plain", Unit::BytesPerSecond, Goal::AtLeast(0.6));
-        ratios.push(beside_plain(args, site, ratio, args.amount(TLS_LEN)).await?);
+        let ratio = RatioBenchmark::new(
+            name,
+            "our plain",
+            MeasurementUnit::BytesPerSecond,
+            RatioGoal::AtLeast(0.6),
+        );
+        ratios.push(compare_tls_with_plain(args, fixture, ratio, args.amount(TLS_LEN)).await?);
     }
     let name = "bulk-bare-tls-of-plain";
     if args.wants(name) {
-        let ratio = Ratio::new(name, "bare TCP", Unit::BytesPerSecond, Goal::None);
-        ratios.push(bare_beside_plain(args, site, ratio, args.amount(TLS_LEN)).await?);
+        let ratio = RatioBenchmark::new(
+            name,
+            "bare TCP",
+            MeasurementUnit::BytesPerSecond,
+            RatioGoal::None,
+        );
+        ratios.push(compare_bare_tls_with_plain(args, fixture, ratio, args.amount(TLS_LEN)).await?);
     }
     Ok(ratios)
 }
 
-async fn beside_bare(
-    args: &Args,
-    site: &Site,
-    way: Way,
-    ratio: Ratio,
+async fn compare_with_bare(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    mode: TransportMode,
+    ratio: RatioBenchmark,
     len: usize,
-) -> Result<Ratio, Failed> {
-    let ours = Ours::start(site, way).await?;
-    let mut bare = Bare::start(site, way).await?;
+) -> Result<RatioBenchmark, BoxError> {
+    let ours = StreamPair::start(fixture, mode).await?;
+    let mut bare = BareConnection::start(fixture, mode).await?;
     let round = async || Ok((ours.copy(len).await?, bare.copy(len).await?));
     ratio.measure(args, round).await
 }
 
-async fn beside_plain(args: &Args, site: &Site, ratio: Ratio, len: usize) -> Result<Ratio, Failed> {
-    let tls = Ours::start(site, Way::Tls).await?;
-    let plain = Ours::start(site, Way::Plain).await?;
+async fn compare_tls_with_plain(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    ratio: RatioBenchmark,
+    len: usize,
+) -> Result<RatioBenchmark, BoxError> {
+    let tls = StreamPair::start(fixture, TransportMode::Tls).await?;
+    let plain = StreamPair::start(fixture, TransportMode::Plain).await?;
     let round = async || Ok((tls.copy(len).await?, plain.copy(len).await?));
     ratio.measure(args, round).await
 }
 
 /// Measures the speed of TLS relative to TCP on this machine, without Phalanx.
-async fn bare_beside_plain(
-    args: &Args,
-    site: &Site,
-    ratio: Ratio,
+async fn compare_bare_tls_with_plain(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    ratio: RatioBenchmark,
     len: usize,
-) -> Result<Ratio, Failed> {
-    let mut tls = Bare::start(site, Way::Tls).await?;
-    let mut plain = Bare::start(site, Way::Plain).await?;
+) -> Result<RatioBenchmark, BoxError> {
+    let mut tls = BareConnection::start(fixture, TransportMode::Tls).await?;
+    let mut plain = BareConnection::start(fixture, TransportMode::Plain).await?;
     let round = async || Ok((tls.copy(len).await?, plain.copy(len).await?));
     ratio.measure(args, round).await
 }
 
 /// Two nodes. The second one reads streams.
-pub(crate) struct Ours {
+pub(crate) struct StreamPair {
     nodes: Vec<Node>,
-    _reads: Registration,
+    _reader: HandlerGuard,
 }
 
-impl Ours {
-    async fn start(site: &Site, way: Way) -> Result<Self, Failed> {
-        let ours = Self::between(site.nodes(way, 2).await?);
+impl StreamPair {
+    async fn start(fixture: &BenchFixture, mode: TransportMode) -> Result<Self, BoxError> {
+        let ours = Self::between(fixture.nodes(mode, 2).await?);
         ours.copy(BUFFER_LEN).await?;
-        check_way(&ours.nodes[0], way)?;
+        check_transport(&ours.nodes[0], mode)?;
         Ok(ours)
     }
 
@@ -100,57 +123,57 @@ impl Ours {
         let reads = nodes[1].messenger().handle_streams("bulk", reads);
         Self {
             nodes,
-            _reads: reads,
+            _reader: reads,
         }
     }
 
     /// Opens a stream and writes `len` bytes. Returns the number of bytes per second.
-    pub(crate) async fn copy(&self, len: usize) -> Result<f64, Failed> {
+    pub(crate) async fn copy(&self, len: usize) -> Result<f64, BoxError> {
         let messenger = self.nodes[0].messenger();
         let copying = async move {
             let mut stream = messenger.open_stream(&id(2), "bulk").await?;
-            let began = Instant::now();
+            let start = Instant::now();
             write_all(&mut stream, len).await?;
             stream.shutdown().await?;
             stream.read_exact(&mut [0]).await?;
-            Ok(len as f64 / began.elapsed().as_secs_f64())
+            Ok(len as f64 / start.elapsed().as_secs_f64())
         };
         tokio::spawn(copying).await?
     }
 }
 
 /// A bare connection. Its listener reads.
-struct Bare {
+struct BareConnection {
     dialer: Option<Box<dyn Duplex>>,
     listener: Option<Box<dyn Duplex>>,
 }
 
-impl Bare {
-    async fn start(site: &Site, way: Way) -> Result<Self, Failed> {
-        let (dialer, listener) = bare::connect(site, way).await?;
+impl BareConnection {
+    async fn start(fixture: &BenchFixture, mode: TransportMode) -> Result<Self, BoxError> {
+        let (dialer, listener) = bare::connect(fixture, mode).await?;
         Ok(Self {
             dialer: Some(dialer),
             listener: Some(listener),
         })
     }
 
-    async fn copy(&mut self, len: usize) -> Result<f64, Failed> {
+    async fn copy(&mut self, len: usize) -> Result<f64, BoxError> {
         let lost = "the connection was lost in another round";
         let mut writer = self.dialer.take().ok_or(lost)?;
         let mut reader = self.listener.take().ok_or(lost)?;
         let writing = tokio::spawn(async move {
-            let began = Instant::now();
+            let start = Instant::now();
             write_all(&mut writer, len).await?;
             writer.flush().await?;
             writer.read_exact(&mut [0]).await?;
-            let rate = len as f64 / began.elapsed().as_secs_f64();
-            Ok::<_, Failed>((rate, writer))
+            let rate = len as f64 / start.elapsed().as_secs_f64();
+            Ok::<_, BoxError>((rate, writer))
         });
         let reading = tokio::spawn(async move {
             read_all(&mut reader, len).await?;
             reader.write_all(&[1]).await?;
             reader.flush().await?;
-            Ok::<_, Failed>(reader)
+            Ok::<_, BoxError>(reader)
         });
         let (rate, writer) = writing.await??;
         self.dialer = Some(writer);
@@ -159,7 +182,7 @@ impl Bare {
     }
 }
 
-async fn write_all(to: &mut (impl AsyncWriteExt + Unpin), len: usize) -> Result<(), Failed> {
+async fn write_all(to: &mut (impl AsyncWriteExt + Unpin), len: usize) -> Result<(), BoxError> {
     let buffer = vec![7; BUFFER_LEN];
     let mut left = len;
     while left > 0 {
@@ -171,7 +194,7 @@ async fn write_all(to: &mut (impl AsyncWriteExt + Unpin), len: usize) -> Result<
 }
 
 /// Reads `len` bytes, or fewer if the stream ends.
-async fn read_all(from: &mut (impl AsyncReadExt + Unpin), len: usize) -> Result<(), Failed> {
+async fn read_all(from: &mut (impl AsyncReadExt + Unpin), len: usize) -> Result<(), BoxError> {
     let mut buffer = vec![0; BUFFER_LEN];
     let mut left = len;
     while left > 0 {

@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use peers::Failed;
+use peers::BoxError;
 use peers::bare;
-use peers::site::Site;
+use peers::site::BenchFixture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -31,12 +31,12 @@ const WINDOW: u32 = 8 << 20;
 /// One HTTP/2 connection to a server that returns the bytes of each request. Clones share the
 /// connection.
 #[derive(Clone)]
-pub(crate) struct Echo(Grpc<Channel>);
+pub(crate) struct EchoClient(Grpc<Channel>);
 
-impl Echo {
-    pub(crate) async fn connect(site: &Site) -> Result<Self, Failed> {
-        let (dialer, listener) = bare::tls(site, b"h2").await?;
-        let incoming = tokio_stream::once(Ok::<_, io::Error>(Accepted(listener)));
+impl EchoClient {
+    pub(crate) async fn connect(fixture: &BenchFixture) -> Result<Self, BoxError> {
+        let (dialer, listener) = bare::tls(fixture, b"h2").await?;
+        let incoming = tokio_stream::once(Ok::<_, io::Error>(ServerStream(listener)));
         let server = Server::builder()
             .initial_connection_window_size(WINDOW)
             .initial_stream_window_size(WINDOW)
@@ -45,8 +45,8 @@ impl Echo {
         tokio::spawn(server);
         let mut dialer = Some(dialer);
         let connector = tower::service_fn(move |_| {
-            let dialled = dialer.take().map(TokioIo::new);
-            ready(dialled.ok_or_else(|| io::Error::other("it was lost")))
+            let dialed = dialer.take().map(TokioIo::new);
+            ready(dialed.ok_or_else(|| io::Error::other("it was lost")))
         });
         let channel = Endpoint::from_static("http://peer")
             .initial_connection_window_size(WINDOW)
@@ -56,24 +56,24 @@ impl Echo {
         Ok(Self(Grpc::new(channel)))
     }
 
-    pub(crate) async fn ask(&mut self, payload: Bytes) -> Result<Bytes, Failed> {
+    pub(crate) async fn request(&mut self, payload: Bytes) -> Result<Bytes, BoxError> {
         self.0.ready().await?;
         let path = PathAndQuery::from_static("/peers.Echo/Ask");
-        let asked = self.0.unary(Request::new(payload), path, Raw);
-        Ok(asked.await?.into_inner())
+        let response = self.0.unary(Request::new(payload), path, BytesCodec);
+        Ok(response.await?.into_inner())
     }
 }
 
 /// The server's end of the connection. tonic accepts any type that tells the peer's address.
-struct Accepted(TlsStream<TcpStream>);
+struct ServerStream(TlsStream<TcpStream>);
 
-impl Connected for Accepted {
+impl Connected for ServerStream {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for Accepted {
+impl AsyncRead for ServerStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -83,7 +83,7 @@ impl AsyncRead for Accepted {
     }
 }
 
-impl AsyncWrite for Accepted {
+impl AsyncWrite for ServerStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -132,15 +132,15 @@ impl tower::Service<http::Request<Body>> for EchoService {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         Box::pin(async move {
-            let mut grpc = tonic::server::Grpc::new(Raw);
-            Ok(grpc.unary(Ask, request).await)
+            let mut grpc = tonic::server::Grpc::new(BytesCodec);
+            Ok(grpc.unary(EchoMethod, request).await)
         })
     }
 }
 
-struct Ask;
+struct EchoMethod;
 
-impl UnaryService<Bytes> for Ask {
+impl UnaryService<Bytes> for EchoMethod {
     type Response = Bytes;
     type Future = Ready<Result<Response<Bytes>, Status>>;
 
@@ -150,9 +150,9 @@ impl UnaryService<Bytes> for Ask {
 }
 
 /// A codec that sends plain bytes without protobuf.
-struct Raw;
+struct BytesCodec;
 
-impl Codec for Raw {
+impl Codec for BytesCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -167,7 +167,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -177,7 +177,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -12,17 +12,17 @@ mod grpc;
 mod mixed;
 mod requests;
 
-use peers::site::Site;
-use peers::{Args, Failed};
+use peers::site::BenchFixture;
+use peers::{BenchArgs, BoxError};
 
 #[tokio::main]
-async fn main() -> Result<(), Failed> {
-    let args = Args::new();
-    let site = Site::new()?;
+async fn main() -> Result<(), BoxError> {
+    let args = BenchArgs::new();
+    let fixture = BenchFixture::new()?;
     let mut ratios = Vec::new();
-    ratios.extend(bulk::measure(&args, &site).await?);
-    ratios.extend(requests::measure(&args, &site).await?);
-    ratios.extend(mixed::measure(&args, &site).await?);
+    ratios.extend(bulk::measure(&args, &fixture).await?);
+    ratios.extend(requests::measure(&args, &fixture).await?);
+    ratios.extend(mixed::measure(&args, &fixture).await?);
     println!("\nours divided by the peer's, {} rounds:", args.rounds());
     for ratio in &ratios {
         println!("{ratio}");

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use peers::ratio::{Goal, Ratio, Unit, percentile};
-use peers::site::{Site, Way};
-use peers::{Args, Failed};
+use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
+use peers::site::{BenchFixture, TransportMode};
+use peers::{BenchArgs, BoxError};
 
 use crate::{bulk, requests};
 
@@ -15,60 +15,76 @@ const LEN: usize = 128;
 /// The length of each copy. Copies go on for as long as the requests take.
 const COPIED_LEN: usize = 64 << 20;
 
-pub(crate) async fn measure(args: &Args, site: &Site) -> Result<Vec<Ratio>, Failed> {
+pub(crate) async fn measure(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+) -> Result<Vec<RatioBenchmark>, BoxError> {
     let mut ratios = Vec::new();
-    for way in [Way::Plain, Way::Tls, Way::Quic] {
-        let name = format!("mixed-{}", way.name());
+    for mode in [
+        TransportMode::Plain,
+        TransportMode::Tls,
+        TransportMode::Quic,
+    ] {
+        let name = format!("mixed-{}", mode.name());
         if args.wants(&name) {
-            let ratio = Ratio::new(name, "p99 without bulk", Unit::Seconds, Goal::None);
-            ratios.push(with_and_without(args, site, way, ratio).await?);
+            let ratio = RatioBenchmark::new(
+                name,
+                "p99 without bulk",
+                MeasurementUnit::Seconds,
+                RatioGoal::None,
+            );
+            ratios.push(compare_with_idle(args, fixture, mode, ratio).await?);
         }
     }
     Ok(ratios)
 }
 
-async fn with_and_without(
-    args: &Args,
-    site: &Site,
-    way: Way,
-    ratio: Ratio,
-) -> Result<Ratio, Failed> {
-    let asked = requests::Ours::start(site, way).await?;
-    let copied = bulk::Ours::between(asked.nodes.clone());
-    let copied = Arc::new(copied);
+async fn compare_with_idle(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    mode: TransportMode,
+    ratio: RatioBenchmark,
+) -> Result<RatioBenchmark, BoxError> {
+    let requester = requests::RequestPair::start(fixture, mode).await?;
+    let copier = bulk::StreamPair::between(requester.nodes.clone());
+    let copier = Arc::new(copier);
     let mut all = Vec::new();
     let round = async || {
-        let with = asked_beside(&asked, &copied).await?;
-        let without = percentile(asked.ask_alone(COUNT, LEN).await?.into_iter(), 99);
+        let with = latencies_during_bulk(&requester, &copier).await?;
+        let without = percentile(
+            requester
+                .sequential_latencies(COUNT, LEN)
+                .await?
+                .into_iter(),
+            99,
+        );
         all.extend_from_slice(&with);
         Ok((percentile(with.into_iter(), 99), without))
     };
     let ratio = ratio.measure(args, round).await?;
-    let [half, most, nearly_all] =
+    let [p50, p95, p99] =
         [50, 95, 99].map(|percent| percentile(all.iter().copied(), percent) * 1e3);
-    println!(
-        "requests beside the stream: median {half:.2} ms, 95 % {most:.2} ms, 99 % {nearly_all:.2} ms"
-    );
+    println!("requests beside the stream: median {p50:.2} ms, 95 % {p95:.2} ms, 99 % {p99:.2} ms");
     Ok(ratio)
 }
 
 /// Measures the time of requests while a stream is always active.
-async fn asked_beside(
-    asked: &requests::Ours,
-    copied: &Arc<bulk::Ours>,
-) -> Result<Vec<f64>, Failed> {
-    let is_over = Arc::new(AtomicBool::new(false));
+async fn latencies_during_bulk(
+    requester: &requests::RequestPair,
+    copier: &Arc<bulk::StreamPair>,
+) -> Result<Vec<f64>, BoxError> {
+    let is_done = Arc::new(AtomicBool::new(false));
     let copying = {
-        let (copied, is_over) = (Arc::clone(copied), Arc::clone(&is_over));
+        let (copier, is_done) = (Arc::clone(copier), Arc::clone(&is_done));
         tokio::spawn(async move {
-            while !is_over.load(Ordering::Relaxed) {
-                copied.copy(COPIED_LEN).await?;
+            while !is_done.load(Ordering::Relaxed) {
+                copier.copy(COPIED_LEN).await?;
             }
-            Ok::<_, Failed>(())
+            Ok::<_, BoxError>(())
         })
     };
-    let times = asked.ask_alone(COUNT, LEN).await?;
-    is_over.store(true, Ordering::Relaxed);
+    let times = requester.sequential_latencies(COUNT, LEN).await?;
+    is_done.store(true, Ordering::Relaxed);
     copying.await??;
     Ok(times)
 }

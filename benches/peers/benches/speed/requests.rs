@@ -3,120 +3,147 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use peers::bare::{self, Duplex};
-use peers::ratio::{Goal, Ratio, Unit, percentile};
-use peers::site::{Site, Way, check_way, id};
-use peers::{Args, Failed};
-use phalanx::{HandlerError, Messenger, Node, Registration, Request};
+use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
+use peers::site::{BenchFixture, TransportMode, check_transport, id};
+use peers::{BenchArgs, BoxError};
+use phalanx::{HandlerError, HandlerGuard, Messenger, Node, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::grpc::Echo;
+use crate::grpc::EchoClient;
 
 /// The number of requests in a round.
 const COUNT: usize = 16_000;
 /// The number of concurrent requests, in measures with many.
-const MANY: usize = 64;
+const CONCURRENCY: usize = 64;
 
-pub(crate) async fn measure(args: &Args, site: &Site) -> Result<Vec<Ratio>, Failed> {
+pub(crate) async fn measure(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+) -> Result<Vec<RatioBenchmark>, BoxError> {
     let mut ratios = Vec::new();
     for len in [128, 4 * 1024] {
         let [alone, alone_grpc, many] = [
             format!("request-{len}-alone"),
             format!("request-{len}-alone-grpc"),
-            format!("request-{len}-by-{MANY}-grpc"),
+            format!("request-{len}-by-{CONCURRENCY}-grpc"),
         ];
         if args.wants(&alone) {
-            let ratio = Ratio::new(alone, "frames", Unit::Seconds, Goal::AtMost(1.25));
-            ratios.push(beside_frames(args, site, ratio, len).await?);
+            let ratio = RatioBenchmark::new(
+                alone,
+                "frames",
+                MeasurementUnit::Seconds,
+                RatioGoal::AtMost(1.25),
+            );
+            ratios.push(compare_with_frames(args, fixture, ratio, len).await?);
         }
         if args.wants(&alone_grpc) {
-            let ratio = Ratio::new(alone_grpc, "tonic", Unit::Seconds, Goal::None);
-            ratios.push(beside_grpc(args, site, ratio, len, 1).await?);
+            let ratio = RatioBenchmark::new(
+                alone_grpc,
+                "tonic",
+                MeasurementUnit::Seconds,
+                RatioGoal::None,
+            );
+            ratios.push(compare_with_grpc(args, fixture, ratio, len, 1).await?);
         }
         if args.wants(&many) {
-            let ratio = Ratio::new(many, "tonic", Unit::PerSecond, Goal::AtLeast(2.0));
-            ratios.push(beside_grpc(args, site, ratio, len, MANY).await?);
+            let ratio = RatioBenchmark::new(
+                many,
+                "tonic",
+                MeasurementUnit::PerSecond,
+                RatioGoal::AtLeast(2.0),
+            );
+            ratios.push(compare_with_grpc(args, fixture, ratio, len, CONCURRENCY).await?);
         }
     }
     Ok(ratios)
 }
 
 /// Measures the median time of a single request, without others at the same time.
-async fn beside_frames(
-    args: &Args,
-    site: &Site,
-    ratio: Ratio,
+async fn compare_with_frames(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    ratio: RatioBenchmark,
     len: usize,
-) -> Result<Ratio, Failed> {
-    let ours = Ours::start(site, Way::Tls).await?;
-    let mut frames = Some(Frames::start(site).await?);
+) -> Result<RatioBenchmark, BoxError> {
+    let ours = RequestPair::start(fixture, TransportMode::Tls).await?;
+    let mut frames = Some(FramedConnection::start(fixture).await?);
     let count = args.amount(COUNT / 4);
     let round = async || {
-        let our_time = median(ours.ask_alone(count, len).await?);
+        let our_time = median(ours.sequential_latencies(count, len).await?);
         let mut peer = frames.take().ok_or("the connection was lost")?;
-        let asking = tokio::spawn(async move {
-            let times = peer.ask(count, len).await?;
-            Ok::<_, Failed>((times, peer))
+        let requests = tokio::spawn(async move {
+            let times = peer.latencies(count, len).await?;
+            Ok::<_, BoxError>((times, peer))
         });
-        let (times, peer) = asking.await??;
+        let (times, peer) = requests.await??;
         frames = Some(peer);
         Ok((our_time, median(times)))
     };
     ratio.measure(args, round).await
 }
 
-async fn beside_grpc(
-    args: &Args,
-    site: &Site,
-    ratio: Ratio,
+async fn compare_with_grpc(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+    ratio: RatioBenchmark,
     len: usize,
-    at_a_time: usize,
-) -> Result<Ratio, Failed> {
-    let ours = Ours::start(site, Way::Tls).await?;
-    let grpc = Echo::connect(site).await?;
+    concurrency: usize,
+) -> Result<RatioBenchmark, BoxError> {
+    let ours = RequestPair::start(fixture, TransportMode::Tls).await?;
+    let grpc = EchoClient::connect(fixture).await?;
     let round = async || {
-        if at_a_time == 1 {
+        if concurrency == 1 {
             let count = args.amount(COUNT / 4);
-            let ours = median(ours.ask_alone(count, len).await?);
-            return Ok((ours, median(grpc_alone(grpc.clone(), count, len).await?)));
+            let ours = median(ours.sequential_latencies(count, len).await?);
+            return Ok((
+                ours,
+                median(grpc_latencies(grpc.clone(), count, len).await?),
+            ));
         }
-        let count = args.amount(COUNT) / at_a_time;
-        let ours = rate(at_a_time, count, || ours.asker(count, len)).await?;
-        let theirs = rate(at_a_time, count, || grpc_asker(grpc.clone(), count, len)).await?;
+        let count = args.amount(COUNT) / concurrency;
+        let ours = rate(concurrency, count, || ours.request_loop(count, len)).await?;
+        let theirs = rate(concurrency, count, || {
+            grpc_request_loop(grpc.clone(), count, len)
+        })
+        .await?;
         Ok((ours, theirs))
     };
     ratio.measure(args, round).await
 }
 
-/// Returns how many requests are answered per second, if `askers` tasks send `count` requests each,
+/// Returns how many requests are answered per second, if `tasks` tasks send `count` requests each,
 /// one after another.
-async fn rate<F>(askers: usize, count: usize, asker: impl Fn() -> F) -> Result<f64, Failed>
+async fn rate<F>(tasks: usize, count: usize, new_task: impl Fn() -> F) -> Result<f64, BoxError>
 where
-    F: Future<Output = Result<(), Failed>> + Send + 'static,
+    F: Future<Output = Result<(), BoxError>> + Send + 'static,
 {
-    let began = Instant::now();
-    let mut asking = JoinSet::new();
-    for _ in 0..askers {
-        asking.spawn(asker());
+    let start = Instant::now();
+    let mut requests = JoinSet::new();
+    for _ in 0..tasks {
+        requests.spawn(new_task());
     }
-    while let Some(asked) = asking.join_next().await {
-        asked??;
+    while let Some(result) = requests.join_next().await {
+        result??;
     }
-    Ok((askers * count) as f64 / began.elapsed().as_secs_f64())
+    Ok((tasks * count) as f64 / start.elapsed().as_secs_f64())
 }
 
 /// Two nodes. The second one returns the bytes of each request.
-pub(crate) struct Ours {
+pub(crate) struct RequestPair {
     pub(crate) nodes: Vec<Node>,
-    _echo: Registration,
+    _echo: HandlerGuard,
 }
 
-impl Ours {
-    pub(crate) async fn start(site: &Site, way: Way) -> Result<Self, Failed> {
-        let ours = Self::between(site.nodes(way, 2).await?);
-        ours.ask_alone(1, 1).await?;
-        check_way(&ours.nodes[0], way)?;
+impl RequestPair {
+    pub(crate) async fn start(
+        fixture: &BenchFixture,
+        mode: TransportMode,
+    ) -> Result<Self, BoxError> {
+        let ours = Self::between(fixture.nodes(mode, 2).await?);
+        ours.sequential_latencies(1, 1).await?;
+        check_transport(&ours.nodes[0], mode)?;
         Ok(ours)
     }
 
@@ -127,38 +154,42 @@ impl Ours {
     }
 
     /// Returns the time of each of `count` requests, in seconds.
-    pub(crate) async fn ask_alone(&self, count: usize, len: usize) -> Result<Vec<f64>, Failed> {
-        let messenger = self.nodes[0].messenger();
-        let asking = async move {
-            let payload = payload(len);
-            let mut times = Vec::with_capacity(count);
-            for _ in 0..count {
-                let began = Instant::now();
-                ask(&messenger, &payload).await?;
-                times.push(began.elapsed().as_secs_f64());
-            }
-            Ok(times)
-        };
-        tokio::spawn(asking).await?
-    }
-
-    fn asker(
+    pub(crate) async fn sequential_latencies(
         &self,
         count: usize,
         len: usize,
-    ) -> impl Future<Output = Result<(), Failed>> + Send + 'static {
+    ) -> Result<Vec<f64>, BoxError> {
+        let messenger = self.nodes[0].messenger();
+        let requests = async move {
+            let payload = payload(len);
+            let mut times = Vec::with_capacity(count);
+            for _ in 0..count {
+                let start = Instant::now();
+                request_echo(&messenger, &payload).await?;
+                times.push(start.elapsed().as_secs_f64());
+            }
+            Ok(times)
+        };
+        tokio::spawn(requests).await?
+    }
+
+    fn request_loop(
+        &self,
+        count: usize,
+        len: usize,
+    ) -> impl Future<Output = Result<(), BoxError>> + Send + 'static {
         let messenger = self.nodes[0].messenger();
         async move {
             let payload = payload(len);
             for _ in 0..count {
-                ask(&messenger, &payload).await?;
+                request_echo(&messenger, &payload).await?;
             }
             Ok(())
         }
     }
 }
 
-async fn ask(messenger: &Messenger, payload: &Bytes) -> Result<(), Failed> {
+async fn request_echo(messenger: &Messenger, payload: &Bytes) -> Result<(), BoxError> {
     let reply = messenger.request(&id(2), "echo", payload.clone()).await?;
     match reply.len() == payload.len() {
         true => Ok(()),
@@ -166,39 +197,43 @@ async fn ask(messenger: &Messenger, payload: &Bytes) -> Result<(), Failed> {
     }
 }
 
-async fn grpc_alone(mut grpc: Echo, count: usize, len: usize) -> Result<Vec<f64>, Failed> {
-    let asking = async move {
+async fn grpc_latencies(
+    mut grpc: EchoClient,
+    count: usize,
+    len: usize,
+) -> Result<Vec<f64>, BoxError> {
+    let requests = async move {
         let payload = payload(len);
         let mut times = Vec::with_capacity(count);
         for _ in 0..count {
-            let began = Instant::now();
-            grpc.ask(payload.clone()).await?;
-            times.push(began.elapsed().as_secs_f64());
+            let start = Instant::now();
+            grpc.request(payload.clone()).await?;
+            times.push(start.elapsed().as_secs_f64());
         }
         Ok(times)
     };
-    tokio::spawn(asking).await?
+    tokio::spawn(requests).await?
 }
 
-async fn grpc_asker(mut grpc: Echo, count: usize, len: usize) -> Result<(), Failed> {
+async fn grpc_request_loop(mut grpc: EchoClient, count: usize, len: usize) -> Result<(), BoxError> {
     let payload = payload(len);
     for _ in 0..count {
-        grpc.ask(payload.clone()).await?;
+        grpc.request(payload.clone()).await?;
     }
     Ok(())
 }
 
 /// Frames on a bare TLS connection. Each begins with a length of four bytes. A task at the other
 /// end returns them.
-struct Frames {
+struct FramedConnection {
     stream: BufReader<Box<dyn Duplex>>,
     frame: BytesMut,
     reply: Vec<u8>,
 }
 
-impl Frames {
-    async fn start(site: &Site) -> Result<Self, Failed> {
-        let (dialer, listener) = bare::connect(site, Way::Tls).await?;
+impl FramedConnection {
+    async fn start(fixture: &BenchFixture) -> Result<Self, BoxError> {
+        let (dialer, listener) = bare::connect(fixture, TransportMode::Tls).await?;
         let mut listening = Self::on(listener);
         tokio::spawn(async move {
             while listening.read().await.is_ok() {
@@ -206,7 +241,7 @@ impl Frames {
                 listening.write(&reply).await?;
                 listening.reply = reply;
             }
-            Ok::<_, Failed>(())
+            Ok::<_, BoxError>(())
         });
         Ok(Self::on(dialer))
     }
@@ -219,19 +254,19 @@ impl Frames {
         }
     }
 
-    async fn ask(&mut self, count: usize, len: usize) -> Result<Vec<f64>, Failed> {
+    async fn latencies(&mut self, count: usize, len: usize) -> Result<Vec<f64>, BoxError> {
         let payload = payload(len);
         let mut times = Vec::with_capacity(count);
         for _ in 0..count {
-            let began = Instant::now();
+            let start = Instant::now();
             self.write(&payload).await?;
             self.read().await?;
-            times.push(began.elapsed().as_secs_f64());
+            times.push(start.elapsed().as_secs_f64());
         }
         Ok(times)
     }
 
-    async fn write(&mut self, payload: &[u8]) -> Result<(), Failed> {
+    async fn write(&mut self, payload: &[u8]) -> Result<(), BoxError> {
         self.frame.clear();
         self.frame.put_u32(u32::try_from(payload.len())?);
         self.frame.put_slice(payload);
@@ -240,7 +275,7 @@ impl Frames {
         Ok(())
     }
 
-    async fn read(&mut self) -> Result<(), Failed> {
+    async fn read(&mut self) -> Result<(), BoxError> {
         let len = self.stream.read_u32().await?;
         self.reply.resize(usize::try_from(len)?, 0);
         self.stream.read_exact(&mut self.reply).await?;

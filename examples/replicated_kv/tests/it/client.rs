@@ -10,29 +10,29 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::history::{Call, Moment, What};
+use crate::history::{ClientCall, Operation, Time};
 
 /// A time that is longer than a node tries to answer.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of keys that all clients share.
 const SHARED_KEYS: usize = 3;
 
 /// A client with a connection to one node at a time.
-pub(crate) struct Client {
+pub(crate) struct KvClient {
     ports: Vec<u16>,
     connection: Option<BufReader<TcpStream>>,
 }
 
 /// The reason why there is no answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Lost {
+pub(crate) enum RequestError {
     /// The connection failed, so the node has not received the request.
-    Before,
+    NotSent,
     /// The node may have received the request.
-    After,
+    MaybeSent,
 }
 
-impl Client {
+impl KvClient {
     pub(crate) fn new(ports: Vec<u16>) -> Self {
         Self {
             ports,
@@ -40,37 +40,39 @@ impl Client {
         }
     }
 
-    pub(crate) async fn ask(&mut self, line: &str) -> Result<String, Lost> {
+    pub(crate) async fn request(&mut self, line: &str) -> Result<String, RequestError> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
                 self.ports.rotate_left(1);
                 let connecting = TcpStream::connect(("127.0.0.1", self.ports[0])).await;
-                BufReader::new(connecting.map_err(|_| Lost::Before)?)
+                BufReader::new(connecting.map_err(|_| RequestError::NotSent)?)
             }
         };
-        let mut answer = String::new();
-        let asking = async {
+        let mut response = String::new();
+        let round_trip = async {
             connection.write_all(format!("{line}\n").as_bytes()).await?;
-            connection.read_line(&mut answer).await
+            connection.read_line(&mut response).await
         };
-        match timeout(PATIENCE, asking).await {
+        match timeout(REQUEST_TIMEOUT, round_trip).await {
             Ok(Ok(len)) if len > 0 => self.connection = Some(connection),
-            _ => return Err(Lost::After),
+            _ => return Err(RequestError::MaybeSent),
         }
-        Ok(answer.trim_end().to_owned())
+        Ok(response.trim_end().to_owned())
     }
 
     /// Repeats a request until it is answered with a value or with `none`. Panics if this takes too
     /// long.
     pub(crate) async fn read(&mut self, key: &str) -> Option<String> {
-        let deadline = Instant::now() + 4 * PATIENCE;
+        let deadline = Instant::now() + 4 * REQUEST_TIMEOUT;
         loop {
-            let answer = self.ask(&format!("get {key}")).await;
-            match answer.as_deref() {
+            let response = self.request(&format!("get {key}")).await;
+            match response.as_deref() {
                 Ok("none") => return None,
-                Ok(answer) if answer.starts_with("value ") => return Some(answer[6..].to_owned()),
-                answer => assert!(Instant::now() < deadline, "{key}: {answer:?}"),
+                Ok(response) if response.starts_with("value ") => {
+                    return Some(response[6..].to_owned());
+                }
+                response => assert!(Instant::now() < deadline, "{key}: {response:?}"),
             }
             self.connection = None;
             sleep(Duration::from_millis(20)).await;
@@ -80,26 +82,26 @@ impl Client {
 
 /// The calls of all clients.
 #[derive(Default)]
-pub(crate) struct Record {
-    calls: Mutex<Vec<Call>>,
-    answered: AtomicUsize,
-    pub(crate) is_over: AtomicBool,
+pub(crate) struct CallLog {
+    calls: Mutex<Vec<ClientCall>>,
+    completed: AtomicUsize,
+    pub(crate) is_done: AtomicBool,
 }
 
-impl Record {
-    pub(crate) fn add(&self, call: Call) {
+impl CallLog {
+    pub(crate) fn add(&self, call: ClientCall) {
         if call.ended.is_some() {
-            self.answered.fetch_add(1, Ordering::Relaxed);
+            self.completed.fetch_add(1, Ordering::Relaxed);
         }
         self.calls.lock().unwrap().push(call);
     }
 
     /// Returns the number of calls with an answer.
-    pub(crate) fn answered(&self) -> usize {
-        self.answered.load(Ordering::Relaxed)
+    pub(crate) fn completed(&self) -> usize {
+        self.completed.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn calls(&self) -> Vec<Call> {
+    pub(crate) fn calls(&self) -> Vec<ClientCall> {
         self.calls.lock().unwrap().clone()
     }
 }
@@ -107,52 +109,58 @@ impl Record {
 /// Writes and reads until the test is over. Each value is written only once, so a read shows which
 /// write it saw. Some keys belong only to this client, and are written only once. None of them may
 /// be missing later.
-pub(crate) async fn work(id: u64, seed: u64, ports: Vec<u16>, start: Instant, record: Arc<Record>) {
+pub(crate) async fn run_client(
+    id: u64,
+    seed: u64,
+    ports: Vec<u16>,
+    start: Instant,
+    log: Arc<CallLog>,
+) {
     let mut rng = Pcg64::new(seed.into(), id.into());
-    let mut client = Client::new(ports);
+    let mut client = KvClient::new(ports);
     for count in 0_u64.. {
-        if record.is_over.load(Ordering::Relaxed) {
+        if log.is_done.load(Ordering::Relaxed) {
             return;
         }
         let key = match rng.random_range(0..SHARED_KEYS + 1) {
             SHARED_KEYS => format!("own-{id}-{count}"),
             shared => format!("shared-{shared}"),
         };
-        let what = match rng.random_bool(0.5) || key.starts_with("own") {
-            true => What::Wrote(format!("{id}-{count}")),
-            false => What::Read(None),
+        let operation = match rng.random_bool(0.5) || key.starts_with("own") {
+            true => Operation::Write(format!("{id}-{count}")),
+            false => Operation::Read(None),
         };
-        let begun = moment(start);
-        let answer = match &what {
-            What::Wrote(value) => client.ask(&format!("put {key} {value}")).await,
-            What::Read(_) => client.ask(&format!("get {key}")).await,
+        let begun = elapsed_nanos(start);
+        let response = match &operation {
+            Operation::Write(value) => client.request(&format!("put {key} {value}")).await,
+            Operation::Read(_) => client.request(&format!("get {key}")).await,
         };
-        let ended = moment(start);
-        let (what, ended) = match answer
+        let ended = elapsed_nanos(start);
+        let (operation, ended) = match response
             .as_deref()
             .map(|line| line.split_once(' ').unwrap_or((line, "")))
         {
-            Ok(("ok", "")) => (what, Some(ended)),
-            Ok(("none", "")) => (What::Read(None), Some(ended)),
-            Ok(("value", value)) => (What::Read(Some(value.to_owned())), Some(ended)),
-            Ok(("unknown", _)) | Err(Lost::After) => (what, None),
-            Ok(("refused", _)) | Err(Lost::Before) => {
+            Ok(("ok", "")) => (operation, Some(ended)),
+            Ok(("none", "")) => (Operation::Read(None), Some(ended)),
+            Ok(("value", value)) => (Operation::Read(Some(value.to_owned())), Some(ended)),
+            Ok(("unknown", _)) | Err(RequestError::MaybeSent) => (operation, None),
+            Ok(("refused", _)) | Err(RequestError::NotSent) => {
                 client.connection = None;
                 sleep(Duration::from_millis(20)).await;
                 continue;
             }
             Ok(other) => panic!("no such answer: {other:?}"),
         };
-        record.add(Call {
+        log.add(ClientCall {
             key,
-            what,
+            operation,
             begun,
             ended,
         });
     }
 }
 
-pub(crate) fn moment(start: Instant) -> Moment {
+pub(crate) fn elapsed_nanos(start: Instant) -> Time {
     start
         .elapsed()
         .as_nanos()

@@ -1,4 +1,4 @@
-//! [`Cluster`]: processes of the example on this machine, with certificates of their own.
+//! [`KvCluster`]: processes of the example on this machine, with certificates of their own.
 
 use std::fs::{self, File};
 use std::net::{TcpListener, UdpSocket};
@@ -11,13 +11,13 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
-use crate::client::Client;
+use crate::client::KvClient;
 
 /// The longest wait for any condition.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster with a certificate for each node. Not all nodes have to run.
-pub(crate) struct Cluster {
+pub(crate) struct KvCluster {
     root: TempDir,
     /// The transport of messages: `tcp` or `quic`.
     transport: &'static str,
@@ -26,19 +26,19 @@ pub(crate) struct Cluster {
     running: Vec<Option<Child>>,
 }
 
-impl Cluster {
+impl KvCluster {
     pub(crate) fn new(size: usize, transport: &'static str) -> Self {
         let root = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
-        let authority = CertifiedIssuer::self_signed(params, key).unwrap();
+        let ca = CertifiedIssuer::self_signed(params, key).unwrap();
         for id in 0..size {
             let key = KeyPair::generate().unwrap();
             let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-            let certificate = params.signed_by(&key, &authority).unwrap();
+            let certificate = params.signed_by(&key, &ca).unwrap();
             let file = |kind| root.path().join(format!("{id}.{kind}"));
-            fs::write(file("pem"), certificate.pem() + &authority.pem()).unwrap();
+            fs::write(file("pem"), certificate.pem() + &ca.pem()).unwrap();
             fs::write(file("key"), key.serialize_pem()).unwrap();
             fs::set_permissions(file("key"), fs::Permissions::from_mode(0o600)).unwrap();
         }
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Ends a node with SIGTERM, and waits until its process has ended.
-    pub(crate) async fn dismiss(&mut self, id: usize) {
+    pub(crate) async fn terminate(&mut self, id: usize) {
         let mut child = self.running[id].take().expect("it runs");
         let pid = child.id().expect("it runs").to_string();
         let kill = Command::new("sh")
@@ -114,15 +114,15 @@ impl Cluster {
 
     /// Waits until all running nodes see these voters and the same leader, which must run. Returns
     /// the leader.
-    pub(crate) async fn settled(&self, voters: &str) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+    pub(crate) async fn wait_for_leader(&self, voters: &str) -> usize {
+        let deadline = Instant::now() + TIMEOUT;
         let mut seen = Vec::new();
         while Instant::now() < deadline {
             seen.clear();
             for (id, (_, port)) in self.ports.iter().enumerate() {
                 if self.running[id].is_some() {
-                    let answer = Client::new(vec![*port]).ask("status").await;
-                    seen.push(answer.unwrap_or_else(|lost| format!("{lost:?}")));
+                    let response = KvClient::new(vec![*port]).request("status").await;
+                    seen.push(response.unwrap_or_else(|error| format!("{error:?}")));
                 }
             }
             for (id, _) in self
@@ -155,9 +155,9 @@ impl Cluster {
 }
 
 /// Waits until the condition is true.
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
+pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < deadline, "waited in vain: {what}");
         sleep(Duration::from_millis(10)).await;
     }

@@ -9,37 +9,37 @@
 use std::collections::{BTreeMap, HashSet};
 
 /// A moment, in any unit.
-pub(crate) type Moment = u64;
+pub(crate) type Time = u64;
 
 /// One call by one client.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct ClientCall {
     pub(crate) key: String,
-    pub(crate) what: What,
-    pub(crate) begun: Moment,
+    pub(crate) operation: Operation,
+    pub(crate) begun: Time,
     /// The end, or `None` if the result is unknown. Then the call may have happened at any moment
     /// after its beginning, or never.
-    pub(crate) ended: Option<Moment>,
+    pub(crate) ended: Option<Time>,
 }
 
 /// The effect of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum What {
-    Wrote(String),
+pub(crate) enum Operation {
+    Write(String),
     Read(Option<String>),
 }
 
 /// Checks a history. Returns the numbers of keys and calls, or describes a call that does not fit.
-pub(crate) fn judge(history: &[Call]) -> Result<(usize, usize), String> {
-    let mut by_key: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
+pub(crate) fn check_linearizable(history: &[ClientCall]) -> Result<(usize, usize), String> {
+    let mut by_key: BTreeMap<&str, Vec<&ClientCall>> = BTreeMap::new();
     for call in history {
         by_key.entry(&call.key).or_default().push(call);
     }
     for (key, calls) in &mut by_key {
         let count = calls.len();
-        calls.retain(|call| matters(call, history));
+        calls.retain(|call| is_relevant(call, history));
         calls.sort_by_key(|call| call.begun);
-        Search::new(calls)
+        LinearizationSearch::new(calls)
             .run()
             .map_err(|stuck| format!("{key}, of {count} calls: {stuck}"))?;
     }
@@ -48,21 +48,21 @@ pub(crate) fn judge(history: &[Call]) -> Result<(usize, usize), String> {
 
 /// Returns whether the search needs a call. Without an answer, it needs only writes whose value was
 /// read.
-fn matters(call: &Call, history: &[Call]) -> bool {
-    let What::Wrote(value) = &call.what else {
+fn is_relevant(call: &ClientCall, history: &[ClientCall]) -> bool {
+    let Operation::Write(value) = &call.operation else {
         return call.ended.is_some();
     };
-    let read = What::Read(Some(value.clone()));
+    let read = Operation::Read(Some(value.clone()));
     call.ended.is_some()
         || history
             .iter()
-            .any(|other| other.key == call.key && other.what == read)
+            .any(|other| other.key == call.key && other.operation == read)
 }
 
-struct Search<'a> {
-    calls: &'a [&'a Call],
+struct LinearizationSearch<'a> {
+    calls: &'a [&'a ClientCall],
     /// The calls that have happened, with one bit for each.
-    happened: Vec<u64>,
+    linearized: Vec<u64>,
     /// The same calls in order, each with the value before it.
     order: Vec<(usize, Option<&'a str>)>,
     value: Option<&'a str>,
@@ -75,11 +75,11 @@ struct Search<'a> {
     deepest: (usize, Option<usize>),
 }
 
-impl<'a> Search<'a> {
-    fn new(calls: &'a [&'a Call]) -> Self {
+impl<'a> LinearizationSearch<'a> {
+    fn new(calls: &'a [&'a ClientCall]) -> Self {
         Self {
             calls,
-            happened: vec![0; calls.len().div_ceil(64)],
+            linearized: vec![0; calls.len().div_ceil(64)],
             order: Vec::new(),
             value: None,
             tried: HashSet::new(),
@@ -93,7 +93,7 @@ impl<'a> Search<'a> {
         let mut from = 0;
         while self.done < self.needed {
             if let Some(next) = self.next(from) {
-                self.happen(next);
+                self.linearize(next);
                 from = 0;
             } else if let Some(last) = self.undo() {
                 from = last + 1;
@@ -110,10 +110,10 @@ impl<'a> Search<'a> {
     /// each call that has not happened yet. If it is a read, its result is the present value. The
     /// state after it was not tried before.
     fn next(&mut self, from: usize) -> Option<usize> {
-        let mut first_end = Moment::MAX;
+        let mut first_end = Time::MAX;
         let mut ends_first = None;
         for (index, call) in self.calls.iter().enumerate() {
-            if self.has_happened(index) {
+            if self.is_linearized(index) {
                 continue;
             }
             if call.begun > first_end {
@@ -133,41 +133,41 @@ impl<'a> Search<'a> {
         None
     }
 
-    fn fits(&self, call: &Call) -> bool {
-        match &call.what {
-            What::Read(value) => value.as_deref() == self.value,
-            What::Wrote(_) => true,
+    fn fits(&self, call: &ClientCall) -> bool {
+        match &call.operation {
+            Operation::Read(value) => value.as_deref() == self.value,
+            Operation::Write(_) => true,
         }
     }
 
     fn is_new(&mut self, index: usize) -> bool {
-        let mut happened = self.happened.clone();
-        happened[index / 64] |= 1 << (index % 64);
-        self.tried.insert((happened, self.value_after(index)))
+        let mut linearized = self.linearized.clone();
+        linearized[index / 64] |= 1 << (index % 64);
+        self.tried.insert((linearized, self.value_after(index)))
     }
 
     fn value_after(&self, index: usize) -> Option<&'a str> {
-        match &self.calls[index].what {
-            What::Read(value) => value.as_deref(),
-            What::Wrote(value) => Some(value),
+        match &self.calls[index].operation {
+            Operation::Read(value) => value.as_deref(),
+            Operation::Write(value) => Some(value),
         }
     }
 
-    fn has_happened(&self, index: usize) -> bool {
-        self.happened[index / 64] >> (index % 64) & 1 == 1
+    fn is_linearized(&self, index: usize) -> bool {
+        self.linearized[index / 64] >> (index % 64) & 1 == 1
     }
 
-    fn happen(&mut self, index: usize) {
+    fn linearize(&mut self, index: usize) {
         self.order.push((index, self.value));
         self.value = self.value_after(index);
-        self.happened[index / 64] |= 1 << (index % 64);
+        self.linearized[index / 64] |= 1 << (index % 64);
         self.done += usize::from(self.calls[index].ended.is_some());
     }
 
     fn undo(&mut self) -> Option<usize> {
         let (index, value) = self.order.pop()?;
         self.value = value;
-        self.happened[index / 64] &= !(1 << (index % 64));
+        self.linearized[index / 64] &= !(1 << (index % 64));
         self.done -= usize::from(self.calls[index].ended.is_some());
         Some(index)
     }
@@ -181,72 +181,72 @@ mod tests {
 
     use super::*;
 
-    fn call(what: What, begun: Moment, ended: impl Into<Option<Moment>>) -> Call {
-        Call {
+    fn call(operation: Operation, begun: Time, ended: impl Into<Option<Time>>) -> ClientCall {
+        ClientCall {
             key: "x".to_owned(),
-            what,
+            operation,
             begun,
             ended: ended.into(),
         }
     }
 
-    fn wrote(value: u64) -> What {
-        What::Wrote(value.to_string())
+    fn write(value: u64) -> Operation {
+        Operation::Write(value.to_string())
     }
 
-    fn read(value: u64) -> What {
-        What::Read(Some(value.to_string()))
+    fn read(value: u64) -> Operation {
+        Operation::Read(Some(value.to_string()))
     }
 
     #[test]
-    fn calls_at_the_same_time_may_happen_in_either_order() {
-        let mut history = vec![call(wrote(1), 0, 10), call(wrote(2), 0, 10)];
+    fn concurrent_writes_linearize_in_either_order() {
+        let mut history = vec![call(write(1), 0, 10), call(write(2), 0, 10)];
         history.push(call(read(1), 11, 12));
-        assert_eq!(judge(&history), Ok((1, 3)));
-        history[2].what = read(2);
-        assert_eq!(judge(&history), Ok((1, 3)));
+        assert_eq!(check_linearizable(&history), Ok((1, 3)));
+        history[2].operation = read(2);
+        assert_eq!(check_linearizable(&history), Ok((1, 3)));
     }
 
     #[test]
-    fn a_stale_read_is_seen() {
+    fn stale_read_is_not_linearizable() {
         let stale = [
-            call(wrote(1), 0, 1),
-            call(wrote(2), 2, 3),
+            call(write(1), 0, 1),
+            call(write(2), 2, 3),
             call(read(1), 4, 5),
         ];
-        judge(&stale).unwrap_err();
-        let lost = [call(wrote(1), 0, 1), call(What::Read(None), 2, 3)];
-        judge(&lost).unwrap_err();
-        let to_and_fro = [
-            call(wrote(1), 0, 1),
-            call(wrote(2), 2, 9),
+        check_linearizable(&stale).unwrap_err();
+        let lost = [call(write(1), 0, 1), call(Operation::Read(None), 2, 3)];
+        check_linearizable(&lost).unwrap_err();
+        let non_monotonic = [
+            call(write(1), 0, 1),
+            call(write(2), 2, 9),
             call(read(2), 3, 4),
             call(read(1), 5, 6),
         ];
-        judge(&to_and_fro).unwrap_err();
-        let invented = [call(read(3), 0, 1)];
-        judge(&invented).unwrap_err();
+        check_linearizable(&non_monotonic).unwrap_err();
+        let never_written = [call(read(3), 0, 1)];
+        check_linearizable(&never_written).unwrap_err();
     }
 
     #[test]
-    fn a_write_of_unknown_fate_may_happen_late_or_never_but_not_before_it_began() {
-        let history = |what, begun, ended| {
+    fn unacknowledged_write_may_apply_late_or_never() {
+        let history = |operation, begun, ended| {
             [
-                call(wrote(1), 0, 1),
-                call(wrote(2), 2, None),
+                call(write(1), 0, 1),
+                call(write(2), 2, None),
                 call(read(1), 3, 4),
-                call(what, begun, ended),
+                call(operation, begun, ended),
             ]
         };
-        assert!(judge(&history(read(2), 5, 6)).is_ok());
-        assert!(judge(&history(read(1), 5, 6)).is_ok());
-        assert!(judge(&history(read(2), 0, 1)).is_err());
+        assert!(check_linearizable(&history(read(2), 5, 6)).is_ok());
+        assert!(check_linearizable(&history(read(1), 5, 6)).is_ok());
+        assert!(check_linearizable(&history(read(2), 0, 1)).is_err());
     }
 
     /// The histories come from a register that knows when each call happens. Then the test adds a
     /// read of an old value.
     #[test]
-    fn what_one_register_does_passes_and_one_stale_read_among_it_does_not() {
+    fn checker_finds_stale_read_in_random_history() {
         for seed in 0..20 {
             println!("seed {seed}");
             let mut rng = Pcg64::seed_from_u64(seed);
@@ -262,17 +262,17 @@ mod tests {
                 if rng.random_bool(0.5) {
                     overwritten.extend(value.replace(step));
                     let is_known = rng.random_bool(0.9);
-                    history.push(call(wrote(step), begun, is_known.then_some(ended)));
+                    history.push(call(write(step), begun, is_known.then_some(ended)));
                 } else {
                     let value = value.map(|value| value.to_string());
-                    history.push(call(What::Read(value), begun, ended));
+                    history.push(call(Operation::Read(value), begun, ended));
                 }
             }
-            judge(&history).unwrap();
+            check_linearizable(&history).unwrap();
             // A later write has replaced this value, and nobody writes it again.
             let stale = overwritten[rng.random_range(0..overwritten.len())];
             history.push(call(read(stale), 5_000, 5_001));
-            judge(&history).unwrap_err();
+            check_linearizable(&history).unwrap_err();
         }
     }
 }

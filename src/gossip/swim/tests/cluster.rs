@@ -1,4 +1,4 @@
-//! [`Cluster`] runs several members on a virtual network, and checks invariants after every step.
+//! [`SwimCluster`] runs several members on a virtual network, and checks invariants after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ const LATENCY: Duration = Duration::from_millis(1);
 /// The time after which a dial without an answer fails.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-enum Arrival {
+enum NetworkEvent {
     Body {
         from: usize,
         generation: Generation,
@@ -32,13 +32,13 @@ enum Arrival {
         check: u64,
         state: PortState,
     },
-    PushPull {
+    Sync {
         from: usize,
         to: usize,
     },
 }
 
-struct Node {
+struct TestNode {
     swim: Swim,
     up: bool,
     /// True if the host refuses connections, because the process has ended.
@@ -48,10 +48,10 @@ struct Node {
 }
 
 /// Members and the network between them.
-pub(super) struct Cluster {
+pub(super) struct SwimCluster {
     pub(super) now: Timestamp,
-    nodes: Vec<Node>,
-    arrivals: BTreeMap<(Timestamp, u64), Arrival>,
+    nodes: Vec<TestNode>,
+    arrivals: BTreeMap<(Timestamp, u64), NetworkEvent>,
     sent: u64,
     pub(super) latency: Duration,
     datagrams_cut: BTreeSet<(usize, usize)>,
@@ -64,9 +64,9 @@ pub(super) fn name(node: usize) -> String {
     format!("n{node}")
 }
 
-impl Cluster {
+impl SwimCluster {
     /// Creates `n` members that know each other.
-    pub(super) fn new(n: usize, params: &Params, seed: u64) -> Self {
+    pub(super) fn new(n: usize, config: &SwimConfig, seed: u64) -> Self {
         println!("seed {seed}");
         let mut cluster = Self {
             now: START,
@@ -80,10 +80,10 @@ impl Cluster {
             transcript: String::new(),
         };
         for node in 0..n {
-            cluster.nodes.push(Node {
+            cluster.nodes.push(TestNode {
                 swim: Swim::new(
                     START,
-                    params.clone(),
+                    config.clone(),
                     record(&name(node), 1, 0),
                     seed + node as u64,
                 ),
@@ -95,13 +95,13 @@ impl Cluster {
         }
         for node in 0..n {
             for other in (0..n).filter(|other| *other != node) {
-                hear_record(
+                admit_record(
                     &mut cluster.nodes[node].swim,
                     START,
                     &record(&name(other), 1, 0),
                 );
             }
-            cluster.settle(node);
+            cluster.run_actions(node);
         }
         cluster
     }
@@ -144,9 +144,9 @@ impl Cluster {
         self.nodes[node].refuses = has_host;
         for other in (0..self.nodes.len()).filter(|_| has_host) {
             let (now, name) = (self.now, name(node));
-            let life = (name.as_str(), Generation::new(1));
+            let peer = (name.as_str(), Generation::new(1));
             self.with(other, |swim| {
-                swim.handle_link_lost(now, life, Some(LinkEnd::Closed));
+                swim.handle_link_lost(now, peer, Some(LinkEnd::Closed));
             });
         }
     }
@@ -179,30 +179,30 @@ impl Cluster {
     }
 
     /// Merges the views of two members, like a sync.
-    pub(super) fn push_pull(&mut self, a: usize, b: usize) {
+    pub(super) fn sync(&mut self, a: usize, b: usize) {
         let now = self.now;
         let (id_a, id_b) = (id(&name(a)), id(&name(b)));
         if self.nodes[a].swim.view().hash() == self.nodes[b].swim.view().hash() {
             return;
         }
         let digest = self.nodes[b].swim.view().digest();
-        let difference = self.nodes[a].swim.view().compare(&digest);
-        let wanted = self.nodes[b].swim.view().pages_for(&difference.want);
-        let mut to_b = difference.give;
+        let diff = self.nodes[a].swim.view().compare(&digest);
+        let wanted = self.nodes[b].swim.view().pages_for(&diff.want);
+        let mut to_b = diff.give;
         let mut to_a = wanted;
         while !to_a.is_empty() || !to_b.is_empty() {
-            let (mut answers_a, mut answers_b) = (Vec::new(), Vec::new());
+            let (mut replies_a, mut replies_b) = (Vec::new(), Vec::new());
             for entry in &to_b {
                 self.with(b, |swim| {
-                    answers_a.extend(swim.merge(now, &id_a, entry).unwrap());
+                    replies_a.extend(swim.merge(now, &id_a, entry).unwrap());
                 });
             }
             for entry in &to_a {
                 self.with(a, |swim| {
-                    answers_b.extend(swim.merge(now, &id_b, entry).unwrap());
+                    replies_b.extend(swim.merge(now, &id_b, entry).unwrap());
                 });
             }
-            (to_a, to_b) = (answers_a, answers_b);
+            (to_a, to_b) = (replies_a, replies_b);
         }
     }
 
@@ -215,18 +215,18 @@ impl Cluster {
     }
 
     /// Returns whether every running node sees this node in this state.
-    pub(super) fn all_hold(&self, node: usize, expected: MemberState) -> bool {
+    pub(super) fn all_see(&self, node: usize, expected: MemberState) -> bool {
         self.up()
             .filter(|other| *other != node)
             .all(|other| state(self.swim(other), &name(node)) == Some(expected))
     }
 
     /// Returns whether all running nodes see each other as alive, and no other node as live.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_converged(&self) -> bool {
         let up: Vec<_> = self.up().collect();
         up.iter().all(|node| {
             self.swim(*node).view().live_len() == up.len()
-                && self.all_hold(*node, MemberState::Alive)
+                && self.all_see(*node, MemberState::Alive)
         })
     }
 
@@ -254,7 +254,7 @@ impl Cluster {
                 break;
             }
             let arrival = entry.remove();
-            self.arrive(arrival);
+            self.deliver(arrival);
         }
         for node in 0..self.nodes.len() {
             let due = self.nodes[node].swim.next_timeout();
@@ -264,39 +264,39 @@ impl Cluster {
         }
     }
 
-    fn arrive(&mut self, arrival: Arrival) {
+    fn deliver(&mut self, arrival: NetworkEvent) {
         let now = self.now;
         match arrival {
-            Arrival::Body {
+            NetworkEvent::Body {
                 from,
                 generation,
                 to,
                 body,
             } => self.with(to, |swim| {
                 let body = GossipBody::decode(&body).unwrap();
-                let taken = swim.handle_body(now, &name(from), generation, &body);
-                assert!(!matches!(taken, Err(BodyError::Malformed(_))));
+                let result = swim.handle_body(now, &name(from), generation, &body);
+                assert!(!matches!(result, Err(BodyError::Malformed(_))));
             }),
-            Arrival::FallbackProbe { from, to, probe } => {
+            NetworkEvent::FallbackProbe { from, to, probe } => {
                 let generation = self.nodes[from].swim.local().record().generation;
                 self.with(to, |swim| swim.handle_contact(now, &name(from), generation));
                 let view = self.nodes[to].swim.view().hash();
                 self.with(from, |swim| {
-                    swim.handle_fallback(now, probe, FallbackOutcome::Answered { view });
+                    swim.handle_fallback(now, probe, FallbackOutcome::Acked { view });
                 });
             }
-            Arrival::FallbackFailed { from, probe } => self.with(from, |swim| {
+            NetworkEvent::FallbackFailed { from, probe } => self.with(from, |swim| {
                 swim.handle_fallback(now, probe, FallbackOutcome::Failed);
             }),
-            Arrival::Port { from, check, state } => {
+            NetworkEvent::Port { from, check, state } => {
                 self.with(from, |swim| swim.handle_port(now, check, state));
             }
-            Arrival::PushPull { from, to } => {
-                let reached = self.can_dial(from, to);
-                if reached {
-                    self.push_pull(from, to);
+            NetworkEvent::Sync { from, to } => {
+                let is_reachable = self.can_dial(from, to);
+                if is_reachable {
+                    self.sync(from, to);
                 }
-                let outcome = if reached {
+                let outcome = if is_reachable {
                     SyncOutcome::Done
                 } else {
                     SyncOutcome::Failed
@@ -312,77 +312,82 @@ impl Cluster {
     pub(super) fn with(&mut self, node: usize, input: impl FnOnce(&mut Swim)) {
         if self.nodes[node].up {
             input(&mut self.nodes[node].swim);
-            self.settle(node);
+            self.run_actions(node);
         }
     }
 
-    fn settle(&mut self, from: usize) {
+    fn run_actions(&mut self, from: usize) {
         while let Some(action) = self.nodes[from].swim.poll() {
             match action {
-                Action::CheckPort { to, check, .. } => {
+                SwimAction::CheckPort { to, check, .. } => {
                     let to = index(&to);
                     let is_cut = self.dials_cut.contains(&(from, to));
                     let (delay, state) = match &self.nodes[to] {
-                        _ if is_cut => (PORT_CHECK_TIMEOUT, PortState::Silent),
-                        Node { up: true, .. } => (self.latency * 2, PortState::Open),
-                        Node { refuses: true, .. } => (self.latency * 2, PortState::Refused),
-                        _ => (PORT_CHECK_TIMEOUT, PortState::Silent),
+                        _ if is_cut => (PORT_CHECK_TIMEOUT, PortState::NoResponse),
+                        TestNode { up: true, .. } => (self.latency * 2, PortState::Open),
+                        TestNode { refuses: true, .. } => (self.latency * 2, PortState::Refused),
+                        _ => (PORT_CHECK_TIMEOUT, PortState::NoResponse),
                     };
-                    self.post(delay, Arrival::Port { from, check, state });
+                    self.schedule(delay, NetworkEvent::Port { from, check, state });
                 }
-                Action::Event(event) | Action::ProcessEnded(event) => self.note(from, event),
-                Action::Fallback { to, probe } => {
+                SwimAction::Event(event) | SwimAction::ProcessEnded(event) => {
+                    self.record_event(from, event)
+                }
+                SwimAction::FallbackProbe { to, probe } => {
                     let to = index(&to);
                     let (delay, arrival) = if self.can_dial(from, to) {
-                        (self.latency * 2, Arrival::FallbackProbe { from, to, probe })
+                        (
+                            self.latency * 2,
+                            NetworkEvent::FallbackProbe { from, to, probe },
+                        )
                     } else {
-                        (DIAL_TIMEOUT, Arrival::FallbackFailed { from, probe })
+                        (DIAL_TIMEOUT, NetworkEvent::FallbackFailed { from, probe })
                     };
-                    self.post(delay, arrival);
+                    self.schedule(delay, arrival);
                 }
-                Action::LeaveFinished { acks } => {
+                SwimAction::LeaveFinished { acks } => {
                     writeln!(self.transcript, "{} n{from} left, {acks} acks", self.now).unwrap();
                     self.nodes[from].left = true;
                     self.nodes[from].up = false;
                 }
-                Action::PushPull { with } => {
+                SwimAction::StartSync { with } => {
                     let to = index(&with);
-                    self.post(self.latency * 2, Arrival::PushPull { from, to });
+                    self.schedule(self.latency * 2, NetworkEvent::Sync { from, to });
                 }
-                Action::Send { to, body } => self.transmit(from, index(&to), body),
-                Action::SendFrame { to, body } => {
+                SwimAction::Send { to, body } => self.transmit(from, index(&to), body),
+                SwimAction::SendFrame { to, body } => {
                     let to = index(&to);
                     if self.can_dial(from, to) {
                         let generation = self.nodes[from].swim.local().record().generation;
-                        let arrival = Arrival::Body {
+                        let arrival = NetworkEvent::Body {
                             from,
                             generation,
                             to,
                             body,
                         };
-                        self.post(self.latency * 2, arrival);
+                        self.schedule(self.latency * 2, arrival);
                     }
                 }
-                Action::Connect { .. }
-                | Action::Dropped(_)
-                | Action::Forgot(_)
-                | Action::NeedsGeneration { .. }
-                | Action::Reached(_) => {}
+                SwimAction::Connect { .. }
+                | SwimAction::TombstoneRemoved(_)
+                | SwimAction::TombstoneExpired(_)
+                | SwimAction::NeedsGeneration { .. }
+                | SwimAction::Validated(_) => {}
             }
         }
-        self.check(from);
+        self.check_invariants(from);
     }
 
     fn transmit(&mut self, from: usize, to: usize, body: Vec<u8>) {
         assert_ne!(from, to, "a datagram to oneself");
-        let params = &self.nodes[from].swim.context.params;
-        let len = datagram::overhead(&name(from), &name(to), params.tagged) + body.len();
-        assert!(len <= params.datagram_len_max, "{len} bytes");
+        let config = &self.nodes[from].swim.context.config;
+        let len = datagram::overhead(&name(from), &name(to), config.tagged) + body.len();
+        assert!(len <= config.datagram_len_max, "{len} bytes");
         if !self.datagrams_cut.contains(&(from, to)) {
             let generation = self.nodes[from].swim.local().record().generation;
-            self.post(
+            self.schedule(
                 self.latency,
-                Arrival::Body {
+                NetworkEvent::Body {
                     from,
                     generation,
                     to,
@@ -392,7 +397,7 @@ impl Cluster {
         }
     }
 
-    fn post(&mut self, delay: Duration, arrival: Arrival) {
+    fn schedule(&mut self, delay: Duration, arrival: NetworkEvent) {
         self.sent += 1;
         self.arrivals.insert((self.now + delay, self.sent), arrival);
     }
@@ -403,12 +408,12 @@ impl Cluster {
 
     /// Updates the expected view of a node from its event, and checks that the order of the events
     /// is valid.
-    fn note(&mut self, node: usize, event: Event) {
+    fn record_event(&mut self, node: usize, event: Event) {
         use MemberState::{Alive, Dead, Left, Suspect};
         let about = about(&event);
         let seen = &mut self.nodes[node].seen;
-        let held = seen.get(&about).copied();
-        let was = held.map(|(state, _)| state);
+        let previous = seen.get(&about).copied();
+        let was = previous.map(|(state, _)| state);
         let (record, legal, becomes) = match &event {
             Event::MemberJoined(record) => (record, !was.is_some_and(MemberState::is_live), Alive),
             Event::MemberSuspected { record, .. } => (record, was == Some(Alive), Suspect),
@@ -434,9 +439,9 @@ impl Cluster {
     }
 
     /// Checks the invariants of a node.
-    fn check(&mut self, node: usize) {
-        let Node { swim, seen, .. } = &self.nodes[node];
-        let mut hash = swim.local().term();
+    fn check_invariants(&mut self, node: usize) {
+        let TestNode { swim, seen, .. } = &self.nodes[node];
+        let mut hash = swim.local().hash_term();
         for member in swim.members().filter(|member| member.state().is_live()) {
             let folded = seen.get(member.id()).map(|(state, _)| *state);
             assert_eq!(
@@ -445,7 +450,7 @@ impl Cluster {
                 "n{node} about {}",
                 member.id()
             );
-            hash = hash.wrapping_add(member.term());
+            hash = hash.wrapping_add(member.hash_term());
         }
         let folded_live = seen.values().filter(|(state, _)| state.is_live()).count();
         assert_eq!(swim.view().live_len(), folded_live + 1);

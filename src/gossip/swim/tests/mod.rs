@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::member::{
-    Incarnation, MemberId, MemberState, MemberVersion, MetadataStamp, Participation, ProtocolRange,
+    Incarnation, Lifecycle, MemberId, MemberState, MemberVersion, MetadataVersion, ProtocolRange,
     Role,
 };
 use crate::wire::message::{GossipBody, GossipMessage, encode_message};
@@ -35,28 +35,28 @@ fn record(name: &str, generation: u64, incarnation: u32) -> MemberRecord {
         id: id(name),
         generation: Generation::new(generation),
         incarnation: Incarnation::new(incarnation),
-        participation: Participation::Active,
+        lifecycle: Lifecycle::Active,
         addr: "10.0.0.1:26502".parse().unwrap(),
         udp: true,
         role: Role::Broker,
         protocols: ProtocolRange::CURRENT,
-        metadata: MetadataStamp::default(),
-        introduction: None,
+        metadata: MetadataVersion::default(),
+        identity: None,
     }
 }
 
 fn left(name: &str, generation: u64, incarnation: u32) -> MemberRecord {
     MemberRecord {
-        participation: Participation::Left,
+        lifecycle: Lifecycle::Left,
         ..record(name, generation, incarnation)
     }
 }
 
 /// Returns a member `me` that knows these others and has no actions left.
-fn knows(params: Params, others: &[MemberRecord]) -> Swim {
-    let mut swim = Swim::new(START, params, record("me", 1, 0), 7);
+fn swim_with_members(config: SwimConfig, others: &[MemberRecord]) -> Swim {
+    let mut swim = Swim::new(START, config, record("me", 1, 0), 7);
     for other in others {
-        hear_record(&mut swim, START, other);
+        admit_record(&mut swim, START, other);
     }
     drain(&mut swim);
     swim
@@ -67,39 +67,39 @@ fn declare_dead(swim: &mut Swim, name: &str) {
     let index = swim.view.members.find(name).unwrap();
     swim.view.suspicions.cancel(index);
     let change = swim.updates(START).declare_dead(index, true);
-    swim.follow(START, Some((index, change)));
+    swim.handle_change(START, Some((index, change)));
     swim.finish(START);
 }
 
-fn drain(swim: &mut Swim) -> Vec<Action> {
+fn drain(swim: &mut Swim) -> Vec<SwimAction> {
     std::iter::from_fn(|| swim.poll()).collect()
 }
 
 fn events(swim: &mut Swim) -> Vec<Event> {
     let events = drain(swim).into_iter().filter_map(|action| match action {
-        Action::Event(event) => Some(event),
+        SwimAction::Event(event) => Some(event),
         _ => None,
     });
     events.collect()
 }
 
-fn sends(actions: &[Action]) -> Vec<(&str, &[u8])> {
+fn sends(actions: &[SwimAction]) -> Vec<(&str, &[u8])> {
     let sends = actions.iter().filter_map(|action| match action {
-        Action::Send { to, body } => Some((to.as_str(), body.as_slice())),
+        SwimAction::Send { to, body } => Some((to.as_str(), body.as_slice())),
         _ => None,
     });
     sends.collect()
 }
 
 /// Returns the number of the port check for this member, if the actions have one.
-fn port_check(actions: &[Action], member: &str) -> Option<u64> {
+fn port_check(actions: &[SwimAction], member: &str) -> Option<u64> {
     actions.iter().find_map(|action| match action {
-        Action::CheckPort { to, check, .. } if to.as_str() == member => Some(*check),
+        SwimAction::CheckPort { to, check, .. } if to.as_str() == member => Some(*check),
         _ => None,
     })
 }
 
-fn hear_record(swim: &mut Swim, now: Timestamp, record: &MemberRecord) {
+fn admit_record(swim: &mut Swim, now: Timestamp, record: &MemberRecord) {
     let bytes = encode_record(record, &[]);
     swim.admit(now, &decode_record(&bytes).unwrap());
 }
@@ -116,12 +116,12 @@ fn ack(probe: u64) -> GossipMessage<'static> {
         probe,
         generation: Generation::new(1),
         view: 0,
-        proof: None,
+        mac: None,
     }
 }
 
 /// Passes in a message from the first generation of `from`, followed by updates.
-fn hear(
+fn receive(
     swim: &mut Swim,
     now: Timestamp,
     from: &str,
@@ -137,14 +137,14 @@ fn hear(
 fn accusation(
     name: &str,
     (generation, incarnation): (u64, u32),
-    verdict: AccusationKind,
+    kind: AccusationKind,
     by: &str,
 ) -> Vec<u8> {
     encode_accusation(&AccusationRef {
         id: name,
         generation: Generation::new(generation),
         incarnation: Incarnation::new(incarnation),
-        verdict,
+        kind,
         accuser: by,
     })
 }
@@ -154,7 +154,7 @@ fn state(swim: &Swim, name: &str) -> Option<MemberState> {
 }
 
 /// Runs the timers of one member until `end`. Returns its actions.
-fn run_until(swim: &mut Swim, end: Timestamp) -> Vec<Action> {
+fn run_until(swim: &mut Swim, end: Timestamp) -> Vec<SwimAction> {
     let mut actions = drain(swim);
     while let Some((at, _)) = swim.next_timeout().filter(|(at, _)| *at <= end) {
         swim.handle_timeout(at);

@@ -5,10 +5,10 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a member that has reached `a`, and has heard of `b` from `a`.
-fn hears_of_b() -> Swim {
-    let mut swim = knows(Params::lan(), &[record("a", 1, 0)]);
-    let news = encode_record(&record("b", 1, 0), &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+fn swim_with_unvalidated_b() -> Swim {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
+    let gossiped = encode_record(&record("b", 1, 0), &[]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
     swim
 }
 
@@ -30,21 +30,21 @@ fn ping_to_b(swim: &mut Swim) -> u64 {
 }
 
 #[test]
-fn a_member_that_others_tell_of_is_pinged_and_is_like_any_other_once_it_has_answered() {
-    let mut swim = hears_of_b();
+fn gossiped_member_is_validated_by_its_ack() {
+    let mut swim = swim_with_unvalidated_b();
     assert_eq!(state(&swim, "b"), Some(MemberState::Alive));
     let probe = ping_to_b(&mut swim);
-    hear(&mut swim, START, "b", &ack(probe + 1), &[]);
-    assert!(!swim.member("b").unwrap().is_reached(), "a guess");
-    hear(&mut swim, START, "b", &ack(probe), &[]);
-    assert!(swim.member("b").unwrap().is_reached());
-    assert!(drain(&mut swim).contains(&Action::Reached(id("b"))));
-    assert_eq!(swim.view().reached_len(), 3);
+    receive(&mut swim, START, "b", &ack(probe + 1), &[]);
+    assert!(!swim.member("b").unwrap().is_validated(), "a guess");
+    receive(&mut swim, START, "b", &ack(probe), &[]);
+    assert!(swim.member("b").unwrap().is_validated());
+    assert!(drain(&mut swim).contains(&SwimAction::Validated(id("b"))));
+    assert_eq!(swim.view().validated_len(), 3);
 }
 
 #[test]
-fn a_member_that_nobody_reaches_is_given_up_without_a_word() {
-    let mut swim = hears_of_b();
+fn unreachable_unvalidated_member_dies_without_gossip() {
+    let mut swim = swim_with_unvalidated_b();
     let actions = run_until(&mut swim, START + 10 * SECOND);
     assert_eq!(state(&swim, "b"), Some(MemberState::Dead));
     let to_b = sends(&actions)
@@ -61,23 +61,23 @@ fn a_member_that_nobody_reaches_is_given_up_without_a_word() {
     assert!(
         !actions
             .iter()
-            .any(|action| matches!(action, Action::CheckPort { to, .. } if *to == id("b")))
+            .any(|action| matches!(action, SwimAction::CheckPort { to, .. } if *to == id("b")))
     );
 }
 
 /// A process can be killed before all others have reached it.
 #[test]
-fn an_accusation_of_a_member_that_was_never_reached_is_checked_like_any_other() {
+fn accused_unvalidated_member_gets_port_check() {
     for refutes in [false, true] {
-        let mut swim = hears_of_b();
+        let mut swim = swim_with_unvalidated_b();
         let dead = accusation("b", (1, 0), AccusationKind::Dead, "a");
-        hear(&mut swim, START, "a", &GossipMessage::Gossip, &[dead]);
+        receive(&mut swim, START, "a", &GossipMessage::Gossip, &[dead]);
         assert_eq!(state(&swim, "b"), Some(MemberState::Suspect));
         let check = port_check(&drain(&mut swim), "b").unwrap();
         swim.handle_port(START, check, PortState::Refused);
         if refutes {
-            let news = encode_record(&record("b", 1, 1), &[]);
-            hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+            let gossiped = encode_record(&record("b", 1, 1), &[]);
+            receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
         }
         run_until(&mut swim, START + SECOND / 2);
         let expected = match refutes {
@@ -90,39 +90,39 @@ fn an_accusation_of_a_member_that_was_never_reached_is_checked_like_any_other() 
 
 /// Otherwise, a member could answer at its own address and then claim the address of another one.
 #[test]
-fn a_member_that_moves_has_to_answer_at_its_new_address() {
-    let mut swim = hears_of_b();
+fn address_change_requires_new_validation() {
+    let mut swim = swim_with_unvalidated_b();
     let probe = ping_to_b(&mut swim);
     let mut moved = record("b", 1, 1);
     moved.addr.set_port(9);
-    let news = encode_record(&moved, &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
-    hear(&mut swim, START, "b", &ack(probe), &[]);
+    let gossiped = encode_record(&moved, &[]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
+    receive(&mut swim, START, "b", &ack(probe), &[]);
     assert!(
-        !swim.member("b").unwrap().is_reached(),
+        !swim.member("b").unwrap().is_validated(),
         "it has answered elsewhere"
     );
     let probe = ping_to_b(&mut swim);
-    hear(&mut swim, START, "b", &ack(probe), &[]);
-    assert!(swim.member("b").unwrap().is_reached());
+    receive(&mut swim, START, "b", &ack(probe), &[]);
+    assert!(swim.member("b").unwrap().is_validated());
     let back = encode_record(&record("b", 1, 2), &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[back]);
-    assert_eq!(swim.view().reached_len(), 2, "only a is left");
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[back]);
+    assert_eq!(swim.view().validated_len(), 2, "only a is left");
 }
 
 #[test]
-fn a_member_that_pings_is_pinged_back() {
-    let mut swim = Swim::new(START, Params::lan(), record("me", 1, 0), 7);
-    let news = encode_record(&record("b", 1, 0), &[]);
-    swim.handle_update(START, &UpdateRef::Record(decode_record(&news).unwrap()));
+fn unvalidated_sender_is_pinged_back() {
+    let mut swim = Swim::new(START, SwimConfig::lan(), record("me", 1, 0), 7);
+    let gossiped = encode_record(&record("b", 1, 0), &[]);
+    swim.handle_update(START, &UpdateRef::Record(decode_record(&gossiped).unwrap()));
     swim.handle_timeout(START);
     assert_eq!(sends(&drain(&mut swim)), [], "nobody knows us yet");
     let ping = GossipMessage::Ping {
         probe: 5,
         view: 0,
-        asked: None,
+        origin: None,
     };
-    hear(&mut swim, START, "b", &ping, &[]);
+    receive(&mut swim, START, "b", &ping, &[]);
     let actions = drain(&mut swim);
     let messages = sends(&actions).into_iter();
     let messages: Vec<_> = messages
@@ -138,103 +138,107 @@ fn a_member_that_pings_is_pinged_back() {
 }
 
 /// Returns the numbers of the pings and the requests to relays whose recipient matches.
-fn numbers_sent(actions: &[Action], is_recipient: impl Fn(&str) -> bool) -> Vec<u64> {
-    let mut numbers = Vec::new();
+fn nonces_sent(actions: &[SwimAction], is_recipient: impl Fn(&str) -> bool) -> Vec<u64> {
+    let mut nonces = Vec::new();
     for (to, body) in sends(actions) {
         if let GossipMessage::Ping { probe, .. } | GossipMessage::PingReq { probe, .. } =
             GossipBody::decode(body).unwrap().message
             && is_recipient(to)
         {
-            numbers.push(probe);
+            nonces.push(probe);
         }
     }
-    numbers
+    nonces
 }
 
 /// `a` has invented `b`. It tries all small numbers, and those around each number that it has seen.
 #[test]
-fn guessed_numbers_validate_no_address() {
-    let mut swim = hears_of_b();
+fn guessed_nonces_validate_no_address() {
+    let mut swim = swim_with_unvalidated_b();
     let request = GossipMessage::PingReq {
         probe: 77,
         target: "b",
     };
-    hear(&mut swim, START, "a", &request, &[]);
+    receive(&mut swim, START, "a", &request, &[]);
     let mut guesses: Vec<u64> = (0..300).collect();
-    let mut has_asked_relay = false;
+    let mut has_sent_ping_req = false;
     // This covers the pings, the probe, and its request to relays.
     for step in 0..75 {
         let now = START + step * SECOND / 10;
         let actions = run_until(&mut swim, now);
-        for seen in numbers_sent(&actions, |to| to == "a") {
-            has_asked_relay |= seen > u64::from(u32::MAX);
+        for seen in nonces_sent(&actions, |to| to == "a") {
+            has_sent_ping_req |= seen > u64::from(u32::MAX);
             guesses.extend([seen.wrapping_sub(1), seen, seen.wrapping_add(1)]);
-            hear(&mut swim, now, "a", &ack(seen), &[]);
+            receive(&mut swim, now, "a", &ack(seen), &[]);
         }
         // Acks would end the probe before it asks a relay.
-        if step < 70 || has_asked_relay {
+        if step < 70 || has_sent_ping_req {
             for &probe in &guesses {
                 let generation = Generation::new(1);
                 for message in [ack(probe), GossipMessage::Nack { probe, generation }] {
-                    hear(&mut swim, now, "b", &message, &[]);
+                    receive(&mut swim, now, "b", &message, &[]);
                 }
             }
         }
-        assert!(!swim.member("b").unwrap().is_reached(), "step {step}");
+        assert!(!swim.member("b").unwrap().is_validated(), "step {step}");
     }
-    assert!(has_asked_relay);
+    assert!(has_sent_ping_req);
 }
 
 #[test]
-fn secret_of_another_address_validates_nothing() {
-    let mut swim = hears_of_b();
-    let news = encode_record(&record("c", 1, 0), &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+fn nonce_for_other_member_validates_no_address() {
+    let mut swim = swim_with_unvalidated_b();
+    let gossiped = encode_record(&record("c", 1, 0), &[]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
     let actions = run_until(&mut swim, START);
-    let secret = numbers_sent(&actions, |to| to == "c")[0];
-    for guess in [secret.wrapping_sub(1), secret, secret.wrapping_add(1)] {
-        hear(&mut swim, START, "b", &ack(guess), &[]);
+    let challenge = nonces_sent(&actions, |to| to == "c")[0];
+    for guess in [
+        challenge.wrapping_sub(1),
+        challenge,
+        challenge.wrapping_add(1),
+    ] {
+        receive(&mut swim, START, "b", &ack(guess), &[]);
     }
-    assert!(!swim.member("b").unwrap().is_reached());
+    assert!(!swim.member("b").unwrap().is_validated());
 }
 
 /// A member without UDP gets its pings over a connection, which it may have opened from anywhere.
 #[test]
 fn ping_over_connection_validates_no_address() {
-    let mut swim = hears_of_b();
-    let secret = ping_to_b(&mut swim);
+    let mut swim = swim_with_unvalidated_b();
+    let challenge = ping_to_b(&mut swim);
     let without_udp = MemberRecord {
         udp: false,
         ..record("b", 1, 1)
     };
-    let news = encode_record(&without_udp, &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[news]);
+    let gossiped = encode_record(&without_udp, &[]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
     let now = START + 2 * SECOND;
-    let numbers = numbers_sent(&run_until(&mut swim, now), |to| to == "b");
-    assert!(!numbers.is_empty());
-    assert!(!numbers.contains(&secret));
-    for number in numbers {
-        hear(&mut swim, now, "b", &ack(number), &[]);
+    let nonces = nonces_sent(&run_until(&mut swim, now), |to| to == "b");
+    assert!(!nonces.is_empty());
+    assert!(!nonces.contains(&challenge));
+    for nonce in nonces {
+        receive(&mut swim, now, "b", &ack(nonce), &[]);
     }
-    assert!(!swim.member("b").unwrap().is_reached());
+    assert!(!swim.member("b").unwrap().is_validated());
 }
 
 /// A joiner passes the dial-back, and gossips a newer record before its join is committed.
 #[test]
 fn admission_validates_only_the_dialed_address() {
-    let mut swim = knows(Params::lan(), &[record("a", 1, 0)]);
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let moved = MemberRecord {
         addr: "192.0.2.1:53".parse().unwrap(),
         ..record("b", 1, 5)
     };
     let update = encode_record(&moved, &[]);
-    hear(&mut swim, START, "a", &GossipMessage::Gossip, &[update]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[update]);
 
-    hear_record(&mut swim, START, &record("b", 1, 0));
+    admit_record(&mut swim, START, &record("b", 1, 0));
     let member = swim.member("b").unwrap();
     assert_eq!(member.record().addr, moved.addr);
-    assert!(!member.is_reached());
+    assert!(!member.is_validated());
 
-    hear_record(&mut swim, START, &moved);
-    assert!(swim.member("b").unwrap().is_reached());
+    admit_record(&mut swim, START, &moved);
+    assert!(swim.member("b").unwrap().is_validated());
 }

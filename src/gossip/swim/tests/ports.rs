@@ -2,15 +2,15 @@
 
 use super::*;
 use LinkEnd::{Closed, Lost};
-use PortState::{Open, Refused, Silent};
+use PortState::{NoResponse, Open, Refused};
 
-const PAUSE: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns `me`, which knows the members `a` to `d` and has no updates to send.
-fn five() -> Swim {
+fn swim_with_four_peers() -> Swim {
     let others = ["a", "b", "c", "d"].map(|name| record(name, 1, 0));
-    let mut swim = knows(Params::lan(), &others);
+    let mut swim = swim_with_members(SwimConfig::lan(), &others);
     swim.dissemination.clear();
     swim
 }
@@ -21,9 +21,9 @@ fn lose_link(swim: &mut Swim, now: Timestamp, end: LinkEnd) {
 }
 
 /// Lets another member say that `a` is dead in this incarnation.
-fn hear_of_death(swim: &mut Swim, now: Timestamp, incarnation: u32) {
+fn receive_death_accusation(swim: &mut Swim, now: Timestamp, incarnation: u32) {
     let death = accusation("a", (1, incarnation), AccusationKind::Dead, "b");
-    hear(swim, now, "b", &GossipMessage::Gossip, &[death]);
+    receive(swim, now, "b", &GossipMessage::Gossip, &[death]);
 }
 
 /// Answers the port check of `a`. Returns whether that proves its death.
@@ -35,17 +35,20 @@ fn is_proven(swim: &mut Swim, now: Timestamp, state: PortState) -> bool {
 }
 
 #[test]
-fn a_closed_connection_and_a_refused_port_begin_the_final_check_and_tell_the_others() {
-    let mut swim = five();
+fn closed_connection_and_refused_port_prove_death() {
+    let mut swim = swim_with_four_peers();
     lose_link(&mut swim, START, Closed);
     assert!(is_proven(&mut swim, START, Refused));
     let death = accusation("a", (1, 0), AccusationKind::Dead, "me");
     let actions = drain(&mut swim);
-    let told = sends(&actions).into_iter();
-    let told = told.filter(|(_, body)| body.ends_with(&death)).count();
-    assert_eq!(told, 4, "the others, and the accused");
+    let notified = sends(&actions).into_iter();
+    let notified = notified.filter(|(_, body)| body.ends_with(&death)).count();
+    assert_eq!(notified, 4, "the others, and the accused");
 
-    let actions = run_until(&mut swim, START + 3 * PAUSE - Duration::from_micros(1));
+    let actions = run_until(
+        &mut swim,
+        START + 3 * PROBE_TIMEOUT - Duration::from_micros(1),
+    );
     assert_eq!(state(&swim, "a"), Some(MemberState::Suspect));
     let suspicion = accusation("a", (1, 0), AccusationKind::Suspect, "me");
     let pings = sends(&actions).into_iter().filter(|(to, body)| {
@@ -54,16 +57,16 @@ fn a_closed_connection_and_a_refused_port_begin_the_final_check_and_tell_the_oth
         *to == "a" && is_ping && body.ends_with(&suspicion)
     });
     assert_eq!(pings.count(), 3);
-    let actions = run_until(&mut swim, START + 3 * PAUSE);
+    let actions = run_until(&mut swim, START + 3 * PROBE_TIMEOUT);
     assert_eq!(state(&swim, "a"), Some(MemberState::Dead));
-    let ended = |action: &Action| matches!(action, Action::ProcessEnded(_));
+    let ended = |action: &SwimAction| matches!(action, SwimAction::ProcessEnded(_));
     assert!(actions.iter().any(ended), "{actions:?}");
 }
 
 #[test]
-fn only_a_closed_connection_or_the_word_of_another_makes_a_refusal_a_proof() {
-    type Before = fn(&mut Swim);
-    let rows: [(&str, Before, PortState, bool); 8] = [
+fn refused_port_proves_death_only_with_evidence() {
+    type Setup = fn(&mut Swim);
+    let rows: [(&str, Setup, PortState, bool); 8] = [
         (
             "closed",
             |swim| lose_link(swim, START, Closed),
@@ -74,7 +77,7 @@ fn only_a_closed_connection_or_the_word_of_another_makes_a_refusal_a_proof() {
         (
             "closed",
             |swim| lose_link(swim, START, Closed),
-            Silent,
+            NoResponse,
             false,
         ),
         ("lost", |swim| lose_link(swim, START, Lost), Refused, false),
@@ -96,47 +99,47 @@ fn only_a_closed_connection_or_the_word_of_another_makes_a_refusal_a_proof() {
         ),
         (
             "said to be dead",
-            |swim| hear_of_death(swim, START, 0),
+            |swim| receive_death_accusation(swim, START, 0),
             Refused,
             true,
         ),
         (
             "said to be dead",
-            |swim| hear_of_death(swim, START, 0),
+            |swim| receive_death_accusation(swim, START, 0),
             Open,
             false,
         ),
     ];
-    for (name, before, answer, expected) in rows {
-        let mut swim = five();
-        before(&mut swim);
+    for (name, setup, port_state, expected) in rows {
+        let mut swim = swim_with_four_peers();
+        setup(&mut swim);
         assert_eq!(
-            is_proven(&mut swim, START, answer),
+            is_proven(&mut swim, START, port_state),
             expected,
-            "{name}, {answer:?}"
+            "{name}, {port_state:?}"
         );
     }
 }
 
 /// Here, one member accuses another ten times a second.
 #[test]
-fn the_word_of_another_kills_nobody_and_causes_one_look_a_second() {
-    let mut swim = five();
-    let mut looks = 0;
+fn death_accusations_cause_only_rate_limited_port_checks() {
+    let mut swim = swim_with_four_peers();
+    let mut checks = 0;
     for round in 0..30 {
-        let now = START + PAUSE * round;
-        hear_of_death(&mut swim, now, 0);
+        let now = START + PROBE_TIMEOUT * round;
+        receive_death_accusation(&mut swim, now, 0);
         if let Some(check) = port_check(&run_until(&mut swim, now), "a") {
             swim.handle_port(now, check, Open);
-            looks += 1;
+            checks += 1;
         }
         assert_eq!(state(&swim, "a"), Some(MemberState::Suspect));
     }
     // Some of these checks belong to probes.
-    assert!((3..=6).contains(&looks), "{looks}");
+    assert!((3..=6).contains(&checks), "{checks}");
     lose_link(&mut swim, START + 3 * SECOND, Lost);
     drain(&mut swim);
-    hear_of_death(&mut swim, START + 4 * SECOND, 0);
+    receive_death_accusation(&mut swim, START + 4 * SECOND, 0);
     assert_eq!(
         port_check(&drain(&mut swim), "a"),
         None,
@@ -145,20 +148,20 @@ fn the_word_of_another_kills_nobody_and_causes_one_look_a_second() {
 }
 
 #[test]
-fn what_was_seen_counts_for_a_while_and_until_the_member_answers_a_later_ping() {
-    for (answers, later, expected) in [
+fn exit_evidence_ends_on_timeout_or_later_ack() {
+    for (acks, later, expected) in [
         (false, 9 * SECOND, true),
         (false, 10 * SECOND, false),
         (true, SECOND, false),
     ] {
-        let mut swim = five();
-        let early = swim.probing.next_number();
+        let mut swim = swim_with_four_peers();
+        let early = swim.prober.next_seq();
         lose_link(&mut swim, START, Closed);
-        assert!(!is_proven(&mut swim, START, Silent));
-        let late = swim.probing.next_number();
-        for (number, is_sent) in [(early, true), (late, answers)] {
+        assert!(!is_proven(&mut swim, START, NoResponse));
+        let late = swim.prober.next_seq();
+        for (seq, is_sent) in [(early, true), (late, acks)] {
             if is_sent {
-                hear(&mut swim, START, "a", &ack(number), &[]);
+                receive(&mut swim, START, "a", &ack(seq), &[]);
             }
         }
         let index = swim.view.members.find("a").unwrap();
@@ -170,27 +173,27 @@ fn what_was_seen_counts_for_a_while_and_until_the_member_answers_a_later_ping() 
 
 /// Here, another member delays a refutation until the member that issued it is dead.
 #[test]
-fn a_newer_record_of_a_process_that_has_ended_does_not_hide_its_death() {
-    let mut swim = five();
+fn delayed_refutation_does_not_hide_process_exit() {
+    let mut swim = swim_with_four_peers();
     lose_link(&mut swim, START, Closed);
     assert!(is_proven(&mut swim, START, Refused));
     let refutation = encode_record(&record("a", 1, 1), &[]);
-    hear(&mut swim, START, "b", &GossipMessage::Gossip, &[refutation]);
+    receive(&mut swim, START, "b", &GossipMessage::Gossip, &[refutation]);
     assert_eq!(state(&swim, "a"), Some(MemberState::Alive));
     assert!(is_proven(&mut swim, START, Refused));
-    run_until(&mut swim, START + 3 * PAUSE);
+    run_until(&mut swim, START + 3 * PROBE_TIMEOUT);
     assert_eq!(state(&swim, "a"), Some(MemberState::Dead));
 }
 
 #[test]
-fn secret_ack_counts_by_send_order() {
+fn validation_ack_clears_only_older_exit_evidence() {
     for is_pinged_first in [true, false] {
-        let mut swim = knows(Params::lan(), &[record("b", 1, 0)]);
-        let news = encode_record(&record("a", 1, 0), &[]);
-        hear(&mut swim, START, "b", &GossipMessage::Gossip, &[news]);
+        let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
+        let update = encode_record(&record("a", 1, 0), &[]);
+        receive(&mut swim, START, "b", &GossipMessage::Gossip, &[update]);
         if !is_pinged_first {
             lose_link(&mut swim, START, Closed);
-            assert!(!is_proven(&mut swim, START, Silent));
+            assert!(!is_proven(&mut swim, START, NoResponse));
         }
         let actions = run_until(&mut swim, START);
         let sent = sends(&actions);
@@ -200,9 +203,9 @@ fn secret_ack_counts_by_send_order() {
         };
         if is_pinged_first {
             lose_link(&mut swim, START, Closed);
-            assert!(!is_proven(&mut swim, START, Silent));
+            assert!(!is_proven(&mut swim, START, NoResponse));
         }
-        hear(&mut swim, START, "a", &ack(probe), &[]);
+        receive(&mut swim, START, "a", &ack(probe), &[]);
         let index = swim.view.members.find("a").unwrap();
         swim.probes(START).check_port(index);
         assert_eq!(is_proven(&mut swim, START, Refused), is_pinged_first);
@@ -212,8 +215,8 @@ fn secret_ack_counts_by_send_order() {
 /// A relay's ack repeats a secret number, and may have been sent before the relay was killed.
 #[test]
 fn relayed_ack_keeps_evidence_of_death() {
-    let mut swim = five();
+    let mut swim = swim_with_four_peers();
     lose_link(&mut swim, START, Closed);
-    hear(&mut swim, START, "a", &ack(u64::MAX / 3), &[]);
+    receive(&mut swim, START, "a", &ack(u64::MAX / 3), &[]);
     assert!(is_proven(&mut swim, START, Refused));
 }

@@ -3,29 +3,29 @@
 use super::*;
 
 /// Returns `me`, which knows `b`, and `a` at version 1.1 in this state.
-fn holds(held: MemberState) -> Swim {
-    let mut swim = knows(Params::lan(), &[record("a", 1, 1), record("b", 1, 0)]);
-    match held {
+fn swim_with_member_in(current: MemberState) -> Swim {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 1), record("b", 1, 0)]);
+    match current {
         MemberState::Alive => {}
-        MemberState::Suspect => say(
+        MemberState::Suspect => gossip(
             &mut swim,
             accusation("a", (1, 1), AccusationKind::Suspect, "b"),
         ),
         MemberState::Dead => declare_dead(&mut swim, "a"),
-        MemberState::Left => say(&mut swim, encode_record(&left("a", 1, 1), &[])),
+        MemberState::Left => gossip(&mut swim, encode_record(&left("a", 1, 1), &[])),
     }
-    assert_eq!(state(&swim, "a"), Some(held));
+    assert_eq!(state(&swim, "a"), Some(current));
     drain(&mut swim);
     swim
 }
 
-fn say(swim: &mut Swim, update: Vec<u8>) {
-    hear(swim, START, "b", &GossipMessage::Gossip, &[update]);
+fn gossip(swim: &mut Swim, update: Vec<u8>) {
+    receive(swim, START, "b", &GossipMessage::Gossip, &[update]);
 }
 
-fn update(said: MemberState, generation: u64, incarnation: u32) -> Vec<u8> {
+fn update(offered: MemberState, generation: u64, incarnation: u32) -> Vec<u8> {
     let version = (generation, incarnation);
-    match said {
+    match offered {
         MemberState::Alive => encode_record(&record("a", generation, incarnation), &[]),
         MemberState::Suspect => accusation("a", version, AccusationKind::Suspect, "c"),
         MemberState::Dead => accusation("a", version, AccusationKind::Dead, "c"),
@@ -41,74 +41,82 @@ const STATES: [MemberState; 4] = [
 ];
 
 #[test]
-fn at_the_version_held_the_states_rank_left_dead_suspect_alive_and_no_word_kills() {
-    for held in STATES {
-        for said in STATES {
-            let mut swim = holds(held);
-            say(&mut swim, update(said, 1, 1));
-            let expected = match (held, said) {
+fn same_incarnation_updates_follow_state_precedence() {
+    for current in STATES {
+        for offered in STATES {
+            let mut swim = swim_with_member_in(current);
+            gossip(&mut swim, update(offered, 1, 1));
+            let expected = match (current, offered) {
                 (MemberState::Alive | MemberState::Suspect, MemberState::Dead) => {
                     MemberState::Suspect
                 }
-                _ => held.max(said),
+                _ => current.max(offered),
             };
-            assert_eq!(state(&swim, "a"), Some(expected), "{said} over {held}");
-            let told = events(&mut swim).len();
-            let changes = usize::from(expected > held && held.is_live());
-            assert_eq!(told, changes, "events of {said} over {held}");
+            assert_eq!(
+                state(&swim, "a"),
+                Some(expected),
+                "{offered} over {current}"
+            );
+            let reported = events(&mut swim).len();
+            let changes = usize::from(expected > current && current.is_live());
+            assert_eq!(reported, changes, "events of {offered} over {current}");
         }
     }
 }
 
 #[test]
-fn below_the_version_held_nothing_counts() {
-    for held in STATES {
-        for said in STATES {
+fn older_updates_are_ignored() {
+    for current in STATES {
+        for offered in STATES {
             for (generation, incarnation) in [(1, 0), (0, 9)] {
-                let mut swim = holds(held);
-                let before = swim.stats().updates_news;
-                say(&mut swim, update(said, generation, incarnation));
-                assert_eq!(state(&swim, "a"), Some(held), "{said} over {held}");
+                let mut swim = swim_with_member_in(current);
+                let before = swim.stats().updates_new;
+                gossip(&mut swim, update(offered, generation, incarnation));
+                assert_eq!(state(&swim, "a"), Some(current), "{offered} over {current}");
                 assert_eq!(drain(&mut swim), []);
-                assert_eq!(swim.stats().updates_news, before);
+                assert_eq!(swim.stats().updates_new, before);
             }
         }
     }
 }
 
 #[test]
-fn above_the_version_held_records_count_and_accusations_do_not() {
-    for held in STATES {
-        for said in STATES {
+fn newer_records_apply_but_newer_accusations_do_not() {
+    for current in STATES {
+        for offered in STATES {
             for (generation, incarnation) in [(1, 2), (2, 0)] {
-                let mut swim = holds(held);
-                say(&mut swim, update(said, generation, incarnation));
-                let expected = match said {
-                    MemberState::Alive | MemberState::Left => said,
-                    _ => held,
+                let mut swim = swim_with_member_in(current);
+                gossip(&mut swim, update(offered, generation, incarnation));
+                let expected = match offered {
+                    MemberState::Alive | MemberState::Left => offered,
+                    _ => current,
                 };
-                assert_eq!(state(&swim, "a"), Some(expected), "{said} over {held}");
+                assert_eq!(
+                    state(&swim, "a"),
+                    Some(expected),
+                    "{offered} over {current}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn only_an_alive_record_adds_a_member() {
-    for said in STATES {
-        let mut swim = knows(Params::lan(), &[record("b", 1, 0)]);
-        say(&mut swim, update(said, 1, 1));
-        let expected = (said == MemberState::Alive).then_some(said);
+fn only_alive_record_adds_member() {
+    for offered in STATES {
+        let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
+        gossip(&mut swim, update(offered, 1, 1));
+        let expected = (offered == MemberState::Alive).then_some(offered);
         assert_eq!(state(&swim, "a"), expected);
         assert_eq!(events(&mut swim).len(), usize::from(expected.is_some()));
     }
 }
 
 #[test]
-fn a_new_life_ends_the_old_one_in_the_stream() {
-    let mut swim = holds(MemberState::Alive);
+fn new_generation_emits_died_then_joined() {
+    let mut swim = swim_with_member_in(MemberState::Alive);
     let newer = record("a", 2, 0);
-    say(&mut swim, encode_record(&newer, &[]));
+    gossip(&mut swim, encode_record(&newer, &[]));
     let died = Event::MemberDied {
         record: record("a", 1, 1),
         by: id("a"),
@@ -117,36 +125,36 @@ fn a_new_life_ends_the_old_one_in_the_stream() {
 }
 
 #[test]
-fn a_refutation_ends_the_suspicion_and_its_timer() {
-    let mut swim = holds(MemberState::Suspect);
-    say(&mut swim, update(MemberState::Alive, 1, 2));
+fn refutation_cancels_suspicion_timer() {
+    let mut swim = swim_with_member_in(MemberState::Suspect);
+    gossip(&mut swim, update(MemberState::Alive, 1, 2));
     assert_eq!(events(&mut swim), [Event::MemberRefuted(record("a", 1, 2))]);
     assert_eq!(swim.view.suspicions.next_timeout(), None);
 }
 
 #[test]
-fn a_member_does_not_accuse_itself_and_our_echo_confirms_nothing() {
-    let mut swim = holds(MemberState::Alive);
-    say(
+fn self_accusation_is_ignored() {
+    let mut swim = swim_with_member_in(MemberState::Alive);
+    gossip(
         &mut swim,
         accusation("a", (1, 1), AccusationKind::Suspect, "a"),
     );
     assert_eq!(state(&swim, "a"), Some(MemberState::Alive));
-    let mut swim = knows(
-        Params::lan(),
+    let mut swim = swim_with_members(
+        SwimConfig::lan(),
         &[record("a", 1, 1), record("b", 1, 0), record("c", 1, 0)],
     );
-    say(
+    gossip(
         &mut swim,
         accusation("a", (1, 1), AccusationKind::Suspect, "b"),
     );
     let deadline = swim.view.suspicions.next_timeout();
-    say(
+    gossip(
         &mut swim,
         accusation("a", (1, 1), AccusationKind::Suspect, "me"),
     );
     assert_eq!(swim.view.suspicions.next_timeout(), deadline);
-    say(
+    gossip(
         &mut swim,
         accusation("a", (1, 1), AccusationKind::Suspect, "c"),
     );
@@ -154,38 +162,38 @@ fn a_member_does_not_accuse_itself_and_our_echo_confirms_nothing() {
 }
 
 #[test]
-fn the_view_hash_counts_the_live_and_forgets_the_others() {
-    let mut swim = knows(Params::lan(), &[record("b", 1, 0)]);
+fn view_hash_covers_only_live_members() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
     let before = swim.view().hash();
-    say(&mut swim, update(MemberState::Alive, 1, 1));
+    gossip(&mut swim, update(MemberState::Alive, 1, 1));
     let with_a = swim.view().hash();
     assert_ne!(with_a, before);
-    say(&mut swim, update(MemberState::Suspect, 1, 1));
+    gossip(&mut swim, update(MemberState::Suspect, 1, 1));
     assert_eq!(swim.view().hash(), with_a);
     declare_dead(&mut swim, "a");
     assert_eq!(swim.view().hash(), before);
-    say(&mut swim, update(MemberState::Alive, 1, 2));
+    gossip(&mut swim, update(MemberState::Alive, 1, 2));
     assert_ne!(swim.view().hash(), with_a);
 }
 
 #[test]
-fn tombstones_are_forgotten_after_their_time_and_beyond_their_number() {
-    let mut swim = holds(MemberState::Dead);
-    let ttl = swim.context.params.tombstone_ttl;
+fn tombstone_expires_after_ttl() {
+    let mut swim = swim_with_member_in(MemberState::Dead);
+    let ttl = swim.context.config.tombstone_ttl;
     swim.handle_timeout(START + ttl - Duration::from_micros(1));
     assert_eq!(state(&swim, "a"), Some(MemberState::Dead));
     swim.handle_timeout(START + ttl);
     assert_eq!(state(&swim, "a"), None);
-    assert!(drain(&mut swim).contains(&Action::Forgot(id("a"))));
+    assert!(drain(&mut swim).contains(&SwimAction::TombstoneExpired(id("a"))));
 
-    let mut swim = knows(Params::lan(), &[record("b", 1, 0)]);
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
     let tombstones_max = 2 * 2 + TOMBSTONES_EXTRA_MAX;
-    for number in 0..=tombstones_max {
-        let name = format!("x{number}");
-        hear_record(&mut swim, START, &record(&name, 1, 0));
+    for n in 0..=tombstones_max {
+        let name = format!("x{n}");
+        admit_record(&mut swim, START, &record(&name, 1, 0));
         declare_dead(&mut swim, &name);
     }
-    swim.handle_timeout(START + Params::lan().id_kept_for());
+    swim.handle_timeout(START + SwimConfig::lan().id_reservation_time());
     assert_eq!(
         swim.members()
             .filter(|member| !member.state().is_live())
@@ -197,11 +205,11 @@ fn tombstones_are_forgotten_after_their_time_and_beyond_their_number() {
 }
 
 #[test]
-fn a_ghost_that_outlived_its_tombstone_is_buried_again_by_the_probe() {
-    let mut swim = holds(MemberState::Dead);
-    let late = START + swim.context.params.tombstone_ttl;
+fn stale_record_after_tombstone_expiry_dies_again() {
+    let mut swim = swim_with_member_in(MemberState::Dead);
+    let late = START + swim.context.config.tombstone_ttl;
     swim.handle_timeout(late);
-    hear(
+    receive(
         &mut swim,
         late,
         "b",
@@ -214,13 +222,13 @@ fn a_ghost_that_outlived_its_tombstone_is_buried_again_by_the_probe() {
 }
 
 #[test]
-fn no_more_than_members_max_are_held() {
-    let mut swim = Swim::new(START, Params::lan(), record("me", 1, 0), 7);
-    for number in 0..MEMBERS_MAX {
-        hear_record(&mut swim, START, &record(&format!("x{number}"), 1, 0));
+fn member_table_is_bounded() {
+    let mut swim = Swim::new(START, SwimConfig::lan(), record("me", 1, 0), 7);
+    for n in 0..MEMBERS_MAX {
+        admit_record(&mut swim, START, &record(&format!("x{n}"), 1, 0));
         drain(&mut swim);
     }
-    hear_record(&mut swim, START, &record("one-more", 1, 0));
+    admit_record(&mut swim, START, &record("one-more", 1, 0));
     assert_eq!(state(&swim, "one-more"), None);
     assert_eq!(swim.view().live_len(), MEMBERS_MAX + 1);
     assert_eq!(swim.stats().members_refused, 1);

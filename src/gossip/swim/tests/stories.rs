@@ -1,6 +1,6 @@
 //! Tests of whole clusters.
 
-use super::cluster::{Cluster, name};
+use super::cluster::{SwimCluster, name};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -8,28 +8,28 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Returns the longest time until all members see a crash. At most 2n − 1 intervals pass between
 /// two probes of a member. One more passes until the verdict, and one for an open dial. Then the
 /// suspicion begins.
-fn detected_by(params: &Params, n: u32) -> Duration {
-    params.probe_interval * (2 * n + 1) + params.failure_timeout
+fn detected_by(config: &SwimConfig, n: u32) -> Duration {
+    config.probe_interval * (2 * n + 1) + config.failure_timeout
 }
 
 #[test]
-fn a_quiet_cluster_has_nothing_to_report() {
-    let mut cluster = Cluster::new(10, &Params::lan(), 1);
+fn healthy_cluster_emits_no_events() {
+    let mut cluster = SwimCluster::new(10, &SwimConfig::lan(), 1);
     cluster.run(SECOND);
     cluster.events.clear();
     cluster.run(120 * SECOND);
     assert_eq!(cluster.events, []);
     for node in 0..10 {
         let swim = cluster.swim(node);
-        assert_eq!((swim.probing().awareness(), swim.queue().len()), (0, 0));
+        assert_eq!((swim.prober().awareness(), swim.queue().len()), (0, 0));
         assert_eq!(swim.stats().probes_failed, 0);
     }
 }
 
 #[test]
-fn in_three_members_a_silent_host_is_declared_dead_at_the_floor_because_one_confirms() {
+fn three_node_cluster_uses_minimum_suspicion_timeout() {
     for seed in 1..=10 {
-        let mut cluster = Cluster::new(3, &Params::lan(), seed);
+        let mut cluster = SwimCluster::new(3, &SwimConfig::lan(), seed);
         cluster.run(20 * SECOND);
         cluster.crash(2, false);
         let now = cluster.now;
@@ -38,7 +38,7 @@ fn in_three_members_a_silent_host_is_declared_dead_at_the_floor_because_one_conf
                 swim.handle_link_lost(now, (&name(2), Generation::new(1)), Some(LinkEnd::Lost));
             });
         }
-        let took = cluster.run_until(6 * SECOND, |cluster| cluster.all_hold(2, MemberState::Dead));
+        let took = cluster.run_until(6 * SECOND, |cluster| cluster.all_see(2, MemberState::Dead));
         // This is one interval until the probe, one until its verdict, the floor of the suspicion,
         // and the time for the news.
         assert!(
@@ -49,17 +49,17 @@ fn in_three_members_a_silent_host_is_declared_dead_at_the_floor_because_one_conf
 }
 
 #[test]
-fn a_crash_is_seen_by_all_within_the_bound_and_nobody_else_is_hurt() {
+fn crash_is_detected_in_time_without_false_positives() {
     for (n, seed) in [(2u32, 11), (5, 12), (20, 13), (50, 14)] {
-        let params = Params::lan();
-        let mut cluster = Cluster::new(n as usize, &params, seed);
+        let config = SwimConfig::lan();
+        let mut cluster = SwimCluster::new(n as usize, &config, seed);
         cluster.run(15 * SECOND);
         cluster.crash(0, false);
-        cluster.run_until(detected_by(&params, n), |cluster| {
-            cluster.all_hold(0, MemberState::Dead)
+        cluster.run_until(detected_by(&config, n), |cluster| {
+            cluster.all_see(0, MemberState::Dead)
         });
         cluster.run(30 * SECOND);
-        assert!(cluster.is_whole());
+        assert!(cluster.is_converged());
         for node in 1..n as usize {
             let died = cluster.events_about(node).into_iter();
             assert_eq!(
@@ -72,32 +72,36 @@ fn a_crash_is_seen_by_all_within_the_bound_and_nobody_else_is_hurt() {
 }
 
 #[test]
-fn a_farewell_is_seen_by_all_within_a_gossip_round_or_two() {
+fn leave_propagates_quickly_without_suspicion() {
     for (n, seed, within) in [(2, 21, 250), (3, 22, 250), (50, 23, 250), (100, 24, 2_000)] {
-        let mut cluster = Cluster::new(n, &Params::lan(), seed);
+        let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
         cluster.run(2 * SECOND);
         cluster.leave(0);
         cluster.run_until(Duration::from_millis(within), |cluster| {
-            cluster.all_hold(0, MemberState::Left)
+            cluster.all_see(0, MemberState::Left)
         });
         cluster.run(20 * SECOND);
-        let hurt = |event: &&Event| {
+        let accused = |event: &&Event| {
             matches!(
                 event,
                 Event::MemberSuspected { .. } | Event::MemberDied { .. }
             )
         };
-        assert_eq!(cluster.events_about(0).into_iter().filter(hurt).count(), 0);
+        assert_eq!(
+            cluster.events_about(0).into_iter().filter(accused).count(),
+            0
+        );
     }
 }
 
 /// Here, each member sees that the other one has left, but still gets messages from it.
 #[test]
-fn those_who_leave_at_once_do_not_answer_each_other_without_end() {
+fn simultaneous_leaves_cause_no_message_loop() {
     for n in [2, 3] {
-        let mut cluster = Cluster::new(n, &Params::lan(), 25);
+        let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), 25);
         cluster.run(2 * SECOND);
-        let sends = |cluster: &Cluster| (0..n).map(|node| cluster.swim(node).stats().sends).sum();
+        let sends =
+            |cluster: &SwimCluster| (0..n).map(|node| cluster.swim(node).stats().sends).sum();
         let before: u64 = sends(&cluster);
         (0..n).for_each(|node| cluster.leave(node));
         cluster.run(2 * SECOND);
@@ -107,9 +111,9 @@ fn those_who_leave_at_once_do_not_answer_each_other_without_end() {
 }
 
 #[test]
-fn a_partition_heals_by_one_exchange_across_it_and_nobody_doubts_their_own() {
+fn partition_heals_after_one_sync() {
     for (n, seed) in [(2, 31), (3, 32), (10, 33), (10, 34), (70, 35)] {
-        let mut cluster = Cluster::new(n, &Params::lan(), seed);
+        let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
         let (a, b): (Vec<_>, Vec<_>) = (0..n).partition(|node| *node < n / 2);
         cluster.run(15 * SECOND);
         cluster.partition(&a, &b, true);
@@ -120,42 +124,42 @@ fn a_partition_heals_by_one_exchange_across_it_and_nobody_doubts_their_own() {
         );
         cluster.events.clear();
         cluster.partition(&a, &b, false);
-        cluster.push_pull(0, n - 1);
-        let took = cluster.run_until(15 * SECOND, Cluster::is_whole);
+        cluster.sync(0, n - 1);
+        let took = cluster.run_until(15 * SECOND, SwimCluster::is_converged);
         println!("{n} healed after {took:?}");
         cluster.run(20 * SECOND);
-        assert!(cluster.is_whole());
+        assert!(cluster.is_converged());
         assert_eq!(events_within(&cluster, &a) + events_within(&cluster, &b), 0);
     }
 }
 
 /// Returns the number of events in which a member of a group reports another one of the same group
 /// as suspect or dead.
-fn events_within(cluster: &Cluster, group: &[usize]) -> usize {
-    let hurt = cluster.events.iter().filter(|(_, node, event)| {
+fn events_within(cluster: &SwimCluster, group: &[usize]) -> usize {
+    let accused = cluster.events.iter().filter(|(_, node, event)| {
         let (Event::MemberDied { record, .. } | Event::MemberSuspected { record, .. }) = event
         else {
             return false;
         };
         group.contains(node) && group.iter().any(|other| name(*other) == record.id.as_str())
     });
-    hurt.count()
+    accused.count()
 }
 
 #[test]
-fn views_that_missed_an_update_come_together_by_their_hashes() {
-    let params = Params {
+fn view_hash_mismatch_repairs_missed_update() {
+    let config = SwimConfig {
         sync_interval: Duration::from_secs(3_600),
-        ..Params::lan()
+        ..SwimConfig::lan()
     };
-    let mut cluster = Cluster::new(8, &params, 61);
+    let mut cluster = SwimCluster::new(8, &config, 61);
     cluster.run(15 * SECOND);
     let now = cluster.now;
     // Only one member hears the news.
     let newer = MemberRecord {
-        metadata: MetadataStamp {
+        metadata: MetadataVersion {
             version: 1,
-            commitment: None,
+            digest: None,
         },
         ..record("n7", 1, 1)
     };
@@ -172,8 +176,8 @@ fn views_that_missed_an_update_come_together_by_their_hashes() {
 }
 
 #[test]
-fn with_datagrams_blocked_everywhere_the_cluster_holds_and_still_sees_a_crash() {
-    let mut cluster = Cluster::new(5, &Params::lan(), 71);
+fn failure_detection_works_with_udp_blocked() {
+    let mut cluster = SwimCluster::new(5, &SwimConfig::lan(), 71);
     for (from, to) in (0..5).flat_map(|from| (0..5).map(move |to| (from, to))) {
         cluster.cut(from, to, true, false);
     }
@@ -187,9 +191,7 @@ fn with_datagrams_blocked_everywhere_the_cluster_holds_and_still_sees_a_crash() 
         .filter(|member| member.is_udp_unreachable());
     assert_eq!(flagged.count(), 4);
     cluster.crash(4, false);
-    cluster.run_until(60 * SECOND, |cluster| {
-        cluster.all_hold(4, MemberState::Dead)
-    });
+    cluster.run_until(60 * SECOND, |cluster| cluster.all_see(4, MemberState::Dead));
     cluster.crash(3, true);
-    cluster.run_until(SECOND, |cluster| cluster.all_hold(3, MemberState::Dead));
+    cluster.run_until(SECOND, |cluster| cluster.all_see(3, MemberState::Dead));
 }

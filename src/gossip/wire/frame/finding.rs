@@ -2,17 +2,17 @@
 
 use bincode::{BorrowDecode, Encode};
 
-use crate::wire::codec::start_of;
-use crate::wire::refusal::Code;
+use crate::wire::codec::truncate_str;
+use crate::wire::refusal::RefusalCode;
 
 /// The longest detail in a frame, in bytes.
 pub const DETAIL_LEN_MAX: usize = 400;
 
 /// The reason why a node is not trusted or not reached.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct Fault {
+pub struct PeerCheckFailure {
     /// The code of the reason.
-    pub code: Code,
+    pub code: RefusalCode,
     /// True if the other end refused the sender of this frame, false if the sender itself has found
     /// the problem.
     pub by_peer: bool,
@@ -20,34 +20,34 @@ pub struct Fault {
     pub detail: String,
 }
 
-impl Fault {
+impl PeerCheckFailure {
     /// Creates a fault that this node has found.
     #[must_use]
-    pub fn new(code: Code, detail: impl Into<String>) -> Self {
+    pub fn new(code: RefusalCode, detail: impl Into<String>) -> Self {
         Self {
             code,
             by_peer: false,
-            detail: cut(detail.into()),
+            detail: truncate_detail(detail.into()),
         }
     }
 
     /// Removes control characters from a received fault. Otherwise, a peer could control the
     /// terminal of the person who reads it.
-    pub(super) fn clean(&mut self) {
-        self.detail = cut(self.detail.replace(char::is_control, " "));
+    pub(super) fn sanitize(&mut self) {
+        self.detail = truncate_detail(self.detail.replace(char::is_control, " "));
     }
 }
 
 /// The result of dialling one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct Finding {
+pub struct PeerCheck {
     /// The id of the member.
     pub id: String,
     /// The reason of a failure, or `None` if both ends are proven.
-    pub fault: Option<Fault>,
+    pub failure: Option<PeerCheckFailure>,
 }
 
-fn cut(mut detail: String) -> String {
-    detail.truncate(start_of(&detail, DETAIL_LEN_MAX).len());
+fn truncate_detail(mut detail: String) -> String {
+    detail.truncate(truncate_str(&detail, DETAIL_LEN_MAX).len());
     detail
 }

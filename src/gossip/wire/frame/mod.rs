@@ -24,14 +24,14 @@ use std::net::SocketAddr;
 
 use bincode::{BorrowDecode, Encode};
 
-pub use finding::{DETAIL_LEN_MAX, Fault, Finding};
-pub use parts::{DigestEntry, PageEntry, WireKey, WireKeyring, WireVerdict};
+pub use finding::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
+pub use parts::{DigestEntry, PageEntry, WireAccusationKind, WireKey, WireKeyring};
 
 use super::codec::{self, DecodeError};
-use super::hello::{CHAIN_LEN_MAX, Introduction, JoinId};
-use super::metadata::SealedMetadata;
-use super::refusal::Code;
-use crate::member::{IntroductionTag, Lineage, MetadataTag};
+use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
+use super::metadata::SaltedMetadata;
+use super::refusal::RefusalCode;
+use crate::member::{ClusterOrigin, IdentityDigest, MetadataDigest};
 
 /// The first two bytes of every frame.
 pub const FRAME_MAGIC: [u8; 2] = *b"PH";
@@ -44,9 +44,9 @@ pub const FRAME_LEN_MAX: usize = 512 * 1024;
 /// The most bytes of entries in a page or digest. Further entries are sent in further frames.
 pub const PAGE_LEN_MAX: usize = 256 * 1024;
 /// The most findings in one answer.
-pub const FINDINGS_MAX: usize = 128;
+pub const PEER_CHECKS_MAX: usize = 128;
 /// The most introductions in one request.
-pub const WANTED_INTRODUCTIONS_MAX: usize = 128;
+pub const WANTED_IDENTITIES_MAX: usize = 128;
 
 /// The most members that a node asks for in one [`Frame::Want`]. An id hash takes up to 9 bytes.
 pub const WANTED_MEMBERS_MAX: usize = PAGE_LEN_MAX / 9;
@@ -110,18 +110,18 @@ pub enum Frame {
     },
     /// Asks a member to dial all live members of its view over new connections, and to report the
     /// results.
-    Examine {
+    CheckPeers {
         /// The number of the request. The answer repeats it.
         request: u64,
     },
-    /// The answer to `Examine` or `JudgeChain`.
-    Examined {
+    /// The answer to `CheckPeers` or `VerifyChain`.
+    PeerCheckReport {
         /// The number of the request.
         request: u64,
         /// The reason why the chain is refused, or why no member was dialled.
-        fault: Option<Fault>,
-        /// The result for each member that was dialled, at most [`FINDINGS_MAX`].
-        findings: Vec<Finding>,
+        failure: Option<PeerCheckFailure>,
+        /// The result for each member that was dialled, at most [`PEER_CHECKS_MAX`].
+        checks: Vec<PeerCheck>,
     },
     /// The first frame from each end.
     Hello {
@@ -131,12 +131,12 @@ pub enum Frame {
         /// empty without TLS.
         proof: Vec<u8>,
     },
-    /// The answer to `WantIntroduction`.
-    Introduction(Introduction),
-    /// The answer to `WantIntroductions`. It has only the introductions that the sender knows.
-    Introductions {
+    /// The answer to `WantIdentity`.
+    Identity(SignedIdentity),
+    /// The answer to `WantIdentities`. It has only the introductions that the sender knows.
+    Identities {
         /// The introductions.
-        entries: Vec<Introduction>,
+        entries: Vec<SignedIdentity>,
         /// True if this is the last frame of the answer.
         last: bool,
     },
@@ -150,7 +150,7 @@ pub enum Frame {
         token: Option<[u8; 32]>,
         /// The cluster to which both ends belong from now on, unless the joining node knows an
         /// older one.
-        lineage: Lineage,
+        origin: ClusterOrigin,
     },
     /// The joining node has merged all pages. Pages of its own view follow.
     JoinDone {
@@ -164,9 +164,9 @@ pub enum Frame {
         /// The id of the join.
         join: JoinId,
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The reason why the contact point could not connect back.
-        cause: Option<Code>,
+        cause: Option<RefusalCode>,
         /// The address to which the contact point tried to connect back.
         address: Option<SocketAddr>,
     },
@@ -187,7 +187,7 @@ pub enum Frame {
         generation: u64,
     },
     /// Asks a member whether it would accept certificates that the asker does not use yet.
-    JudgeChain {
+    VerifyChain {
         /// The number of the request. The answer repeats it.
         request: u64,
         /// 1 to 16 certificates that the asker would present, beginning with its own.
@@ -198,7 +198,7 @@ pub enum Frame {
     /// The answer to `WantMetadata`. It has only the metadata that the sender knows.
     Metadata {
         /// The metadata.
-        entries: Vec<SealedMetadata>,
+        entries: Vec<SaltedMetadata>,
         /// True if this is the last frame of the answer.
         last: bool,
     },
@@ -228,13 +228,13 @@ pub enum Frame {
     /// The sender refuses the other end. The connection ends.
     Refused {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// The time until another attempt makes sense, in milliseconds. It is 0 for most codes.
         after_ms: u32,
     },
     /// Asks whether a join would succeed, but does not join. It has the same fields as
     /// `JoinRequest`.
-    Rehearse {
+    DryRunJoin {
         /// The id of the join.
         join: JoinId,
         /// The record of the node that would join.
@@ -242,16 +242,16 @@ pub enum Frame {
         /// The proof that the node knows the join token, if there is one.
         token: Option<[u8; 32]>,
     },
-    /// The answer to `Rehearse`.
-    Rehearsed {
+    /// The answer to `DryRunJoin`.
+    DryRunResult {
         /// The id of the join.
         join: JoinId,
         /// The clock of the contact point, in milliseconds since 1970.
         clock: u64,
         /// The reason why the join would fail, or `None` if it would succeed.
-        code: Option<Code>,
+        code: Option<RefusalCode>,
         /// The reason why the contact point could not connect back.
-        cause: Option<Code>,
+        cause: Option<RefusalCode>,
         /// The address to which the contact point tried to connect back.
         address: Option<SocketAddr>,
     },
@@ -264,16 +264,16 @@ pub enum Frame {
         /// The view hash of the sender.
         view: u64,
         /// The cluster of the sender.
-        lineage: Lineage,
+        origin: ClusterOrigin,
     },
     /// A part of a sync. It asks for members by [`super::hash::id_hash`].
     Want(Vec<u64>),
     /// Asks for the introduction of the other end.
-    WantIntroduction,
+    WantIdentity,
     /// Asks for introductions of other members, by the hashes in their records.
-    WantIntroductions(Vec<IntroductionTag>),
+    WantIdentities(Vec<IdentityDigest>),
     /// Asks for metadata of up to [`WANTED_METADATA_MAX`] members, by the hashes in their records.
-    WantMetadata(Vec<MetadataTag>),
+    WantMetadata(Vec<MetadataDigest>),
 }
 
 /// A frame is too long to be sent. Close its connection, because the peer may wait for it.
@@ -305,8 +305,8 @@ impl FrameHeader {
     pub fn decode(bytes: &[u8; FRAME_HEADER_LEN]) -> Result<Self, DecodeError> {
         let [m0, m1, version, kind, len @ ..] = *bytes;
         let len = u32::from_be_bytes(len) as usize;
-        let sound = [m0, m1] == FRAME_MAGIC && version == FRAME_VERSION && len <= FRAME_LEN_MAX;
-        if sound {
+        let is_valid = [m0, m1] == FRAME_MAGIC && version == FRAME_VERSION && len <= FRAME_LEN_MAX;
+        if is_valid {
             Ok(Self { kind, len })
         } else {
             Err(DecodeError::Malformed {
@@ -335,7 +335,7 @@ impl Frame {
 
     /// Returns a whole [`Frame::Refused`] without a delay. Its length is fixed, so it always fits.
     #[must_use]
-    pub fn encode_refusal(code: Code) -> Vec<u8> {
+    pub fn encode_refusal(code: RefusalCode) -> Vec<u8> {
         Self::Refused { code, after_ms: 0 }.encode_unchecked()
     }
 
@@ -359,8 +359,8 @@ impl Frame {
             }
             frame => {
                 codec::encode_into(frame, &mut out);
-                let place = out.remove(FRAME_HEADER_LEN);
-                KINDS[usize::from(place)].0
+                let variant = out.remove(FRAME_HEADER_LEN);
+                KINDS[usize::from(variant)].0
             }
         };
         let len = u32::try_from(out.len() - FRAME_HEADER_LEN).unwrap_or(u32::MAX);
@@ -380,14 +380,14 @@ impl Frame {
     pub fn decode(header: FrameHeader, payload: &[u8]) -> Result<Self, DecodeError> {
         match header.kind {
             BODY => return Ok(Self::Body(payload.to_vec())),
-            REFUSED => return refused(payload),
+            REFUSED => return decode_refused(payload),
             _ => {}
         }
-        let place = KINDS.iter().position(|(kind, _)| *kind == header.kind);
-        let place = place.ok_or(DecodeError::Malformed { what: "frame kind" })?;
-        let (_, what) = KINDS[place];
-        let place = u8::try_from(place).expect("there are few kinds");
-        codec::decode::<Self>(what, &[&[place], payload].concat())?.checked()
+        let variant = KINDS.iter().position(|(kind, _)| *kind == header.kind);
+        let variant = variant.ok_or(DecodeError::Malformed { what: "frame kind" })?;
+        let (_, what) = KINDS[variant];
+        let variant = u8::try_from(variant).expect("there are few kinds");
+        codec::decode::<Self>(what, &[&[variant], payload].concat())?.validate()
     }
 
     /// Returns whether a node may send this frame before the other end is proven. These are the
@@ -399,10 +399,10 @@ impl Frame {
             self,
             Self::Bye
                 | Self::Hello { .. }
-                | Self::Introduction(_)
+                | Self::Identity(_)
                 | Self::Ready
                 | Self::Refused { .. }
-                | Self::WantIntroduction
+                | Self::WantIdentity
         )
     }
 
@@ -413,17 +413,17 @@ impl Frame {
             Self::Body(_) => "Body",
             Self::Bye => "Bye",
             Self::Digest { .. } => "Digest",
-            Self::Examine { .. } => "Examine",
-            Self::Examined { .. } => "Examined",
+            Self::CheckPeers { .. } => "Examine",
+            Self::PeerCheckReport { .. } => "Examined",
             Self::Hello { .. } => "Hello",
-            Self::Introduction(_) => "Introduction",
-            Self::Introductions { .. } => "Introductions",
+            Self::Identity(_) => "Introduction",
+            Self::Identities { .. } => "Introductions",
             Self::JoinAccept { .. } => "JoinAccept",
             Self::JoinDone { .. } => "JoinDone",
             Self::JoinRefused { .. } => "JoinRefused",
             Self::JoinRequest { .. } => "JoinRequest",
             Self::JoinRetry { .. } => "JoinRetry",
-            Self::JudgeChain { .. } => "JudgeChain",
+            Self::VerifyChain { .. } => "JudgeChain",
             Self::Keys(_) => "Keys",
             Self::Metadata { .. } => "Metadata",
             Self::Page { .. } => "Page",
@@ -431,49 +431,49 @@ impl Frame {
             Self::ProbeAck { .. } => "ProbeAck",
             Self::Ready => "Ready",
             Self::Refused { .. } => "Refused",
-            Self::Rehearse { .. } => "Rehearse",
-            Self::Rehearsed { .. } => "Rehearsed",
+            Self::DryRunJoin { .. } => "Rehearse",
+            Self::DryRunResult { .. } => "Rehearsed",
             Self::Same => "Same",
             Self::Sync { .. } => "Sync",
             Self::Want(_) => "Want",
-            Self::WantIntroduction => "WantIntroduction",
-            Self::WantIntroductions(_) => "WantIntroductions",
+            Self::WantIdentity => "WantIntroduction",
+            Self::WantIdentities(_) => "WantIntroductions",
             Self::WantMetadata(_) => "WantMetadata",
         }
     }
 
     /// Checks the limits of a received frame, and removes control characters from its texts.
-    fn checked(mut self) -> Result<Self, DecodeError> {
+    fn validate(mut self) -> Result<Self, DecodeError> {
         let has_chain = |chain: &[Vec<u8>]| (1..=CHAIN_LEN_MAX).contains(&chain.len());
-        let is_sound = match &mut self {
-            Self::Examined {
-                fault, findings, ..
+        let is_valid = match &mut self {
+            Self::PeerCheckReport {
+                failure, checks, ..
             } => {
-                let faults = findings.iter_mut().flat_map(|finding| &mut finding.fault);
-                faults.chain(fault).for_each(Fault::clean);
-                findings.len() <= FINDINGS_MAX
+                let failures = checks.iter_mut().flat_map(|check| &mut check.failure);
+                failures.chain(failure).for_each(PeerCheckFailure::sanitize);
+                checks.len() <= PEER_CHECKS_MAX
             }
-            Self::Introduction(introduction) => has_chain(&introduction.chain),
-            Self::Introductions { entries, .. } => entries
-                .iter()
-                .all(|introduction| has_chain(&introduction.chain)),
-            Self::JudgeChain { chain, .. } => has_chain(chain),
-            Self::WantIntroductions(tags) => tags.len() <= WANTED_INTRODUCTIONS_MAX,
-            Self::WantMetadata(tags) => tags.len() <= WANTED_METADATA_MAX,
+            Self::Identity(identity) => has_chain(&identity.chain),
+            Self::Identities { entries, .. } => {
+                entries.iter().all(|identity| has_chain(&identity.chain))
+            }
+            Self::VerifyChain { chain, .. } => has_chain(chain),
+            Self::WantIdentities(digests) => digests.len() <= WANTED_IDENTITIES_MAX,
+            Self::WantMetadata(digests) => digests.len() <= WANTED_METADATA_MAX,
             _ => true,
         };
         let what = self.name();
-        is_sound
+        is_valid
             .then_some(self)
             .ok_or(DecodeError::Malformed { what })
     }
 }
 
-fn refused(payload: &[u8]) -> Result<Frame, DecodeError> {
+fn decode_refused(payload: &[u8]) -> Result<Frame, DecodeError> {
     let Ok([c0, c1, after @ ..]) = <[u8; 6]>::try_from(payload) else {
         return Err(DecodeError::Malformed { what: "Refused" });
     };
-    let code = Code::from_number(u16::from_be_bytes([c0, c1]));
+    let code = RefusalCode::from_number(u16::from_be_bytes([c0, c1]));
     Ok(Frame::Refused {
         code,
         after_ms: u32::from_be_bytes(after),

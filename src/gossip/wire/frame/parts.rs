@@ -23,7 +23,7 @@ pub struct PageEntry {
     /// The record, in the bytes of its owner.
     pub record: Vec<u8>,
     /// The accusation by the sender, if it sees this version of the member as suspect or dead.
-    pub verdict: Option<WireVerdict>,
+    pub accusation: Option<WireAccusationKind>,
 }
 
 impl PageEntry {
@@ -39,25 +39,25 @@ impl PageEntry {
 
 /// The kind of an accusation in a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub enum WireVerdict {
+pub enum WireAccusationKind {
     /// The member is suspect.
     Suspect,
     /// The member is dead.
     Dead,
 }
 
-impl From<WireVerdict> for AccusationKind {
-    fn from(verdict: WireVerdict) -> Self {
-        match verdict {
-            WireVerdict::Suspect => Self::Suspect,
-            WireVerdict::Dead => Self::Dead,
+impl From<WireAccusationKind> for AccusationKind {
+    fn from(kind: WireAccusationKind) -> Self {
+        match kind {
+            WireAccusationKind::Suspect => Self::Suspect,
+            WireAccusationKind::Dead => Self::Dead,
         }
     }
 }
 
-impl From<AccusationKind> for WireVerdict {
-    fn from(verdict: AccusationKind) -> Self {
-        match verdict {
+impl From<AccusationKind> for WireAccusationKind {
+    fn from(kind: AccusationKind) -> Self {
+        match kind {
             AccusationKind::Suspect => Self::Suspect,
             // A page cannot contain an order to forget, only the state of the member.
             AccusationKind::Dead | AccusationKind::Forgotten => Self::Dead,

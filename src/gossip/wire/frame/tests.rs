@@ -31,19 +31,19 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             }],
             last: true,
         },
-        Frame::Examine { request: 1 },
-        Frame::Examined {
+        Frame::CheckPeers { request: 1 },
+        Frame::PeerCheckReport {
             request: 1,
-            fault: Some(Fault::new(Code::Busy, "")),
-            findings: vec![
-                Finding {
+            failure: Some(PeerCheckFailure::new(RefusalCode::Busy, "")),
+            checks: vec![
+                PeerCheck {
                     id: "2".to_owned(),
-                    fault: Some(Fault::new(Code::UnknownIssuer, "CN=two")),
+                    failure: Some(PeerCheckFailure::new(RefusalCode::UnknownIssuer, "CN=two")),
                 };
-                FINDINGS_MAX
+                PEER_CHECKS_MAX
             ],
         },
-        Frame::JudgeChain {
+        Frame::VerifyChain {
             request: 2,
             chain: vec![vec![1]; 16],
         },
@@ -51,15 +51,15 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             hello: vec![1],
             proof: vec![2; 64],
         },
-        Frame::Introduction(Introduction {
-            fields: vec![1],
+        Frame::Identity(SignedIdentity {
+            claims: vec![1],
             chain: vec![vec![2]],
             scheme: 0x0804,
             signature: vec![3],
         }),
-        Frame::Introductions {
-            entries: vec![Introduction {
-                fields: vec![1],
+        Frame::Identities {
+            entries: vec![SignedIdentity {
+                claims: vec![1],
                 chain: vec![vec![2], vec![3]],
                 scheme: 0x0807,
                 signature: vec![4],
@@ -70,7 +70,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             join,
             ring: ring.clone(),
             token: Some([6; 32]),
-            lineage: Lineage([7; 16]),
+            origin: ClusterOrigin([7; 16]),
         },
         Frame::JoinDone {
             join,
@@ -78,8 +78,8 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         },
         Frame::JoinRefused {
             join,
-            code: Code::DialBackFailed,
-            cause: Some(Code::Unreachable),
+            code: RefusalCode::DialBackFailed,
+            cause: Some(RefusalCode::Unreachable),
             address: Some("10.0.0.1:9".parse().unwrap()),
         },
         Frame::JoinRequest {
@@ -95,7 +95,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         Frame::Page {
             entries: vec![PageEntry {
                 record: vec![7],
-                verdict: Some(WireVerdict::Dead),
+                accusation: Some(WireAccusationKind::Dead),
             }],
             last: false,
         },
@@ -103,40 +103,40 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         Frame::ProbeAck { probe: 8, view: 9 },
         Frame::Ready,
         Frame::Refused {
-            code: Code::Busy,
+            code: RefusalCode::Busy,
             after_ms: 250,
         },
-        Frame::Rehearse {
+        Frame::DryRunJoin {
             join,
             record: vec![4],
             token: None,
         },
-        Frame::Rehearsed {
+        Frame::DryRunResult {
             join,
             clock: 7,
-            code: Some(Code::DialBackFailed),
-            cause: Some(Code::Unreachable),
+            code: Some(RefusalCode::DialBackFailed),
+            cause: Some(RefusalCode::Unreachable),
             address: Some("10.0.0.1:9".parse().unwrap()),
         },
         Frame::Same,
         Frame::Sync {
             key_ids: vec![1],
             view: 2,
-            lineage: Lineage([8; 16]),
+            origin: ClusterOrigin([8; 16]),
         },
         Frame::Want(vec![3, 4]),
-        Frame::WantIntroduction,
-        Frame::WantIntroductions(vec![IntroductionTag([5; 16]); WANTED_INTRODUCTIONS_MAX]),
+        Frame::WantIdentity,
+        Frame::WantIdentities(vec![IdentityDigest([5; 16]); WANTED_IDENTITIES_MAX]),
         Frame::Metadata {
-            entries: vec![SealedMetadata::new([6; 32], &Metadata::default()); 2],
+            entries: vec![SaltedMetadata::new([6; 32], &Metadata::default()); 2],
             last: false,
         },
-        Frame::WantMetadata(vec![MetadataTag([7; 16]); WANTED_METADATA_MAX]),
+        Frame::WantMetadata(vec![MetadataDigest([7; 16]); WANTED_METADATA_MAX]),
     ]
 }
 
 #[test]
-fn every_frame_comes_back_as_it_was_sent() {
+fn every_frame_round_trips() {
     for frame in one_of_each() {
         let bytes = frame.encode().unwrap();
         assert_ne!(bytes[0], 0x16);
@@ -145,7 +145,7 @@ fn every_frame_comes_back_as_it_was_sent() {
 }
 
 #[test]
-fn every_frame_is_in_the_manual() {
+fn every_frame_is_documented() {
     let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/PROTOCOL.md");
     let Ok(manual) = std::fs::read_to_string(manual) else {
         return println!("skipped: the manual is not a part of this package");
@@ -161,7 +161,7 @@ fn every_frame_is_in_the_manual() {
 }
 
 #[test]
-fn every_frame_refuses_bytes_behind_it() {
+fn every_frame_rejects_trailing_bytes() {
     for frame in one_of_each()
         .into_iter()
         .filter(|frame| !matches!(frame, Frame::Body(_)))
@@ -175,9 +175,9 @@ fn every_frame_refuses_bytes_behind_it() {
 }
 
 #[test]
-fn a_refusal_looks_the_same_in_every_version() {
+fn refused_frame_has_fixed_layout() {
     let bytes = Frame::Refused {
-        code: Code::SecurityMismatch,
+        code: RefusalCode::SecurityMismatch,
         after_ms: 0,
     }
     .encode()
@@ -186,18 +186,18 @@ fn a_refusal_looks_the_same_in_every_version() {
 }
 
 #[test]
-fn a_header_is_refused_for_magic_version_and_length() {
-    let sound = [b'P', b'H', 1, 5, 0, 0, 0, 0];
-    assert!(FrameHeader::decode(&sound).is_ok());
+fn frame_header_rejects_bad_magic_version_or_length() {
+    let valid = [b'P', b'H', 1, 5, 0, 0, 0, 0];
+    assert!(FrameHeader::decode(&valid).is_ok());
     for (at, value) in [(0, 0x16), (1, b'T'), (2, 2), (4, 1)] {
-        let mut bytes = sound;
+        let mut bytes = valid;
         bytes[at] = value;
         assert!(FrameHeader::decode(&bytes).is_err(), "byte {at} = {value}");
     }
 }
 
 #[test]
-fn encoding_fails_above_the_length_limit() {
+fn frame_encoding_fails_above_length_limit() {
     let longest = Frame::Body(vec![0; FRAME_LEN_MAX]);
     assert_eq!(read(&longest.encode().unwrap()), Ok(longest));
 
@@ -208,11 +208,11 @@ fn encoding_fails_above_the_length_limit() {
 }
 
 #[test]
-fn a_full_page_and_a_full_digest_fit_the_decoding_limit() {
+fn full_page_and_digest_fit_decode_limit() {
     let entries = vec![
         PageEntry {
             record: vec![7; 30],
-            verdict: None
+            accusation: None
         };
         PAGE_LEN_MAX / 32
     ];
@@ -235,7 +235,7 @@ fn a_full_page_and_a_full_digest_fit_the_decoding_limit() {
 
 proptest! {
     #[test]
-    fn decoding_a_payload_never_panics(kind: u8, payload in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn frame_decoding_never_panics(kind: u8, payload in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = Frame::decode(FrameHeader { kind, len: payload.len() }, &payload);
     }
 }

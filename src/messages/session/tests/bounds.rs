@@ -2,7 +2,7 @@
 //! nothing.
 
 use super::*;
-use crate::wire::{Encoding, RequestHead, WINDOW_LEN_MAX};
+use crate::wire::{PayloadEncoding, RequestHead, WINDOW_LEN_MAX};
 
 pub(super) const OPTIONS: SessionOptions = SessionOptions {
     message_len_max: 64 * 1024,
@@ -11,7 +11,7 @@ pub(super) const OPTIONS: SessionOptions = SessionOptions {
     calls_max: 16,
     streams_max: 8,
     stream_window: 32 * 1024,
-    are_streams_carried: false,
+    native_streams: false,
     compression: Compression::None,
     heartbeat_interval: Duration::from_secs(5),
     heartbeat_timeout: Duration::from_secs(15),
@@ -19,121 +19,131 @@ pub(super) const OPTIONS: SessionOptions = SessionOptions {
 };
 
 /// Twice the size of the windows, because buffers grow by doubling, and some memory for entries.
-const HELD_MAX: usize = 2 * (2 * 128 * 1024 + 8 * 32 * 1024) + 64 * 1024;
+const MEMORY_LEN_MAX: usize = 2 * (2 * 128 * 1024 + 8 * 32 * 1024) + 64 * 1024;
 
 /// Returns a listener whose peer does not read a byte.
-fn unheard() -> End {
-    let mut end = End::new(Side::Listener, OPTIONS);
-    end.put_frame(0, &Frame::Settings(OPTIONS.settings()));
+fn stalled_listener() -> TestEndpoint {
+    let mut end = TestEndpoint::new(Side::Listener, OPTIONS);
+    end.receive_frame(0, &SessionFrame::Settings(OPTIONS.settings()));
     end
 }
 
 /// Lets the session write its output, which nobody reads, and checks its memory.
-fn check(end: &mut End) {
+fn check(end: &mut TestEndpoint) {
     end.session.poll_transmit(START, &mut end.out, BURST_LEN);
-    let held = end.session.held();
-    assert!(held <= HELD_MAX, "{held} bytes");
+    let memory = end.session.memory_len();
+    assert!(memory <= MEMORY_LEN_MAX, "{memory} bytes");
     let out = end.out.len();
     assert!(out <= 3 * BURST_LEN, "{out} bytes on their way out");
 }
 
-fn request(wants_reply: bool, len: u32, data: usize) -> Frame {
+fn request(wants_reply: bool, len: u32, data: usize) -> SessionFrame {
     let head = RequestHead {
         subject: Bytes::from_static(b"x"),
         wants_reply,
         remaining_ms: 1_000,
-        encoding: Encoding::Plain,
+        encoding: PayloadEncoding::Plain,
         len,
         wire_len: len,
     };
-    Frame::Request(head, vec![0; data].into())
+    SessionFrame::Request(head, vec![0; data].into())
 }
 
 #[test]
-fn pings_pile_up_nothing() {
-    let mut end = unheard();
+fn ping_flood_uses_bounded_memory() {
+    let mut end = stalled_listener();
     for number in 0..100_000 {
-        end.put_frame(0, &Frame::Ping(number));
+        end.receive_frame(0, &SessionFrame::Ping(number));
         check(&mut end);
     }
-    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.close_reason(), None);
 }
 
 #[test]
-fn calls_that_are_cancelled_at_once_run_out_of_places() {
-    let mut end = unheard();
+fn cancel_flood_exceeds_call_limit() {
+    let mut end = stalled_listener();
     for id in 1..10_000 {
-        end.put_frame(id * 2, &request(true, 100, 1));
-        end.put_frame(id * 2, &Frame::Cancel);
+        end.receive_frame(id * 2, &request(true, 100, 1));
+        end.receive_frame(id * 2, &SessionFrame::Cancel);
         check(&mut end);
-        if end.session.ending().is_some() {
+        if end.session.close_reason().is_some() {
             break;
         }
     }
-    assert_eq!(end.violation(), Some(Violation::TooMany("calls")));
+    assert_eq!(
+        end.violation(),
+        Some(ProtocolViolationError::TooMany("calls"))
+    );
 }
 
 #[test]
-fn calls_that_never_come_whole_take_what_has_arrived() {
-    let mut end = unheard();
-    end.put_frame(2, &request(true, 64 * 1024, 1));
-    end.put_frame(4, &request(true, 64 * 1024, 1));
+fn incomplete_calls_allocate_only_received_bytes() {
+    let mut end = stalled_listener();
+    end.receive_frame(2, &request(true, 64 * 1024, 1));
+    end.receive_frame(4, &request(true, 64 * 1024, 1));
     check(&mut end);
-    assert!(end.session.held() < 16 * 1024);
-    end.put_frame(6, &request(true, 1, 1));
-    assert_eq!(end.violation(), Some(Violation::Credit("requests")));
+    assert!(end.session.memory_len() < 16 * 1024);
+    end.receive_frame(6, &request(true, 1, 1));
+    assert_eq!(
+        end.violation(),
+        Some(ProtocolViolationError::Credit("requests"))
+    );
 }
 
 #[test]
-fn replies_that_nobody_reads_hold_further_calls_back() {
+fn unread_replies_block_further_calls() {
     let options = SessionOptions {
         message_len_max: 4 << 20,
         ..SessionOptions::default()
     };
-    let mut end = End::new(Side::Listener, options);
-    end.put_frame(0, &Frame::Settings(options.settings()));
+    let mut end = TestEndpoint::new(Side::Listener, options);
+    end.receive_frame(0, &SessionFrame::Settings(options.settings()));
     let mut handled = 0;
     for id in 1..=1_000 {
-        end.put_frame(id * 2, &request(true, 0, 0));
+        end.receive_frame(id * 2, &request(true, 0, 0));
         while let Some(event) = end.session.poll_event() {
-            if let Event::Called(called) = event {
-                let reply = Message::plain(vec![0; 1 << 20].into());
-                end.session.answer(START, called.id, Ok(reply));
+            if let SessionEvent::CallReceived(call) = event {
+                let reply = EncodedPayload::plain(vec![0; 1 << 20].into());
+                end.session.respond(START, call.id, Ok(reply));
                 handled += 1;
             }
         }
         end.session.poll_transmit(START, &mut end.out, BURST_LEN);
     }
     assert!(handled <= 12, "{handled} replies of 1 MiB wait");
-    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.close_reason(), None);
 }
 
 #[test]
-fn a_stream_in_single_bytes_takes_no_more_than_one_in_large_pieces() {
-    let mut end = unheard();
+fn single_byte_stream_frames_use_bounded_memory() {
+    let mut end = stalled_listener();
     for stream in 1..=8 {
-        end.put_frame(stream * 2, &Frame::Open(Bytes::from_static(b"x")));
+        end.receive_frame(stream * 2, &SessionFrame::Open(Bytes::from_static(b"x")));
         for _ in 0..32 * 1024 {
-            end.put_frame(stream * 2, &Frame::Data(Bytes::from_static(b"x")));
+            end.receive_frame(stream * 2, &SessionFrame::Data(Bytes::from_static(b"x")));
         }
         check(&mut end);
     }
-    assert_eq!(end.session.ending(), None);
-    let mut more = unheard();
-    more.put_frame(2, &Frame::Open(Bytes::from_static(b"x")));
-    more.put_frame(2, &Frame::Data(vec![0; 32 * 1024].into()));
-    more.put_frame(2, &Frame::Data(Bytes::from_static(b"x")));
-    assert_eq!(more.violation(), Some(Violation::Credit("stream")));
+    assert_eq!(end.session.close_reason(), None);
+    let mut more = stalled_listener();
+    more.receive_frame(2, &SessionFrame::Open(Bytes::from_static(b"x")));
+    more.receive_frame(2, &SessionFrame::Data(vec![0; 32 * 1024].into()));
+    more.receive_frame(2, &SessionFrame::Data(Bytes::from_static(b"x")));
+    assert_eq!(
+        more.violation(),
+        Some(ProtocolViolationError::Credit("stream"))
+    );
 }
 
 #[test]
-fn streams_that_are_refused_run_out_of_places() {
-    let mut end = unheard();
+fn rejected_stream_flood_uses_bounded_memory() {
+    let mut end = stalled_listener();
     for id in 1..1_000 {
-        end.put_frame(id * 2, &Frame::Open(Bytes::from_static(b"x")));
+        end.receive_frame(id * 2, &SessionFrame::Open(Bytes::from_static(b"x")));
         for event in end.events() {
-            if let Event::StreamOffered { id, .. } = event {
-                end.session.reject_stream(START, id, Failure::NoHandler);
+            if let SessionEvent::IncomingStream { id, .. } = event {
+                end.session
+                    .reject_stream(START, id, RemoteFailure::NoHandler);
             }
         }
         check(&mut end);
@@ -144,12 +154,12 @@ fn streams_that_are_refused_run_out_of_places() {
 }
 
 #[test]
-fn calls_begun_and_given_up_while_nothing_is_read_leave_nothing_behind() {
-    let mut end = unheard();
+fn cancelled_calls_to_stalled_peer_leak_nothing() {
+    let mut end = stalled_listener();
     for _ in 0..10_000 {
         let call = NewCall {
             subject: "x",
-            message: Message::plain(vec![0; 1_000].into()),
+            message: EncodedPayload::plain(vec![0; 1_000].into()),
             wants_reply: true,
             deadline: LATER,
         };
@@ -168,47 +178,47 @@ const OVERFLOW_LEN: u32 = 4 << 20;
 const OVERFLOW_COUNT: u64 = 1_024;
 
 /// Returns a listener whose peer offers the largest windows, and does not read a byte.
-fn with_largest_windows() -> End {
-    let mut end = End::new(Side::Listener, SessionOptions::default());
-    let settings = Settings {
+fn with_largest_windows() -> TestEndpoint {
+    let mut end = TestEndpoint::new(Side::Listener, SessionOptions::default());
+    let settings = SessionSettings {
         requests_window: WINDOW_LEN_MAX,
         replies_window: WINDOW_LEN_MAX,
         calls_max: u32::MAX,
         ..SessionOptions::default().settings()
     };
-    end.put_frame(0, &Frame::Settings(settings));
+    end.receive_frame(0, &SessionFrame::Settings(settings));
     end
 }
 
 #[test]
-fn cancelled_replies_overflow_no_window() {
+fn cancelled_replies_do_not_overflow_window() {
     let mut end = with_largest_windows();
-    let reply = Message::plain(vec![0; OVERFLOW_LEN as usize].into());
+    let reply = EncodedPayload::plain(vec![0; OVERFLOW_LEN as usize].into());
     for number in 1..=OVERFLOW_COUNT {
-        end.put_frame(number * 2, &request(true, 0, 0));
+        end.receive_frame(number * 2, &request(true, 0, 0));
     }
     for event in end.events() {
-        if let Event::Called(called) = event {
-            end.session.answer(START, called.id, Ok(reply.clone()));
-            let credit = Frame::Credit {
+        if let SessionEvent::CallReceived(call) = event {
+            end.session.respond(START, call.id, Ok(reply.clone()));
+            let credit = SessionFrame::Credit {
                 requests: 0,
                 replies: OVERFLOW_LEN,
                 streams: 0,
             };
-            end.put_frame(0, &credit);
+            end.receive_frame(0, &credit);
         }
     }
     for number in 1..=OVERFLOW_COUNT {
-        end.put_frame(number * 2, &Frame::Cancel);
+        end.receive_frame(number * 2, &SessionFrame::Cancel);
     }
-    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.close_reason(), None);
     assert_eq!(end.session.calls(), 0);
 }
 
 #[test]
-fn expired_requests_overflow_no_window() {
+fn expired_requests_do_not_overflow_window() {
     let mut end = with_largest_windows();
-    let message = Message::plain(vec![0; OVERFLOW_LEN as usize].into());
+    let message = EncodedPayload::plain(vec![0; OVERFLOW_LEN as usize].into());
     for _ in 0..OVERFLOW_COUNT {
         let call = NewCall {
             subject: "x",
@@ -217,14 +227,14 @@ fn expired_requests_overflow_no_window() {
             deadline: LATER,
         };
         end.session.call(START, call).unwrap();
-        let credit = Frame::Credit {
+        let credit = SessionFrame::Credit {
             requests: OVERFLOW_LEN,
             replies: 0,
             streams: 0,
         };
-        end.put_frame(0, &credit);
+        end.receive_frame(0, &credit);
     }
     end.session.handle_timeout(LATER);
-    assert_eq!(end.session.ending(), None);
+    assert_eq!(end.session.close_reason(), None);
     assert_eq!(end.session.calls(), 0);
 }

@@ -4,20 +4,20 @@ use super::*;
 use crate::wire::WINDOW_LEN_MAX;
 
 /// Returns a listener whose peer has announced the largest window for streams.
-fn listener(options: SessionOptions, budget: Option<Arc<Budget>>) -> End {
-    let mut end = End::new(Side::Listener, options);
-    end.session = Session::with_budget(START, Side::Listener, options, budget);
-    let settings = Settings {
+fn listener(options: SessionOptions, budget: Option<Arc<MemoryBudget>>) -> TestEndpoint {
+    let mut end = TestEndpoint::new(Side::Listener, options);
+    end.session = MessageSession::with_budget(START, Side::Listener, options, budget);
+    let settings = SessionSettings {
         stream_window: WINDOW_LEN_MAX,
         ..options.settings()
     };
-    end.put_frame(0, &Frame::Settings(settings));
+    end.receive_frame(0, &SessionFrame::Settings(settings));
     end
 }
 
 /// Accepts a stream, and returns how many bytes can be written to it.
-fn accept_and_fill(end: &mut End, id: u64) -> usize {
-    end.put_frame(id, &Frame::Open("x".into()));
+fn accept_and_fill(end: &mut TestEndpoint, id: u64) -> usize {
+    end.receive_frame(id, &SessionFrame::Open("x".into()));
     assert!(end.session.accept_stream(StreamId(id)));
     let write = |_| {
         end.session
@@ -28,25 +28,25 @@ fn accept_and_fill(end: &mut End, id: u64) -> usize {
 }
 
 #[test]
-fn carried_stream_ignores_window_of_peer() {
+fn native_stream_buffer_ignores_peer_window() {
     let options = SessionOptions {
-        are_streams_carried: true,
+        native_streams: true,
         ..SessionOptions::default()
     };
     let mut end = listener(options, None);
     assert_eq!(accept_and_fill(&mut end, 2), (256 + 512) * 1024);
-    end.put_frame(2, &Frame::Window(256 * 1024));
+    end.receive_frame(2, &SessionFrame::Window(256 * 1024));
     assert_eq!(end.session.write_slice(StreamId(2), &[0]), Ok(0));
 }
 
 #[test]
-fn streams_of_sessions_share_budget() {
-    for are_streams_carried in [false, true] {
+fn streams_of_all_sessions_share_budget() {
+    for native_streams in [false, true] {
         let options = SessionOptions {
-            are_streams_carried,
+            native_streams,
             ..SessionOptions::default()
         };
-        let budget = Arc::<Budget>::default();
+        let budget = Arc::<MemoryBudget>::default();
         let mut ends = [0, 1].map(|_| listener(options, Some(Arc::clone(&budget))));
         let mut total = 0;
         for end in &mut ends {
@@ -65,72 +65,72 @@ fn streams_of_sessions_share_budget() {
 
 #[test]
 fn reply_being_compressed_delays_calls() {
-    let mut pair = Pair::new(SessionOptions::default());
+    let mut pair = SessionPair::new(SessionOptions::default());
     pair.call("x", Bytes::new(), true);
-    let first = pair.called().id;
+    let first = pair.received_call().id;
     pair.listener.session.reserve_reply(first, 9 << 20);
     pair.call("x", Bytes::new(), true);
     assert_eq!(pair.listener.events(), []);
-    pair.answer(first, Ok(Bytes::new()));
-    assert_ne!(pair.called().id, first);
+    pair.respond(first, Ok(Bytes::new()));
+    assert_ne!(pair.received_call().id, first);
 }
 
 #[test]
-fn carried_stream_counts_until_flushed() {
+fn native_stream_stays_open_until_flushed() {
     let options = SessionOptions {
-        are_streams_carried: true,
+        native_streams: true,
         ..SessionOptions::default()
     };
     let mut end = listener(options, None);
-    end.put_frame(2, &Frame::Open("x".into()));
+    end.receive_frame(2, &SessionFrame::Open("x".into()));
     let session = &mut end.session;
     let id = StreamId(2);
     assert!(session.accept_stream(id));
     assert_eq!(session.write_slice(id, &[0; 100]), Ok(100));
     session.finish(id).unwrap();
-    session.handle_carried(START, id, Frame::Fin);
+    session.handle_native_frame(START, id, SessionFrame::Fin);
     session.drop_stream(START, id);
     assert_eq!(session.streams(), 1);
-    session.handle_carried(START, id, Frame::Window(100));
+    session.handle_native_frame(START, id, SessionFrame::Window(100));
     assert_eq!(session.streams(), 0);
 }
 
 #[test]
-fn idle_carried_streams_leave_send_buffers_free() {
+fn idle_native_streams_leave_send_budget_free() {
     let options = SessionOptions {
-        are_streams_carried: true,
+        native_streams: true,
         ..SessionOptions::default()
     };
     let mut end = listener(options, Some(Arc::default()));
     for id in (1..=100).map(|number| number * 2) {
-        end.put_frame(id, &Frame::Open("x".into()));
+        end.receive_frame(id, &SessionFrame::Open("x".into()));
         assert!(end.session.accept_stream(StreamId(id)));
         assert_eq!(end.session.write_slice(StreamId(id), &[0]), Ok(1));
         end.session
-            .handle_carried(START, StreamId(id), Frame::Window(1));
+            .handle_native_frame(START, StreamId(id), SessionFrame::Window(1));
     }
     assert_eq!(accept_and_fill(&mut end, 202), (256 + 512) * 1024);
 }
 
 #[test]
-fn large_write_leaves_other_streams_their_buffers() {
+fn large_write_does_not_starve_other_streams() {
     let mut end = listener(SessionOptions::default(), Some(Arc::default()));
-    end.put_frame(2, &Frame::Open("x".into()));
+    end.receive_frame(2, &SessionFrame::Open("x".into()));
     assert!(end.session.accept_stream(StreamId(2)));
     let written = end.session.write(StreamId(2), vec![0; 32 << 20].into());
-    assert_eq!(written, Ok(Taken::All));
+    assert_eq!(written, Ok(WriteOutcome::Written));
     assert_eq!(accept_and_fill(&mut end, 4), 512 * 1024);
 }
 
 #[test]
-fn waiting_streams_pause_no_connection() {
-    let budget = Arc::<Budget>::default();
+fn streams_waiting_for_budget_do_not_pause_connection() {
+    let budget = Arc::<MemoryBudget>::default();
     let mut ends: Vec<_> = (0..12)
         .map(|_| listener(SessionOptions::default(), Some(Arc::clone(&budget))))
         .collect();
     for number in 1..=1_024 {
         for end in &mut ends {
-            end.put_frame(number * 2, &Frame::Open("x".into()));
+            end.receive_frame(number * 2, &SessionFrame::Open("x".into()));
             assert!(!end.session.is_paused(), "stream {number}");
         }
     }

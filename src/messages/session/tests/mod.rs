@@ -18,26 +18,26 @@ const LATER: Timestamp = Timestamp::from_secs(110);
 
 /// One end, which is a session with its sent and received bytes.
 #[derive(Debug)]
-struct End {
-    session: Session,
-    out: Outgoing,
+struct TestEndpoint {
+    session: MessageSession,
+    out: SendBuffer,
     buffer: BytesMut,
     /// The approximate number of bytes for one write.
     burst_len: usize,
 }
 
-impl End {
+impl TestEndpoint {
     fn new(side: Side, options: SessionOptions) -> Self {
         Self {
-            session: Session::new(START, side, options),
-            out: Outgoing::default(),
+            session: MessageSession::new(START, side, options),
+            out: SendBuffer::default(),
             buffer: BytesMut::new(),
             burst_len: BURST_LEN,
         }
     }
 
     /// Returns the next bytes to send, at most `max`.
-    fn take_out(&mut self, now: Timestamp, max: usize) -> Vec<u8> {
+    fn transmit(&mut self, now: Timestamp, max: usize) -> Vec<u8> {
         self.session
             .poll_transmit(now, &mut self.out, self.burst_len);
         let mut slices = [std::io::IoSlice::new(&[]); 8];
@@ -48,71 +48,74 @@ impl End {
         bytes
     }
 
-    fn put_in(&mut self, now: Timestamp, bytes: &[u8]) {
+    fn receive(&mut self, now: Timestamp, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
         self.session.handle_bytes(now, &mut self.buffer);
     }
 
-    fn put_frame(&mut self, id: u64, frame: &Frame) {
+    fn receive_frame(&mut self, id: u64, frame: &SessionFrame) {
         let mut out = BytesMut::new();
         frame.encode_head(id, &mut out);
         out.extend_from_slice(frame.data().map_or(&[], |data| data));
-        self.put_in(START, &out);
+        self.receive(START, &out);
     }
 
-    fn events(&mut self) -> Vec<Event> {
+    fn events(&mut self) -> Vec<SessionEvent> {
         std::iter::from_fn(|| self.session.poll_event()).collect()
     }
 
-    fn violation(&self) -> Option<Violation> {
-        match self.session.ending()?.cause {
-            Cause::Violation(violation) => Some(violation),
+    fn violation(&self) -> Option<ProtocolViolationError> {
+        match self.session.close_reason()?.cause {
+            CloseCause::Violation(violation) => Some(violation),
             _ => None,
         }
     }
 }
 
 /// Two ends with a connection that delivers at once.
-struct Pair {
+struct SessionPair {
     now: Timestamp,
-    dialer: End,
-    listener: End,
+    dialer: TestEndpoint,
+    listener: TestEndpoint,
 }
 
-impl Pair {
+impl SessionPair {
     fn new(options: SessionOptions) -> Self {
         let mut pair = Self {
             now: START,
-            dialer: End::new(Side::Dialer, options),
-            listener: End::new(Side::Listener, options),
+            dialer: TestEndpoint::new(Side::Dialer, options),
+            listener: TestEndpoint::new(Side::Listener, options),
         };
-        pair.exchange();
-        assert_eq!(pair.dialer.events(), [Event::Settled]);
-        assert_eq!(pair.listener.events(), [Event::Settled]);
+        pair.deliver();
+        assert_eq!(pair.dialer.events(), [SessionEvent::SettingsReceived]);
+        assert_eq!(pair.listener.events(), [SessionEvent::SettingsReceived]);
         pair
     }
 
     /// Delivers bytes until neither end has any.
-    fn exchange(&mut self) {
+    fn deliver(&mut self) {
         loop {
-            let there = self.dialer.take_out(self.now, usize::MAX);
-            let back = self.listener.take_out(self.now, usize::MAX);
-            if there.is_empty() && back.is_empty() {
+            let to_listener = self.dialer.transmit(self.now, usize::MAX);
+            let to_dialer = self.listener.transmit(self.now, usize::MAX);
+            if to_listener.is_empty() && to_dialer.is_empty() {
                 return;
             }
-            for (end, bytes) in [(&mut self.listener, there), (&mut self.dialer, back)] {
+            for (end, bytes) in [
+                (&mut self.listener, to_listener),
+                (&mut self.dialer, to_dialer),
+            ] {
                 if !bytes.is_empty() {
-                    end.put_in(self.now, &bytes);
+                    end.receive(self.now, &bytes);
                 }
             }
         }
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now += time;
         self.dialer.session.handle_timeout(self.now);
         self.listener.session.handle_timeout(self.now);
-        self.exchange();
+        self.deliver();
     }
 
     fn call(&mut self, subject: &str, payload: Bytes, wants_reply: bool) -> CallId {
@@ -120,32 +123,32 @@ impl Pair {
             self.now,
             NewCall {
                 subject,
-                message: Message::plain(payload),
+                message: EncodedPayload::plain(payload),
                 wants_reply,
                 deadline: LATER,
             },
         );
-        self.exchange();
+        self.deliver();
         id.unwrap()
     }
 
     /// Returns the call that has just arrived at the listener.
-    fn called(&mut self) -> Called {
+    fn received_call(&mut self) -> CallReceived {
         let events = self.listener.events();
-        let [Event::Called(called)] = &events[..] else {
+        let [SessionEvent::CallReceived(call)] = &events[..] else {
             panic!("{events:?}");
         };
-        called.clone()
+        call.clone()
     }
 
-    fn answer(&mut self, id: ServedId, result: Result<Bytes, Failure>) {
-        let result = result.map(Message::plain);
-        self.listener.session.answer(self.now, id, result);
-        self.exchange();
+    fn respond(&mut self, id: InboundCallId, result: Result<Bytes, RemoteFailure>) {
+        let result = result.map(EncodedPayload::plain);
+        self.listener.session.respond(self.now, id, result);
+        self.deliver();
     }
 }
 
-fn answered(id: CallId, result: Result<Bytes, MessageError>) -> Event {
-    let result = result.map(Message::plain);
-    Event::Answered { id, result }
+fn completed(id: CallId, result: Result<Bytes, MessageError>) -> SessionEvent {
+    let result = result.map(EncodedPayload::plain);
+    SessionEvent::CallCompleted { id, result }
 }

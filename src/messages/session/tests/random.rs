@@ -7,9 +7,9 @@ use rand_pcg::rand_core::{Rng, SeedableRng};
 
 use super::*;
 
-struct Chance(Pcg64);
+struct TestRng(Pcg64);
 
-impl Chance {
+impl TestRng {
     fn new(seed: u64) -> Self {
         Self(Pcg64::seed_from_u64(seed))
     }
@@ -31,8 +31,8 @@ impl Chance {
     }
 }
 
-fn options(chance: &mut Chance) -> SessionOptions {
-    let mut upto = |max: u64| u32::try_from(1 + chance.below(max)).unwrap();
+fn options(rng: &mut TestRng) -> SessionOptions {
+    let mut upto = |max: u64| u32::try_from(1 + rng.below(max)).unwrap();
     SessionOptions {
         message_len_max: 8 + upto(200_000),
         requests_window: upto(400_000),
@@ -60,31 +60,31 @@ fn payload(number: u64, len: usize) -> Bytes {
     payload.into()
 }
 
-fn number(called: &Called) -> u64 {
-    let (number, _) = called.message.bytes.split_first_chunk().unwrap();
+fn number(received: &CallReceived) -> u64 {
+    let (number, _) = received.message.bytes.split_first_chunk().unwrap();
     u64::from_be_bytes(*number)
 }
 
 /// The calls and streams of one end, and their results.
 #[derive(Default)]
-struct Ledger {
+struct EndpointModel {
     /// The open calls, by id. Each has the number from which its payload and subject are made.
     pending: BTreeMap<CallId, (u64, bool, usize)>,
     /// The numbers of the peer's calls that this end has received, accepted or answered
     /// successfully.
-    offered: BTreeSet<u64>,
-    taken: BTreeSet<u64>,
+    received: BTreeSet<u64>,
+    accepted_numbers: BTreeSet<u64>,
     unsent: BTreeSet<u64>,
     acknowledged: BTreeSet<u64>,
     /// The peer's calls that wait for an answer.
-    called: Vec<Called>,
-    accepted: Vec<ServedId>,
-    streams: BTreeMap<StreamId, Open>,
+    unanswered: Vec<CallReceived>,
+    accepted: Vec<InboundCallId>,
+    streams: BTreeMap<StreamId, StreamModel>,
 }
 
 /// A stream from the point of view of one end.
 #[derive(Default)]
-struct Open {
+struct StreamModel {
     is_open: bool,
     sent: usize,
     read: usize,
@@ -93,129 +93,129 @@ struct Open {
     has_ended: bool,
 }
 
-struct Story {
-    chance: Chance,
+struct RandomSessionRun {
+    rng: TestRng,
     now: Timestamp,
-    ends: [End; 2],
-    ledgers: [Ledger; 2],
+    ends: [TestEndpoint; 2],
+    models: [EndpointModel; 2],
     calls: u64,
     /// All bytes that were delivered.
-    said: Vec<u8>,
+    transcript: Vec<u8>,
     seed: u64,
     /// True if no end drops a stream at random. In that case, everything must arrive.
-    is_gentle: bool,
+    is_lossless: bool,
     /// True if one end drains the connection at some time.
-    is_drained: bool,
+    has_shutdown: bool,
 }
 
-impl Story {
+impl RandomSessionRun {
     fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed);
+        let mut rng = TestRng::new(seed);
         let mut ends = [
-            End::new(Side::Dialer, options(&mut chance)),
-            End::new(Side::Listener, options(&mut chance)),
+            TestEndpoint::new(Side::Dialer, options(&mut rng)),
+            TestEndpoint::new(Side::Listener, options(&mut rng)),
         ];
-        let is_drained = chance.below(3) == 0;
-        if is_drained {
+        let has_shutdown = rng.below(3) == 0;
+        if has_shutdown {
             // Each frame is sent alone, so that the test can interrupt between any two.
             ends[0].burst_len = 1;
         }
         Self {
-            is_gentle: chance.below(2) == 0,
-            is_drained,
-            chance,
+            is_lossless: rng.below(2) == 0,
+            has_shutdown,
+            rng,
             now: START,
             ends,
-            ledgers: Default::default(),
+            models: Default::default(),
             calls: 0,
-            said: Vec::new(),
+            transcript: Vec::new(),
             seed,
         }
     }
 
     fn step(&mut self) {
-        let who = usize::try_from(self.chance.below(2)).unwrap();
-        match self.chance.below(12) {
-            0 => self.call(who),
-            1 => self.open(who),
-            2 | 3 => self.write(who),
-            4 | 5 => self.read(who),
-            6 | 7 => self.serve(who),
-            8 if !self.is_gentle => self.give_up(who),
+        let side = usize::try_from(self.rng.below(2)).unwrap();
+        match self.rng.below(12) {
+            0 => self.call(side),
+            1 => self.open(side),
+            2 | 3 => self.write(side),
+            4 | 5 => self.read(side),
+            6 | 7 => self.serve(side),
+            8 if !self.is_lossless => self.cancel(side),
             9 => self.pass_time(),
-            10 if self.is_drained && self.chance.below(20) == 0 => {
-                self.ends[who].session.drain(self.now);
+            10 if self.has_shutdown && self.rng.below(20) == 0 => {
+                self.ends[side].session.shutdown(self.now);
             }
             _ => {
-                let max = self.chance.len(100_000);
-                self.carry(who, max);
+                let max = self.rng.len(100_000);
+                self.deliver(side, max);
             }
         }
-        self.hear(who);
+        self.handle_events(side);
     }
 
-    fn call(&mut self, who: usize) {
+    fn call(&mut self, side: usize) {
         self.calls += 1;
         let number = self.calls;
-        let max = self.ends[who].session.options().message_len_max;
-        let len = self.chance.len(max - 8);
-        let wants_reply = self.chance.below(3) > 0;
+        let max = self.ends[side].session.options().message_len_max;
+        let len = self.rng.len(max - 8);
+        let wants_reply = self.rng.below(3) > 0;
         let call = NewCall {
-            subject: ["one", "two", "three"][self.chance.0.next_u64() as usize % 3],
-            message: Message::plain(payload(number, len)),
+            subject: ["one", "two", "three"][self.rng.0.next_u64() as usize % 3],
+            message: EncodedPayload::plain(payload(number, len)),
             wants_reply,
-            deadline: self.now + Duration::from_millis(self.chance.below(4_000)),
+            deadline: self.now + Duration::from_millis(self.rng.below(4_000)),
         };
-        match self.ends[who].session.call(self.now, call) {
+        match self.ends[side].session.call(self.now, call) {
             Ok(id) => {
                 let call = (number, wants_reply, len);
-                self.ledgers[who].pending.insert(id, call);
+                self.models[side].pending.insert(id, call);
             }
             Err(MessageError::TooLarge { .. }) => {}
-            Err(MessageError::Closed { .. }) if self.is_drained => {}
+            Err(MessageError::Closed { .. }) if self.has_shutdown => {}
             Err(error) => panic!("seed {}: {error}", self.seed),
         }
     }
 
-    fn open(&mut self, who: usize) {
+    fn open(&mut self, side: usize) {
         let deadline = self.now + Duration::from_secs(60);
-        match self.ends[who].session.open_stream(self.now, "s", deadline) {
+        match self.ends[side].session.open_stream(self.now, "s", deadline) {
             Ok(id) => {
-                self.ledgers[who].streams.insert(id, Open::default());
+                self.models[side].streams.insert(id, StreamModel::default());
             }
-            Err(error) => assert!(self.is_drained, "seed {}: {error}", self.seed),
+            Err(error) => assert!(self.has_shutdown, "seed {}: {error}", self.seed),
         }
     }
 
-    fn some_stream(&mut self, who: usize) -> Option<StreamId> {
-        let open: Vec<_> = self.ledgers[who]
+    fn some_stream(&mut self, side: usize) -> Option<StreamId> {
+        let open: Vec<_> = self.models[side]
             .streams
             .iter()
             .filter(|(_, open)| open.is_open)
             .map(|(id, _)| *id)
             .collect();
         let count = u64::try_from(open.len()).unwrap();
-        (count > 0).then(|| open[usize::try_from(self.chance.below(count)).unwrap()])
+        (count > 0).then(|| open[usize::try_from(self.rng.below(count)).unwrap()])
     }
 
-    fn write(&mut self, who: usize) {
-        let Some(id) = self.some_stream(who) else {
+    fn write(&mut self, side: usize) {
+        let Some(id) = self.some_stream(side) else {
             return;
         };
-        let len = 1 + self.chance.len(90_000);
-        let is_last = self.chance.below(8) == 0;
-        let session = &mut self.ends[who].session;
-        let open = self.ledgers[who].streams.get_mut(&id).unwrap();
+        let len = 1 + self.rng.len(90_000);
+        let is_last = self.rng.below(8) == 0;
+        let session = &mut self.ends[side].session;
+        let open = self.models[side].streams.get_mut(&id).unwrap();
         if open.is_finished || open.is_broken {
             return;
         }
         // Each direction has different bytes.
-        let of = id.number() * 2 + who as u64;
+        let of = id.number() * 2 + side as u64;
         match session.write(id, bytes(of, open.sent, len)) {
-            Ok(Taken::All) => open.sent += len,
-            Ok(Taken::Back(_)) => {}
+            Ok(WriteOutcome::Written) => open.sent += len,
+            Ok(WriteOutcome::Blocked(_)) => {}
             Err(error) => {
-                assert!(!self.is_gentle, "seed {}: {error}", self.seed);
+                assert!(!self.is_lossless, "seed {}: {error}", self.seed);
                 open.is_broken = true;
             }
         }
@@ -224,268 +224,278 @@ impl Story {
         }
     }
 
-    fn read(&mut self, who: usize) {
-        if let Some(id) = self.some_stream(who) {
-            self.read_from(who, id);
+    fn read(&mut self, side: usize) {
+        if let Some(id) = self.some_stream(side) {
+            self.read_from(side, id);
         }
     }
 
-    fn read_from(&mut self, who: usize, id: StreamId) {
-        let open = self.ledgers[who].streams.get_mut(&id).unwrap();
-        let of = id.number() * 2 + (1 - who) as u64;
-        match self.ends[who].session.read(id) {
-            Ok(Read::Bytes(got)) => {
+    fn read_from(&mut self, side: usize, id: StreamId) {
+        let open = self.models[side].streams.get_mut(&id).unwrap();
+        let of = id.number() * 2 + (1 - side) as u64;
+        match self.ends[side].session.read(id) {
+            Ok(ReadOutcome::Bytes(got)) => {
                 assert!(got == bytes(of, open.read, got.len()), "seed {}", self.seed);
                 open.read += got.len();
             }
-            Ok(Read::End) => open.has_ended = true,
-            Ok(Read::Nothing) => {}
+            Ok(ReadOutcome::End) => open.has_ended = true,
+            Ok(ReadOutcome::Blocked) => {}
             Err(error) => {
-                assert!(!self.is_gentle, "seed {}: {error}", self.seed);
+                assert!(!self.is_lossless, "seed {}: {error}", self.seed);
                 open.has_ended = true;
             }
         }
     }
 
     /// Answers, accepts or releases a call of the peer.
-    fn serve(&mut self, who: usize) {
-        let ledger = &mut self.ledgers[who];
-        let session = &mut self.ends[who].session;
-        if let Some(id) = ledger.accepted.pop() {
+    fn serve(&mut self, side: usize) {
+        let model = &mut self.models[side];
+        let session = &mut self.ends[side].session;
+        if let Some(id) = model.accepted.pop() {
             session.release(self.now, id);
-        } else if !ledger.called.is_empty() {
-            let count = u64::try_from(ledger.called.len()).unwrap();
-            let index = usize::try_from(self.chance.below(count)).unwrap();
-            let called = ledger.called.swap_remove(index);
-            let number = number(&called);
-            if !called.wants_reply && session.accept(self.now, called.id) {
-                ledger.taken.insert(number);
-                ledger.accepted.push(called.id);
-            } else if self.chance.below(5) == 0 {
-                let failure = Failure::HandlerFailed("by chance".to_owned());
-                session.answer(self.now, called.id, Err(failure));
+        } else if !model.unanswered.is_empty() {
+            let count = u64::try_from(model.unanswered.len()).unwrap();
+            let index = usize::try_from(self.rng.below(count)).unwrap();
+            let received = model.unanswered.swap_remove(index);
+            let number = number(&received);
+            if !received.wants_reply && session.accept(self.now, received.id) {
+                model.accepted_numbers.insert(number);
+                model.accepted.push(received.id);
+            } else if self.rng.below(5) == 0 {
+                let failure = RemoteFailure::HandlerFailed("by chance".to_owned());
+                session.respond(self.now, received.id, Err(failure));
             } else {
-                session.answer(self.now, called.id, Ok(called.message));
+                session.respond(self.now, received.id, Ok(received.message));
             }
         }
     }
 
-    fn give_up(&mut self, who: usize) {
+    fn cancel(&mut self, side: usize) {
         // Results that already exist are reported all the same.
-        self.hear(who);
-        if self.chance.below(2) == 0 {
-            if let Some((id, _)) = self.ledgers[who].pending.pop_first() {
-                self.ends[who].session.cancel(self.now, id);
+        self.handle_events(side);
+        if self.rng.below(2) == 0 {
+            if let Some((id, _)) = self.models[side].pending.pop_first() {
+                self.ends[side].session.cancel(self.now, id);
             }
             return;
         }
-        let Some(id) = self.some_stream(who) else {
+        let Some(id) = self.some_stream(side) else {
             return;
         };
-        let session = &mut self.ends[who].session;
-        match self.chance.below(3) {
+        let session = &mut self.ends[side].session;
+        match self.rng.below(3) {
             0 => {
                 session.reset(id, 1);
-                self.ledgers[who].streams.get_mut(&id).unwrap().is_broken = true;
+                self.models[side].streams.get_mut(&id).unwrap().is_broken = true;
             }
             1 => session.stop(id, 2),
             _ => {
                 session.drop_stream(self.now, id);
-                self.ledgers[who].streams.remove(&id);
+                self.models[side].streams.remove(&id);
             }
         }
     }
 
     fn pass_time(&mut self) {
-        self.now += Duration::from_millis(self.chance.below(100));
+        self.now += Duration::from_millis(self.rng.below(100));
         for end in &mut self.ends {
             end.session.handle_timeout(self.now);
         }
-        self.hear(0);
-        self.hear(1);
+        self.handle_events(0);
+        self.handle_events(1);
     }
 
-    fn carry(&mut self, from: usize, max: usize) -> usize {
-        let bytes = self.ends[from].take_out(self.now, max);
+    fn deliver(&mut self, from: usize, max: usize) -> usize {
+        let bytes = self.ends[from].transmit(self.now, max);
         if !bytes.is_empty() {
-            self.ends[1 - from].put_in(self.now, &bytes);
+            self.ends[1 - from].receive(self.now, &bytes);
         }
-        self.said.extend_from_slice(&bytes);
+        self.transcript.extend_from_slice(&bytes);
         bytes.len()
     }
 
     /// Handles the events of an end, and checks its limits.
-    fn hear(&mut self, who: usize) {
-        let session = &mut self.ends[who].session;
-        let ledger = &mut self.ledgers[who];
+    fn handle_events(&mut self, side: usize) {
+        let session = &mut self.ends[side].session;
+        let model = &mut self.models[side];
         while let Some(event) = session.poll_event() {
             match event {
-                Event::Answered { id, result } => {
-                    let call = ledger.pending.remove(&id);
+                SessionEvent::CallCompleted { id, result } => {
+                    let call = model.pending.remove(&id);
                     let (number, wants_reply, len) = call.expect("ends once, and not if cancelled");
                     match result {
                         Ok(reply) if wants_reply => {
                             assert_eq!(reply.decode(), Ok(payload(number, len)));
                         }
                         Ok(_) => {
-                            ledger.acknowledged.insert(number);
+                            model.acknowledged.insert(number);
                         }
                         Err(error) => {
-                            if error.delivery() == Delivery::NotSent {
-                                ledger.unsent.insert(number);
+                            if error.delivery() == DeliveryStatus::NotSent {
+                                model.unsent.insert(number);
                             }
                         }
                     }
                 }
-                Event::Called(called) => {
-                    ledger.offered.insert(number(&called));
-                    ledger.called.push(called);
+                SessionEvent::CallReceived(received) => {
+                    model.received.insert(number(&received));
+                    model.unanswered.push(received);
                 }
-                Event::StreamOffered { id, .. } => {
+                SessionEvent::IncomingStream { id, .. } => {
                     // The opener may have dropped the stream. It may have been the last open one,
                     // so the connection may have ended.
                     let is_open = session.accept_stream(id);
-                    assert!(is_open || session.ending().is_some());
-                    let open = Open {
+                    assert!(is_open || session.close_reason().is_some());
+                    let open = StreamModel {
                         is_open,
-                        ..Open::default()
+                        ..StreamModel::default()
                     };
-                    ledger.streams.insert(id, open);
+                    model.streams.insert(id, open);
                 }
-                Event::StreamAnswered { id, result } => {
-                    if let Some(open) = ledger.streams.get_mut(&id) {
+                SessionEvent::StreamOpenCompleted { id, result } => {
+                    if let Some(open) = model.streams.get_mut(&id) {
                         open.is_open = result.is_ok();
                     }
                 }
-                Event::CallerGone(_) | Event::Readable(_) | Event::Settled | Event::Writable(_) => {
-                }
+                SessionEvent::CallCancelled(_)
+                | SessionEvent::Readable(_)
+                | SessionEvent::SettingsReceived
+                | SessionEvent::Writable(_) => {}
             }
         }
-        if let Some(ending) = session.ending() {
-            let is_right = self.is_drained && ending.cause == Cause::Drained;
-            assert!(is_right, "seed {}: {ending:?}", self.seed);
+        if let Some(reason) = session.close_reason() {
+            let is_right = self.has_shutdown && reason.cause == CloseCause::Shutdown;
+            assert!(is_right, "seed {}: {reason:?}", self.seed);
         }
         let ours = session.options().settings();
         let windows = ours.requests_window + ours.replies_window * 2;
         let streams = (ours.streams_max + 4_000) as usize;
         let bound = windows as usize * 2 + streams * 4_096 + (16 << 20);
-        let held = session.held();
-        assert!(held <= bound, "seed {}: {held} bytes", self.seed);
+        let memory = session.memory_len();
+        assert!(memory <= bound, "seed {}: {memory} bytes", self.seed);
     }
 
     /// Delivers all bytes, answers all calls and reads all streams, until nothing changes any more.
-    fn settle(&mut self) {
+    fn run_to_quiescence(&mut self) {
         let mut quiet = 0;
         while quiet < 3 {
             quiet += 1;
-            for who in [0, 1] {
-                let ids: Vec<_> = self.ledgers[who].streams.keys().copied().collect();
+            for side in [0, 1] {
+                let ids: Vec<_> = self.models[side].streams.keys().copied().collect();
                 for id in ids {
-                    let open = self.ledgers[who].streams.get_mut(&id).unwrap();
+                    let open = self.models[side].streams.get_mut(&id).unwrap();
                     if open.is_open && !open.is_finished && !open.is_broken {
-                        open.is_finished = self.ends[who].session.finish(id).is_ok();
+                        open.is_finished = self.ends[side].session.finish(id).is_ok();
                         open.is_broken = !open.is_finished;
                     }
                     let before = open.read;
                     if open.is_open {
-                        self.read_from(who, id);
-                        if self.ledgers[who].streams[&id].read > before {
+                        self.read_from(side, id);
+                        if self.models[side].streams[&id].read > before {
                             quiet = 0;
                         }
                     }
                 }
-                while !self.ledgers[who].called.is_empty() || !self.ledgers[who].accepted.is_empty()
+                while !self.models[side].unanswered.is_empty()
+                    || !self.models[side].accepted.is_empty()
                 {
-                    self.serve(who);
+                    self.serve(side);
                 }
-                if self.carry(who, usize::MAX) > 0 {
+                if self.deliver(side, usize::MAX) > 0 {
                     quiet = 0;
                 }
-                self.hear(0);
-                self.hear(1);
+                self.handle_events(0);
+                self.handle_events(1);
             }
         }
     }
 
     fn check(&mut self) {
         let seed = self.seed;
-        for who in [0, 1] {
-            let (near, far) = (&self.ledgers[who], &self.ledgers[1 - who]);
+        for side in [0, 1] {
+            let (near, far) = (&self.models[side], &self.models[1 - side]);
             assert!(near.pending.is_empty(), "seed {seed}: {:?}", near.pending);
-            let unsent = near.unsent.intersection(&far.offered).count();
+            let unsent = near.unsent.intersection(&far.received).count();
             assert_eq!(unsent, 0, "seed {seed}: not sent, and yet offered");
-            assert!(near.acknowledged.is_subset(&far.taken), "seed {seed}");
+            assert!(
+                near.acknowledged.is_subset(&far.accepted_numbers),
+                "seed {seed}"
+            );
             for (id, open) in &near.streams {
-                let Some(other) = far.streams.get(id).filter(|_| self.is_gentle) else {
+                let Some(other) = far.streams.get(id).filter(|_| self.is_lossless) else {
                     continue;
                 };
                 assert!(other.has_ended, "seed {seed}: {id:?} has no end");
                 assert_eq!(other.read, open.sent, "seed {seed}: {id:?}");
             }
         }
-        for who in [0, 1] {
-            for id in std::mem::take(&mut self.ledgers[who].streams).into_keys() {
-                self.ends[who].session.drop_stream(self.now, id);
+        for side in [0, 1] {
+            for id in std::mem::take(&mut self.models[side].streams).into_keys() {
+                self.ends[side].session.drop_stream(self.now, id);
             }
         }
-        self.settle();
+        self.run_to_quiescence();
         for end in &self.ends {
             assert_eq!(end.session.calls(), 0, "seed {seed}");
             assert_eq!(end.session.streams(), 0, "seed {seed}");
-            assert!(end.session.draining.idle_since.is_some() && !end.session.has_output());
+            assert!(end.session.shutdown.idle_since.is_some() && !end.session.has_output());
             let is_open = end.session.is_open();
-            assert_eq!(is_open, end.session.ending().is_none(), "seed {seed}");
+            assert_eq!(is_open, end.session.close_reason().is_none(), "seed {seed}");
         }
     }
 }
 
 #[test]
-fn every_call_ends_once_and_every_stream_arrives_whole() {
+fn random_calls_complete_once_and_streams_arrive_intact() {
     for seed in 0..150 {
-        let mut story = Story::new(seed);
+        let mut run = RandomSessionRun::new(seed);
         for _ in 0..400 {
-            story.step();
+            run.step();
         }
-        story.settle();
-        story.check();
+        run.run_to_quiescence();
+        run.check();
     }
 }
 
 #[test]
-fn one_seed_gives_one_story() {
-    let told = |seed| {
-        let mut story = Story::new(seed);
+fn same_seed_gives_same_session_bytes() {
+    let transcript = |seed| {
+        let mut run = RandomSessionRun::new(seed);
         for _ in 0..300 {
-            story.step();
+            run.step();
         }
-        story.said
+        run.transcript
     };
-    let (once, again) = (told(5), told(5));
+    let (once, again) = (transcript(5), transcript(5));
     assert!(!once.is_empty() && once == again);
 }
 
 #[test]
-fn nothing_hangs_when_a_connection_ends_in_the_middle() {
+fn connection_loss_fails_all_pending_operations() {
     for seed in 0..100 {
-        let mut story = Story::new(seed);
+        let mut run = RandomSessionRun::new(seed);
         for _ in 0..200 {
-            story.step();
+            run.step();
         }
-        story.hear(0);
-        story.hear(1);
-        for (who, end) in story.ends.iter_mut().enumerate() {
-            end.session.handle_closed(story.now);
+        run.handle_events(0);
+        run.handle_events(1);
+        for (side, end) in run.ends.iter_mut().enumerate() {
+            end.session.handle_closed(run.now);
             for event in end.events() {
-                if let Event::Answered { id, result } = event {
-                    assert!(story.ledgers[who].pending.remove(&id).is_some());
+                if let SessionEvent::CallCompleted { id, result } = event {
+                    assert!(run.models[side].pending.remove(&id).is_some());
                     assert!(result.is_err(), "seed {seed}");
                 }
             }
-            let pending = &story.ledgers[who].pending;
+            let pending = &run.models[side].pending;
             assert!(pending.is_empty(), "seed {seed}: {pending:?}");
-            for id in story.ledgers[who].streams.keys() {
-                while let Ok(Read::Bytes(_)) = end.session.read(*id) {}
-                assert_ne!(end.session.read(*id), Ok(Read::Nothing), "seed {seed}");
+            for id in run.models[side].streams.keys() {
+                while let Ok(ReadOutcome::Bytes(_)) = end.session.read(*id) {}
+                assert_ne!(
+                    end.session.read(*id),
+                    Ok(ReadOutcome::Blocked),
+                    "seed {seed}"
+                );
                 assert!(end.session.write_slice(*id, b"x").is_err(), "seed {seed}");
             }
             assert_eq!(end.session.next_timeout(), None);
@@ -496,41 +506,41 @@ fn nothing_hangs_when_a_connection_ends_in_the_middle() {
 /// The bytes that two ends have sent are changed at random and given to a third one. It must end
 /// with a violation, or go on within its limits.
 #[test]
-fn changed_bytes_never_panic() {
+fn corrupted_session_bytes_never_panic() {
     let mut violations = 0;
     for seed in 0..100 {
-        let mut story = Story::new(seed);
-        let mut said = Vec::new();
+        let mut run = RandomSessionRun::new(seed);
+        let mut transcript = Vec::new();
         for _ in 0..80 {
-            let who = usize::try_from(story.chance.below(2)).unwrap();
-            let bytes = story.ends[0].take_out(story.now, 50_000);
+            let side = usize::try_from(run.rng.below(2)).unwrap();
+            let bytes = run.ends[0].transmit(run.now, 50_000);
             if !bytes.is_empty() {
-                story.ends[1].put_in(story.now, &bytes);
-                said.extend_from_slice(&bytes);
+                run.ends[1].receive(run.now, &bytes);
+                transcript.extend_from_slice(&bytes);
             }
-            match who {
-                0 => story.call(0),
-                _ => story.open(0),
+            match side {
+                0 => run.call(0),
+                _ => run.open(0),
             }
-            story.write(0);
-            story.serve(1);
-            story.carry(1, 10_000);
-            story.hear(0);
-            story.hear(1);
+            run.write(0);
+            run.serve(1);
+            run.deliver(1, 10_000);
+            run.handle_events(0);
+            run.handle_events(1);
         }
-        let mut victim = End::new(Side::Listener, *story.ends[1].session.options());
-        for _ in 0..1 + story.chance.below(10) {
-            let at = story.chance.below(said.len() as u64);
-            said[usize::try_from(at).unwrap()] = story.chance.below(256) as u8;
+        let mut victim = TestEndpoint::new(Side::Listener, *run.ends[1].session.options());
+        for _ in 0..1 + run.rng.below(10) {
+            let at = run.rng.below(transcript.len() as u64);
+            transcript[usize::try_from(at).unwrap()] = run.rng.below(256) as u8;
         }
-        for chunk in said.chunks(1_000 + story.chance.len(9_000)) {
-            victim.put_in(START, chunk);
+        for chunk in transcript.chunks(1_000 + run.rng.len(9_000)) {
+            victim.receive(START, chunk);
             victim.events();
             victim
                 .session
                 .poll_transmit(START, &mut victim.out, BURST_LEN);
             assert!(victim.buffer.len() < 80_000 && victim.out.len() < 4 * BURST_LEN);
-            assert!(victim.session.held() < 32 << 20, "seed {seed}");
+            assert!(victim.session.memory_len() < 32 << 20, "seed {seed}");
         }
         violations += usize::from(victim.violation().is_some());
     }

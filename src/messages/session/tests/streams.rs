@@ -1,58 +1,61 @@
 use super::*;
 
-fn opened(pair: &mut Pair) -> StreamId {
+fn opened(pair: &mut SessionPair) -> StreamId {
     let id = pair.dialer.session.open_stream(pair.now, "log", LATER);
     let id = id.unwrap();
-    pair.exchange();
+    pair.deliver();
     let subject = "log".to_owned();
     assert_eq!(
         pair.listener.events(),
-        [Event::StreamOffered { id, subject }]
+        [SessionEvent::IncomingStream { id, subject }]
     );
     assert!(pair.listener.session.accept_stream(id));
-    pair.exchange();
+    pair.deliver();
     let result = Ok(());
-    assert_eq!(pair.dialer.events(), [Event::StreamAnswered { id, result }]);
+    assert_eq!(
+        pair.dialer.events(),
+        [SessionEvent::StreamOpenCompleted { id, result }]
+    );
     id
 }
 
-fn write(end: &mut End, id: StreamId, bytes: &'static [u8]) {
-    let taken = end.session.write(id, Bytes::from_static(bytes));
-    assert_eq!(taken, Ok(Taken::All));
+fn write(end: &mut TestEndpoint, id: StreamId, bytes: &'static [u8]) {
+    let outcome = end.session.write(id, Bytes::from_static(bytes));
+    assert_eq!(outcome, Ok(WriteOutcome::Written));
 }
 
-fn read(end: &mut End, id: StreamId) -> Result<Read, StreamError> {
+fn read(end: &mut TestEndpoint, id: StreamId) -> Result<ReadOutcome, StreamError> {
     end.session.read(id)
 }
 
-fn got(bytes: &'static [u8]) -> Result<Read, StreamError> {
-    Ok(Read::Bytes(Bytes::from_static(bytes)))
+fn got(bytes: &'static [u8]) -> Result<ReadOutcome, StreamError> {
+    Ok(ReadOutcome::Bytes(Bytes::from_static(bytes)))
 }
 
 #[test]
-fn each_way_ends_by_itself_and_the_place_is_free_again() {
+fn stream_halves_close_independently_and_free_slot() {
     let options = SessionOptions {
         streams_max: 1,
         ..SessionOptions::default()
     };
-    let mut pair = Pair::new(options);
+    let mut pair = SessionPair::new(options);
     for _ in 0..3 {
         let id = opened(&mut pair);
-        assert_eq!(read(&mut pair.listener, id), Ok(Read::Nothing));
+        assert_eq!(read(&mut pair.listener, id), Ok(ReadOutcome::Blocked));
         write(&mut pair.dialer, id, b"one");
         pair.dialer.session.finish(id).unwrap();
-        pair.exchange();
-        assert_eq!(pair.listener.events()[0], Event::Readable(id));
+        pair.deliver();
+        assert_eq!(pair.listener.events()[0], SessionEvent::Readable(id));
         assert_eq!(read(&mut pair.listener, id), got(b"one"));
-        assert_eq!(read(&mut pair.listener, id), Ok(Read::End));
+        assert_eq!(read(&mut pair.listener, id), Ok(ReadOutcome::End));
         write(&mut pair.listener, id, b"two");
         pair.listener.session.finish(id).unwrap();
         pair.listener.session.drop_stream(pair.now, id);
-        pair.exchange();
+        pair.deliver();
         assert_eq!(read(&mut pair.dialer, id), got(b"two"));
-        assert_eq!(read(&mut pair.dialer, id), Ok(Read::End));
+        assert_eq!(read(&mut pair.dialer, id), Ok(ReadOutcome::End));
         pair.dialer.session.drop_stream(pair.now, id);
-        pair.exchange();
+        pair.deliver();
         pair.dialer.events();
         pair.listener.events();
         assert_eq!(pair.dialer.session.streams(), 0);
@@ -61,29 +64,29 @@ fn each_way_ends_by_itself_and_the_place_is_free_again() {
 }
 
 #[test]
-fn a_stream_that_nobody_reads_stalls_itself_alone() {
+fn unread_stream_does_not_block_others() {
     let options = SessionOptions {
         stream_window: 1_000,
         ..SessionOptions::default()
     };
-    let mut pair = Pair::new(options);
+    let mut pair = SessionPair::new(options);
     let stalled = opened(&mut pair);
     let flowing = opened(&mut pair);
     let bytes = Bytes::from(vec![1; 10_000]);
     for id in [stalled, flowing] {
-        let taken = pair.dialer.session.write(id, bytes.clone());
-        assert_eq!(taken, Ok(Taken::All));
+        let outcome = pair.dialer.session.write(id, bytes.clone());
+        assert_eq!(outcome, Ok(WriteOutcome::Written));
     }
-    pair.exchange();
+    pair.deliver();
     let mut total = 0;
-    while let Ok(Read::Bytes(bytes)) = read(&mut pair.listener, flowing) {
+    while let Ok(ReadOutcome::Bytes(bytes)) = read(&mut pair.listener, flowing) {
         total += bytes.len();
-        pair.exchange();
+        pair.deliver();
     }
     assert_eq!(total, 10_000);
     assert_eq!(
         read(&mut pair.listener, stalled).map(|read| match read {
-            Read::Bytes(bytes) => bytes.len(),
+            ReadOutcome::Bytes(bytes) => bytes.len(),
             _ => 0,
         }),
         Ok(1_000)
@@ -91,81 +94,84 @@ fn a_stream_that_nobody_reads_stalls_itself_alone() {
 }
 
 #[test]
-fn a_writer_is_sent_back_and_called_again() {
-    let mut pair = Pair::new(SessionOptions::default());
+fn blocked_writer_gets_writable_event() {
+    let mut pair = SessionPair::new(SessionOptions::default());
     let id = opened(&mut pair);
     let mut total = 0;
     let bytes = Bytes::from(vec![1; 100_000]);
-    let taken = loop {
-        pair.exchange();
+    let outcome = loop {
+        pair.deliver();
         match pair.dialer.session.write(id, bytes.clone()).unwrap() {
-            Taken::All => total += bytes.len(),
-            back => break back,
+            WriteOutcome::Written => total += bytes.len(),
+            blocked => break blocked,
         }
     };
-    assert_eq!(taken, Taken::Back(bytes));
+    assert_eq!(outcome, WriteOutcome::Blocked(bytes));
     assert!(total < (1 << 20) + 2 * stream::UNSENT_LEN_MAX, "{total}");
     assert_eq!(pair.dialer.session.write_slice(id, b"x"), Ok(0));
-    while let Ok(Read::Bytes(_)) = read(&mut pair.listener, id) {
-        pair.exchange();
+    while let Ok(ReadOutcome::Bytes(_)) = read(&mut pair.listener, id) {
+        pair.deliver();
     }
-    assert_eq!(pair.dialer.events(), [Event::Writable(id)]);
+    assert_eq!(pair.dialer.events(), [SessionEvent::Writable(id)]);
     assert_eq!(pair.dialer.session.write_slice(id, b"x"), Ok(1));
 }
 
 #[test]
-fn a_window_doubles_with_each_one_that_is_read_and_shrinks_as_soon() {
-    let mut stream = stream::Stream::new(stream::Opening::Open, 10, None);
+fn stream_window_doubles_to_target_and_shrinks() {
+    let mut stream = stream::StreamState::new(stream::StreamOpenState::Open, 10, None);
     let mut window = 10;
     for (wanted, expected) in [(50, 20), (50, 40), (50, 50), (50, 50), (20, 20), (20, 20)] {
         let bytes = Bytes::from(vec![1; window as usize]);
         stream.inbound.push(bytes).unwrap();
         assert!(stream.inbound.push(Bytes::from_static(b"x")).is_err());
-        assert!(matches!(stream.inbound.take(None), Ok(Read::Bytes(_))));
-        assert_eq!(stream.inbound.give_back(wanted), Some(expected));
+        assert!(matches!(
+            stream.inbound.read(None),
+            Ok(ReadOutcome::Bytes(_))
+        ));
+        assert_eq!(stream.inbound.return_credit(wanted), Some(expected));
         window = expected;
     }
 }
 
 #[test]
-fn a_reset_is_read_as_one_and_a_stop_ends_the_writer() {
-    let mut pair = Pair::new(SessionOptions::default());
+fn reset_fails_reader_and_stop_fails_writer() {
+    let mut pair = SessionPair::new(SessionOptions::default());
     let id = opened(&mut pair);
     write(&mut pair.dialer, id, b"lost");
-    pair.exchange();
+    pair.deliver();
     pair.dialer.session.reset(id, 7);
     pair.listener.session.stop(id, 8);
-    pair.exchange();
+    pair.deliver();
     assert_eq!(read(&mut pair.listener, id), Err(StreamError::Finished));
     let id = opened_after(&mut pair);
     pair.dialer.session.reset(id, 7);
-    pair.exchange();
+    pair.deliver();
     assert_eq!(read(&mut pair.listener, id), Err(StreamError::Reset(7)));
     let id = opened_after(&mut pair);
     pair.listener.session.stop(id, 8);
-    pair.exchange();
+    pair.deliver();
     let refused = pair.dialer.session.write_slice(id, b"x");
     assert_eq!(refused, Err(StreamError::Stopped(8)));
 }
 
-fn opened_after(pair: &mut Pair) -> StreamId {
+fn opened_after(pair: &mut SessionPair) -> StreamId {
     pair.dialer.events();
     pair.listener.events();
     opened(pair)
 }
 
 #[test]
-fn a_stream_that_is_let_go_of_unfinished_is_an_error_at_the_other_end() {
-    let mut pair = Pair::new(SessionOptions::default());
+fn dropping_unfinished_stream_resets_peer() {
+    let mut pair = SessionPair::new(SessionOptions::default());
     let id = opened(&mut pair);
     write(&mut pair.dialer, id, b"lost");
     pair.dialer.session.drop_stream(pair.now, id);
-    pair.exchange();
+    pair.deliver();
     assert_eq!(read(&mut pair.listener, id), Err(StreamError::Reset(0)));
     let refused = pair.listener.session.write_slice(id, b"x");
     assert_eq!(refused, Err(StreamError::Stopped(0)));
     pair.listener.session.drop_stream(pair.now, id);
-    pair.exchange();
+    pair.deliver();
     assert_eq!(
         pair.dialer.session.streams() + pair.listener.session.streams(),
         0
@@ -173,67 +179,67 @@ fn a_stream_that_is_let_go_of_unfinished_is_an_error_at_the_other_end() {
 }
 
 #[test]
-fn a_stream_is_refused_given_up_or_has_no_place() {
+fn stream_open_reports_rejection_drop_and_timeout() {
     let options = SessionOptions {
         streams_max: 2,
         ..SessionOptions::default()
     };
-    let mut pair = Pair::new(options);
-    let open = |pair: &mut Pair| {
+    let mut pair = SessionPair::new(options);
+    let open = |pair: &mut SessionPair| {
         let id = pair.dialer.session.open_stream(pair.now, "x", LATER);
-        pair.exchange();
+        pair.deliver();
         id.unwrap()
     };
-    let [refused, late, given_up] = std::array::from_fn(|_| open(&mut pair));
+    let [refused, late, dropped] = std::array::from_fn(|_| open(&mut pair));
     assert_eq!(pair.listener.events().len(), 2, "there are two places");
-    let failure = Failure::NoHandler;
+    let failure = RemoteFailure::NoHandler;
     pair.listener
         .session
         .reject_stream(pair.now, refused, failure);
-    pair.exchange();
+    pair.deliver();
     let result = Err(MessageError::NoHandler);
-    let answered = |id, result| Event::StreamAnswered { id, result };
+    let answered = |id, result| SessionEvent::StreamOpenCompleted { id, result };
     assert_eq!(pair.dialer.events(), [answered(refused, result)]);
     assert_eq!(pair.listener.events().len(), 1, "a place is free");
-    pair.dialer.session.drop_stream(pair.now, given_up);
-    pair.exchange();
-    assert!(pair.listener.session.accept_stream(given_up));
+    pair.dialer.session.drop_stream(pair.now, dropped);
+    pair.deliver();
+    assert!(pair.listener.session.accept_stream(dropped));
     assert_eq!(
-        read(&mut pair.listener, given_up),
+        read(&mut pair.listener, dropped),
         Err(StreamError::Reset(0))
     );
-    pair.listener.session.drop_stream(pair.now, given_up);
-    pair.exchange();
-    let [unanswered, placeless] = std::array::from_fn(|_| open(&mut pair));
-    pair.pass(LATER.saturating_since(START));
+    pair.listener.session.drop_stream(pair.now, dropped);
+    pair.deliver();
+    let [unanswered, queued] = std::array::from_fn(|_| open(&mut pair));
+    pair.advance_time(LATER.saturating_since(START));
     let timed_out = |id, delivery| answered(id, Err(MessageError::TimedOut { delivery }));
     assert_eq!(
         pair.dialer.events(),
         [
-            timed_out(late, Delivery::Unknown),
-            timed_out(unanswered, Delivery::Unknown),
-            timed_out(placeless, Delivery::NotSent)
+            timed_out(late, DeliveryStatus::Unknown),
+            timed_out(unanswered, DeliveryStatus::Unknown),
+            timed_out(queued, DeliveryStatus::NotSent)
         ]
     );
 }
 
 #[test]
-fn what_has_arrived_can_be_read_after_the_connection_has_ended() {
-    let mut pair = Pair::new(SessionOptions::default());
+fn received_stream_data_is_readable_after_close() {
+    let mut pair = SessionPair::new(SessionOptions::default());
     let whole = opened(&mut pair);
     let cut = opened(&mut pair);
     for id in [whole, cut] {
         write(&mut pair.dialer, id, b"here");
     }
     pair.dialer.session.finish(whole).unwrap();
-    pair.exchange();
-    pair.dialer.session.close(pair.now, Code::Leaving);
-    pair.exchange();
+    pair.deliver();
+    pair.dialer.session.close(pair.now, RefusalCode::Leaving);
+    pair.deliver();
     for id in [whole, cut] {
         assert_eq!(read(&mut pair.listener, id), got(b"here"));
     }
-    assert_eq!(read(&mut pair.listener, whole), Ok(Read::End));
-    let closed = Err(StreamError::Closed(Code::Leaving));
+    assert_eq!(read(&mut pair.listener, whole), Ok(ReadOutcome::End));
+    let closed = Err(StreamError::Closed(RefusalCode::Leaving));
     assert_eq!(read(&mut pair.listener, cut), closed);
     for id in [whole, cut] {
         pair.listener.session.drop_stream(pair.now, id);

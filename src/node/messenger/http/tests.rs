@@ -18,23 +18,23 @@ use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus};
 
-use super::super::tests::{PATIENCE, cluster, id, node};
+use super::super::tests::{TEST_TIMEOUT, cluster, id, node};
 use super::*;
-use crate::{Ended, MessagingOptions, Node};
+use crate::{MessagingConfig, Node, StopReason};
 
 /// Serves a router at a node. The path `/who` returns the id of the client.
 fn serve(node: &Node, router: Router) -> JoinHandle<io::Result<()>> {
-    let who = async |ConnectInfo(peer): ConnectInfo<Peer>| peer.to_string();
+    let who = async |ConnectInfo(peer): ConnectInfo<HttpPeer>| peer.to_string();
     let router = router.route("/who", get(who));
     let listener = node.messenger().listener("http");
     let leaving = listener.leaving();
-    let service = router.into_make_service_with_connect_info::<Peer>();
+    let service = router.into_make_service_with_connect_info::<HttpPeer>();
     let server = axum::serve(listener, service).with_graceful_shutdown(leaving);
     tokio::spawn(server.into_future())
 }
 
 /// Returns a client for HTTP/1.1 and one for HTTP/2.
-fn clients(node: &Node) -> [Client; 2] {
+fn clients(node: &Node) -> [HttpClient; 2] {
     let mut http2 = legacy::Client::builder(TokioExecutor::new());
     http2.http2_only(true);
     let messenger = node.messenger();
@@ -44,8 +44,8 @@ fn clients(node: &Node) -> [Client; 2] {
     ]
 }
 
-async fn fetch(client: &Client, uri: &str) -> Result<String, Box<dyn Error + Send + Sync>> {
-    let response = timeout(PATIENCE, client.get(uri.parse()?)).await??;
+async fn fetch(client: &HttpClient, uri: &str) -> Result<String, Box<dyn Error + Send + Sync>> {
+    let response = timeout(TEST_TIMEOUT, client.get(uri.parse()?)).await??;
     let body = to_bytes(Body::new(response.into_body()), usize::MAX).await?;
     Ok(String::from_utf8(body.to_vec())?)
 }
@@ -57,27 +57,27 @@ fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a MessageError> {
 }
 
 #[tokio::test]
-async fn a_router_knows_its_many_clients() {
+async fn router_identifies_concurrent_clients() {
     let nodes = cluster(3).await;
     let _server = serve(&nodes[0], Router::new());
     let mut requests = JoinSet::new();
-    for (number, node) in nodes.iter().enumerate() {
+    for (index, node) in nodes.iter().enumerate() {
         for client in clients(node) {
             for _ in 0..50 {
                 let client = client.clone();
-                let answer = async move { fetch(&client, "http://0/who").await.unwrap() };
-                requests.spawn(async move { (number.to_string(), answer.await) });
+                let response = async move { fetch(&client, "http://0/who").await.unwrap() };
+                requests.spawn(async move { (index.to_string(), response.await) });
             }
         }
     }
-    let answers = requests.join_all().await;
-    assert_eq!(answers.len(), 300);
-    assert!(answers.iter().all(|(who, answer)| who == answer));
+    let responses = requests.join_all().await;
+    assert_eq!(responses.len(), 300);
+    assert!(responses.iter().all(|(who, response)| who == response));
 }
 
 /// The server answers while the client still sends.
 #[tokio::test]
-async fn bodies_stream_both_ways_at_once_and_may_be_long() {
+async fn large_http_bodies_stream_in_both_directions() {
     let nodes = cluster(2).await;
     let echo = post(async |body: Body| body).layer(DefaultBodyLimit::disable());
     let _server = serve(&nodes[0], Router::new().route("/echo", echo));
@@ -88,9 +88,9 @@ async fn bodies_stream_both_ways_at_once_and_may_be_long() {
         let first = Bytes::from_static(b"first");
         chunks.send(Ok(first.clone())).await.unwrap();
         let response = client.request(request.unwrap());
-        let response = timeout(PATIENCE, response).await.unwrap().unwrap();
-        let mut answer = response.into_body();
-        let frame = answer.frame().await.unwrap().unwrap();
+        let response = timeout(TEST_TIMEOUT, response).await.unwrap().unwrap();
+        let mut echoed = response.into_body();
+        let frame = echoed.frame().await.unwrap().unwrap();
         assert_eq!(frame.into_data().unwrap(), first);
 
         let chunk = Bytes::from(vec![7; 1 << 20]);
@@ -99,7 +99,7 @@ async fn bodies_stream_both_ways_at_once_and_may_be_long() {
                 chunks.send(Ok(chunk.clone())).await.unwrap();
             }
         });
-        let rest = timeout(PATIENCE, answer.collect()).await.unwrap();
+        let rest = timeout(TEST_TIMEOUT, echoed.collect()).await.unwrap();
         let rest = rest.unwrap().to_bytes();
         assert_eq!(rest.len(), 8 << 20);
         assert!(rest.iter().all(|byte| *byte == 7));
@@ -108,7 +108,7 @@ async fn bodies_stream_both_ways_at_once_and_may_be_long() {
 }
 
 #[tokio::test]
-async fn a_server_that_leaves_finishes_its_requests() {
+async fn leaving_server_finishes_open_requests() {
     let nodes = cluster(2).await;
     let begun = Arc::new(Notify::new());
     let notify = Arc::clone(&begun);
@@ -124,9 +124,13 @@ async fn a_server_that_leaves_finishes_its_requests() {
         async move { fetch(&client, "http://0/slow").await }
     });
     begun.notified().await;
-    nodes[0].leave(PATIENCE).await;
+    nodes[0].leave(TEST_TIMEOUT).await;
     assert_eq!(request.await.unwrap().unwrap(), "done");
-    timeout(PATIENCE, server).await.unwrap().unwrap().unwrap();
+    timeout(TEST_TIMEOUT, server)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
 
     let error = fetch(&client, "http://0:8080/who").await.unwrap_err();
     assert_eq!(cause(&*error), Some(&MessageError::NotAMember));
@@ -134,12 +138,12 @@ async fn a_server_that_leaves_finishes_its_requests() {
 
 /// The third member's id looks like another id with a port.
 #[tokio::test]
-async fn no_member_gets_the_requests_for_another_one() {
+async fn uri_port_does_not_misroute_request() {
     let nodes = cluster(2).await;
     let third = node("1:8080").contact_point(nodes[0].addr());
     let third = third.start().await.unwrap();
     let known = nodes[0].wait_until(|live| live.len() == 3);
-    timeout(PATIENCE, known).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
     let _servers = [&nodes[1], &third].map(|node| {
         let name = node.local().id().to_string();
         serve(node, Router::new().route("/name", get(async || name)))
@@ -156,17 +160,17 @@ async fn no_member_gets_the_requests_for_another_one() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_kept_does_not_hold_up_its_node() {
+async fn idle_http_client_does_not_block_leave() {
     let nodes = cluster(2).await;
     let _server = serve(&nodes[0], Router::new());
     let client = nodes[1].messenger().http_client("http");
     fetch(&client, "http://0/who").await.unwrap();
-    let left = timeout(PATIENCE / 2, nodes[1].leave(PATIENCE)).await;
-    assert_eq!(left.unwrap(), Ended::Left { acknowledged: 1 });
+    let left = timeout(TEST_TIMEOUT / 2, nodes[1].leave(TEST_TIMEOUT)).await;
+    assert_eq!(left.unwrap(), StopReason::Left { acknowledged: 1 });
 }
 
 #[tokio::test]
-async fn a_client_reaches_a_member_that_was_restarted() {
+async fn http_client_reconnects_to_restarted_member() {
     let nodes = cluster(2).await;
     let _server = serve(&nodes[1], Router::new());
     let clients = clients(&nodes[0]);
@@ -177,25 +181,25 @@ async fn a_client_reaches_a_member_that_was_restarted() {
     let restarted = node("1").contact_point(nodes[0].addr());
     let restarted = restarted.start().await.unwrap();
     let _server = serve(&restarted, Router::new());
-    timeout(PATIENCE, restarted.joined())
+    timeout(TEST_TIMEOUT, restarted.joined())
         .await
         .unwrap()
         .unwrap();
     for client in &clients {
-        let answer = async {
+        let response = async {
             loop {
                 match fetch(client, "http://1/who").await {
-                    Ok(answer) => return answer,
+                    Ok(response) => return response,
                     Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
                 }
             }
         };
-        assert_eq!(timeout(PATIENCE, answer).await.unwrap(), "0");
+        assert_eq!(timeout(TEST_TIMEOUT, response).await.unwrap(), "0");
     }
 }
 
 #[test]
-fn every_member_id_can_be_the_host_of_a_uri() {
+fn member_id_round_trips_through_uri_host() {
     let letters: String = ('!'..='`').collect();
     let others: String = ('a'..='~').collect();
     for text in [
@@ -229,10 +233,10 @@ fn every_member_id_can_be_the_host_of_a_uri() {
 }
 
 #[tokio::test]
-async fn clients_wait_until_the_server_accepts_them() {
-    let options = MessagingOptions {
+async fn http_client_times_out_unless_accepted() {
+    let options = MessagingConfig {
         request_timeout: Duration::from_millis(200),
-        ..MessagingOptions::default()
+        ..MessagingConfig::default()
     };
     let node = node("A").messaging(options);
     let node = node.start().await.unwrap();
@@ -249,15 +253,15 @@ async fn clients_wait_until_the_server_accepts_them() {
 }
 
 #[tokio::test]
-async fn a_service_of_tonic_streams_to_a_member_that_it_knows() {
+async fn grpc_service_streams_to_identified_member() {
     let nodes = cluster(2).await;
     let (reporter, service) = tonic_health::server::health_reporter();
-    let (tell, told) = oneshot::channel();
-    let tell = Arc::new(std::sync::Mutex::new(Some(tell)));
+    let (peer_sender, peer_receiver) = oneshot::channel();
+    let peer_sender = Arc::new(std::sync::Mutex::new(Some(peer_sender)));
     let service = InterceptedService::new(service, move |request: tonic::Request<()>| {
-        let peer = request.extensions().get::<Peer>().unwrap().clone();
-        if let Some(tell) = tell.lock().unwrap().take() {
-            tell.send(peer).unwrap();
+        let peer = request.extensions().get::<HttpPeer>().unwrap().clone();
+        if let Some(peer_sender) = peer_sender.lock().unwrap().take() {
+            peer_sender.send(peer).unwrap();
         }
         Ok(request)
     });
@@ -271,10 +275,10 @@ async fn a_service_of_tonic_streams_to_a_member_that_it_knows() {
     let mut client = HealthClient::new(channel.unwrap());
     let watched = client.watch(HealthCheckRequest::default()).await;
     let mut statuses = watched.unwrap().into_inner();
-    let peer = told.await.unwrap();
+    let peer = peer_receiver.await.unwrap();
     assert_eq!((peer.id(), peer.certificate()), (&id("1"), None));
     for status in [ServingStatus::Serving, ServingStatus::NotServing] {
-        let next = timeout(PATIENCE, statuses.message()).await.unwrap();
+        let next = timeout(TEST_TIMEOUT, statuses.message()).await.unwrap();
         assert_eq!(next.unwrap().unwrap().status(), status);
         let next = tonic_health::ServingStatus::NotServing;
         reporter.set_service_status("", next).await;
@@ -285,5 +289,9 @@ async fn a_service_of_tonic_streams_to_a_member_that_it_knows() {
     assert_eq!(cause(&error), Some(&MessageError::NotAMember));
     // The server ends with its node, even without a signal.
     nodes[0].leave(Duration::from_millis(100)).await;
-    timeout(PATIENCE, server).await.unwrap().unwrap().unwrap();
+    timeout(TEST_TIMEOUT, server)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
 }

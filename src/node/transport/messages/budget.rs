@@ -1,17 +1,17 @@
-//! [`Budgets`]: the [`Budget`] of each foreign key.
+//! [`KeyBudgets`]: the [`MemoryBudget`] of each foreign key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use phalanx_messages::Budget;
+use phalanx_messages::MemoryBudget;
 
 /// The budgets of a node, by foreign key.
 #[derive(Debug, Default)]
-pub struct Budgets(BTreeMap<[u8; 32], Weak<Budget>>);
+pub struct KeyBudgets(BTreeMap<[u8; 32], Weak<MemoryBudget>>);
 
-impl Budgets {
+impl KeyBudgets {
     /// Returns the budget of a key. It exists as long as a connection uses it.
-    pub fn of(&mut self, key: [u8; 32]) -> Arc<Budget> {
+    pub fn for_key(&mut self, key: [u8; 32]) -> Arc<MemoryBudget> {
         if let Some(budget) = self.0.get(&key).and_then(Weak::upgrade) {
             return budget;
         }

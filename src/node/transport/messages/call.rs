@@ -8,17 +8,19 @@ use std::task::Poll;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Failure;
+use super::RemoteFailure;
 use super::packing;
-use super::shared::Shared;
-use phalanx_messages::{Called, Message, ServedId, Unreadable, Violation};
+use super::shared::SharedSession;
+use phalanx_messages::{
+    CallReceived, DecompressError, EncodedPayload, InboundCallId, ProtocolViolationError,
+};
 
 /// A request or message of the peer that no handler has begun. Until then, its bytes use the peer's
 /// window. If it is dropped, it fails like one whose handler gave no answer.
 pub struct IncomingCall {
-    place: Place,
+    slot: CallSlot,
     subject: String,
-    message: Message,
+    message: EncodedPayload,
     wants_reply: bool,
     deadline: Instant,
     is_accepted: bool,
@@ -29,29 +31,29 @@ pub struct IncomingCall {
 /// Sends the answer to a request of the peer. If it is dropped without an answer, the request
 /// fails.
 pub struct Responder {
-    place: Place,
+    slot: CallSlot,
     wants_reply: bool,
 }
 
 /// The place of a request in the session, until its last frame.
-struct Place {
-    shared: Arc<Shared>,
-    id: ServedId,
-    is_free: bool,
+struct CallSlot {
+    shared: Arc<SharedSession>,
+    id: InboundCallId,
+    is_finished: bool,
 }
 
 impl IncomingCall {
-    pub(super) fn new(shared: Arc<Shared>, called: Called) -> Self {
-        let deadline = shared.instant(called.deadline);
+    pub(super) fn new(shared: Arc<SharedSession>, received: CallReceived) -> Self {
+        let deadline = shared.instant(received.deadline);
         Self {
-            place: Place {
+            slot: CallSlot {
                 shared,
-                id: called.id,
-                is_free: false,
+                id: received.id,
+                is_finished: false,
             },
-            subject: called.subject,
-            message: called.message,
-            wants_reply: called.wants_reply,
+            subject: received.subject,
+            message: received.message,
+            wants_reply: received.wants_reply,
             deadline,
             is_accepted: false,
             is_parked: false,
@@ -86,7 +88,7 @@ impl IncomingCall {
     /// Returns whether the caller still waits. An accepted one-way message always counts as wanted.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
-        self.is_accepted || self.place.is_wanted()
+        self.is_accepted || self.slot.is_wanted()
     }
 
     /// Tells the caller of a one-way message that it has a place in a handler's queue. The message
@@ -95,9 +97,10 @@ impl IncomingCall {
     /// waits.
     pub fn accept(&mut self) -> bool {
         if !self.wants_reply && !self.is_accepted {
-            let id = self.place.id;
-            let accept = |state: &mut super::shared::State, now| state.session.accept(now, id);
-            self.is_accepted = self.place.shared.with(accept);
+            let id = self.slot.id;
+            let accept =
+                |state: &mut super::shared::ChannelState, now| state.session.accept(now, id);
+            self.is_accepted = self.slot.shared.with(accept);
             return self.is_accepted;
         }
         self.is_wanted()
@@ -110,11 +113,11 @@ impl IncomingCall {
         if self.is_accepted || self.is_parked {
             return true;
         }
-        let mut state = self.place.shared.lock();
-        self.is_parked = state.session.is_wanted(self.place.id);
+        let mut state = self.slot.shared.lock();
+        self.is_parked = state.session.is_caller_waiting(self.slot.id);
         if self.is_parked {
             let bytes = std::mem::take(&mut self.message.bytes);
-            state.parked.insert(self.place.id, bytes);
+            state.parked.insert(self.slot.id, bytes);
         }
         self.is_parked
     }
@@ -131,7 +134,7 @@ impl IncomingCall {
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
         let (message, responder) = self.open(true)?;
-        responder.begun(message.decode())
+        responder.with_payload(message.decode())
     }
 
     /// Like [`IncomingCall::begin`], but a long decompression does not delay other messages.
@@ -139,20 +142,20 @@ impl IncomingCall {
         // Otherwise, a few bytes of the peer could start any number of long decompressions.
         let is_long = self.is_long();
         let (message, responder) = self.open(!is_long)?;
-        let Place { shared, id, .. } = &responder.place;
-        let unpacked = shared.unpack(message).await;
+        let CallSlot { shared, id, .. } = &responder.slot;
+        let decompressed = shared.decompress(message).await;
         if is_long {
             shared.with(|state, now| state.session.release(now, *id));
         }
-        responder.begun(unpacked)
+        responder.with_payload(decompressed)
     }
 
-    fn open(mut self, gives_credit: bool) -> Option<(Message, Responder)> {
+    fn open(mut self, gives_credit: bool) -> Option<(EncodedPayload, Responder)> {
         if !self.accept() {
             return None;
         }
-        let id = self.place.id;
-        let parked = self.place.shared.with(|state, now| {
+        let id = self.slot.id;
+        let parked = self.slot.shared.with(|state, now| {
             if gives_credit {
                 state.session.release(now, id);
             }
@@ -163,54 +166,59 @@ impl IncomingCall {
             self.message.bytes = parked?;
         }
         let responder = Responder {
-            place: self.place,
+            slot: self.slot,
             wants_reply: self.wants_reply,
         };
         Some((self.message, responder))
     }
 
     /// Refuses the message for this reason.
-    pub fn refuse(mut self, failure: Failure) {
-        self.place.answer(Err(failure));
+    pub fn refuse(mut self, failure: RemoteFailure) {
+        self.slot.finish(Err(failure));
     }
 }
 
 impl Responder {
     /// Sends the answer. It is compressed if both ends support that. A one-way message gets no
     /// answer.
-    pub fn reply(mut self, result: Result<Bytes, Failure>) {
-        let shared = &self.place.shared;
+    pub fn reply(mut self, result: Result<Bytes, RemoteFailure>) {
+        let shared = &self.slot.shared;
         let result = match result {
             Ok(payload) if self.wants_reply => {
-                let is_packed = shared.may_compress(&payload) && shared.may_reply(payload.len());
-                if is_packed && packing::is_long_payload(&payload) {
+                let is_compressed =
+                    shared.may_compress(&payload) && shared.may_reply(payload.len());
+                if is_compressed && packing::is_long_payload(&payload) {
                     shared
-                        .with(|state, _| state.session.reserve_reply(self.place.id, payload.len()));
+                        .with(|state, _| state.session.reserve_reply(self.slot.id, payload.len()));
                     tokio::spawn(self.reply_long(payload));
                     return;
                 }
                 // A reply that is too long is refused, so it is not compressed first.
-                Ok(match is_packed {
-                    true => shared.pack_now(payload),
-                    false => Message::plain(payload),
+                Ok(match is_compressed {
+                    true => shared.compress_inline(payload),
+                    false => EncodedPayload::plain(payload),
                 })
             }
-            Ok(_) => Ok(Message::default()),
+            Ok(_) => Ok(EncodedPayload::default()),
             Err(failure) => Err(failure),
         };
-        self.place.answer(result);
+        self.slot.finish(result);
     }
 
     async fn reply_long(mut self, payload: Bytes) {
-        let message = self.place.shared.pack(payload).await;
-        self.place.answer(Ok(message));
+        let message = self.slot.shared.compress(payload).await;
+        self.slot.finish(Ok(message));
     }
 
     /// Ends the connection if the payload cannot be read, because this is the peer's fault.
-    fn begun(self, payload: Result<Bytes, Unreadable>) -> Option<(Bytes, Self)> {
+    fn with_payload(self, payload: Result<Bytes, DecompressError>) -> Option<(Bytes, Self)> {
         let Ok(payload) = payload else {
-            let shared = &self.place.shared;
-            shared.with(|state, now| state.session.close_for(now, Violation::Unreadable));
+            let shared = &self.slot.shared;
+            shared.with(|state, now| {
+                state
+                    .session
+                    .close_with_violation(now, ProtocolViolationError::Decompress)
+            });
             return None;
         };
         Some((payload, self))
@@ -229,40 +237,40 @@ impl Responder {
             if !self.wants_reply {
                 return Poll::Pending;
             }
-            let id = self.place.id;
-            let mut state = self.place.shared.lock();
-            if !state.session.is_wanted(id) {
+            let id = self.slot.id;
+            let mut state = self.slot.shared.lock();
+            if !state.session.is_caller_waiting(id) {
                 return Poll::Ready(());
             }
-            let former = state.responders.insert(id, cx.waker().clone());
+            let previous = state.responders.insert(id, cx.waker().clone());
             drop(state);
-            drop(former);
+            drop(previous);
             Poll::Pending
         })
         .await;
     }
 }
 
-impl Place {
+impl CallSlot {
     fn is_wanted(&self) -> bool {
-        self.shared.lock().session.is_wanted(self.id)
+        self.shared.lock().session.is_caller_waiting(self.id)
     }
 
-    fn answer(&mut self, result: Result<Message, Failure>) {
-        self.is_free = true;
-        let _former = self.shared.with(|state, now| {
-            state.session.answer(now, self.id, result);
+    fn finish(&mut self, result: Result<EncodedPayload, RemoteFailure>) {
+        self.is_finished = true;
+        let _previous = self.shared.with(|state, now| {
+            state.session.respond(now, self.id, result);
             state.parked.remove(&self.id);
             state.responders.remove(&self.id)
         });
     }
 }
 
-impl Drop for Place {
+impl Drop for CallSlot {
     fn drop(&mut self) {
-        if !self.is_free {
+        if !self.is_finished {
             let text = "the handler gave no answer".to_owned();
-            self.answer(Err(Failure::HandlerFailed(text)));
+            self.finish(Err(RemoteFailure::HandlerFailed(text)));
         }
     }
 }

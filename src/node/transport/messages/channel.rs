@@ -1,4 +1,4 @@
-//! [`Channel`]: sends requests and messages, and opens streams, on one connection.
+//! [`MessageChannel`]: sends requests and messages, and opens streams, on one connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 
-use super::shared::Shared;
+use super::shared::SharedSession;
 use super::stream::ByteStream;
-use super::{Delivery, MessageError, Usage};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_messages::{CallId, Message, NewCall, StreamId, Violation};
+use super::{ChannelUsage, DeliveryStatus, MessageError};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::{CallId, EncodedPayload, NewCall, ProtocolViolationError, StreamId};
 use phalanx_time::Timestamp;
 
 /// The handle of a connection for messages. Clones belong to the same connection. The connection
 /// stays open without handles.
 #[derive(Clone)]
-pub struct Channel {
-    shared: Arc<Shared>,
+pub struct MessageChannel {
+    shared: Arc<SharedSession>,
 }
 
-impl Channel {
-    pub(super) const fn new(shared: Arc<Shared>) -> Self {
+impl MessageChannel {
+    pub(super) const fn new(shared: Arc<SharedSession>) -> Self {
         Self { shared }
     }
 
@@ -66,17 +66,17 @@ impl Channel {
         subject: &str,
         timeout: Duration,
     ) -> Result<ByteStream, MessageError> {
-        let (opener, answer) = oneshot::channel();
+        let (opener, reply) = oneshot::channel();
         let id = self.shared.with(|state, now| {
             let id = state.session.open_stream(now, subject, now + timeout)?;
             state.openings.insert(id, opener);
             Ok(id)
         })?;
-        let stream = Opening {
+        let stream = CancelOpenGuard {
             shared: &self.shared,
             id,
         };
-        answer.await.unwrap_or(Err(BROKEN))?;
+        reply.await.unwrap_or(Err(TASK_DROPPED))?;
         // This has only references, so nothing leaks.
         std::mem::forget(stream);
         Ok(ByteStream::new(Arc::clone(&self.shared), id))
@@ -84,17 +84,17 @@ impl Channel {
 
     /// Stops new requests and streams in both directions. The connection ends when all present ones
     /// have ended.
-    pub fn drain(&self) {
-        self.shared.with(|state, now| state.session.drain(now));
+    pub fn shutdown(&self) {
+        self.shared.with(|state, now| state.session.shutdown(now));
     }
 
     /// Closes the connection now, without an error.
     pub fn close(&self) {
-        self.close_with(Code::ConnectionClosed);
+        self.close_with(RefusalCode::ConnectionClosed);
     }
 
     /// Closes the connection now. The peer receives the code.
-    pub fn close_with(&self, code: Code) {
+    pub fn close_with(&self, code: RefusalCode) {
         self.shared
             .with(|state, now| state.session.close(now, code));
     }
@@ -113,9 +113,9 @@ impl Channel {
 
     /// Returns the present use of the connection.
     #[must_use]
-    pub fn usage(&self) -> Usage {
+    pub fn usage(&self) -> ChannelUsage {
         let state = self.shared.lock();
-        Usage {
+        ChannelUsage {
             calls: state.session.calls(),
             streams: state.session.streams(),
             bytes_in: state.bytes_in,
@@ -134,8 +134,8 @@ impl Channel {
         wants_reply: bool,
     ) -> Result<Bytes, MessageError> {
         let deadline = self.shared.now() + timeout;
-        let message = self.pack(payload, deadline).await?;
-        let (caller, answer) = oneshot::channel();
+        let message = self.compress(payload, deadline).await?;
+        let (caller, reply) = oneshot::channel();
         let id = self.shared.with(|state, now| {
             let call = NewCall {
                 subject,
@@ -147,48 +147,55 @@ impl Channel {
             state.calls.insert(id, caller);
             Ok(id)
         })?;
-        let pending = Pending {
+        let pending = CancelCallGuard {
             shared: &self.shared,
             id,
         };
-        let result = answer.await.unwrap_or(Err(BROKEN));
+        let result = reply.await.unwrap_or(Err(TASK_DROPPED));
         std::mem::forget(pending);
-        self.unpack(result?).await
+        self.decompress(result?).await
     }
 
-    async fn pack(&self, payload: Bytes, deadline: Timestamp) -> Result<Message, MessageError> {
+    async fn compress(
+        &self,
+        payload: Bytes,
+        deadline: Timestamp,
+    ) -> Result<EncodedPayload, MessageError> {
         if !self.shared.may_compress(&payload) {
-            return Ok(Message::plain(payload));
+            return Ok(EncodedPayload::plain(payload));
         }
         self.shared.lock().session.check_len(payload.len())?;
         let deadline = self.shared.instant(deadline);
-        let packed = timeout_at(deadline, self.shared.pack(payload)).await;
-        packed.map_err(|_| MessageError::TimedOut {
-            delivery: Delivery::NotSent,
+        let compressed = timeout_at(deadline, self.shared.compress(payload)).await;
+        compressed.map_err(|_| MessageError::TimedOut {
+            delivery: DeliveryStatus::NotSent,
         })
     }
 
     /// Decompresses a reply. If that fails, it ends the connection, because this is the peer's
     /// fault.
-    async fn unpack(&self, message: Message) -> Result<Bytes, MessageError> {
-        self.shared.unpack(message).await.map_err(|_| {
-            self.shared
-                .with(|state, now| state.session.close_for(now, Violation::Unreadable));
+    async fn decompress(&self, message: EncodedPayload) -> Result<Bytes, MessageError> {
+        self.shared.decompress(message).await.map_err(|_| {
+            self.shared.with(|state, now| {
+                state
+                    .session
+                    .close_with_violation(now, ProtocolViolationError::Decompress)
+            });
             MessageError::Closed {
-                code: Code::ProtocolViolation,
-                delivery: Delivery::Unknown,
+                code: RefusalCode::ProtocolViolation,
+                delivery: DeliveryStatus::Unknown,
             }
         })
     }
 }
 
 /// A request whose caller waits. The request is dropped when the caller gives up.
-struct Pending<'a> {
-    shared: &'a Shared,
+struct CancelCallGuard<'a> {
+    shared: &'a SharedSession,
     id: CallId,
 }
 
-impl Drop for Pending<'_> {
+impl Drop for CancelCallGuard<'_> {
     fn drop(&mut self) {
         let _caller = self.shared.with(|state, now| {
             state.session.cancel(now, self.id);
@@ -198,12 +205,12 @@ impl Drop for Pending<'_> {
 }
 
 /// A stream that is being opened. It is dropped when the caller gives up.
-struct Opening<'a> {
-    shared: &'a Shared,
+struct CancelOpenGuard<'a> {
+    shared: &'a SharedSession,
     id: StreamId,
 }
 
-impl Drop for Opening<'_> {
+impl Drop for CancelOpenGuard<'_> {
     fn drop(&mut self) {
         let _opener = self.shared.with(|state, now| {
             state.session.drop_stream(now, self.id);
@@ -213,7 +220,7 @@ impl Drop for Opening<'_> {
 }
 
 /// The error if the task was dropped while it ran, and has answered no caller.
-const BROKEN: MessageError = MessageError::Closed {
-    code: Code::Unreachable,
-    delivery: Delivery::Unknown,
+const TASK_DROPPED: MessageError = MessageError::Closed {
+    code: RefusalCode::Unreachable,
+    delivery: DeliveryStatus::Unknown,
 };

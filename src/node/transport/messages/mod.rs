@@ -34,48 +34,48 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-pub use budget::Budgets;
+pub use budget::KeyBudgets;
 pub use call::{IncomingCall, Responder};
-pub use channel::Channel;
+pub use channel::MessageChannel;
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
 
-use super::door::Stream;
+use super::door::BoxedStream;
 use super::quic;
-use crate::surroundings::Surroundings;
+use crate::surroundings::NodeRuntime;
 use phalanx_gossip::wire::hello::Side;
-pub use phalanx_messages::wire::Failure;
-use phalanx_messages::wire::Frame;
+pub use phalanx_messages::wire::RemoteFailure;
+use phalanx_messages::wire::SessionFrame;
+use phalanx_messages::{CloseCause, CloseReason, StreamId};
 pub use phalanx_messages::{
-    Budget, Compression, Delivery, MessageError, SessionOptions, StreamError,
+    Compression, DeliveryStatus, MemoryBudget, MessageError, SessionOptions, StreamError,
 };
-use phalanx_messages::{Cause, Ending, StreamId};
-use shared::Shared;
-use task::Task;
+use shared::SharedSession;
+use task::SessionTask;
 
 /// The number of connections of one foreign key that get the full windows of QUIC. One
 /// member has two, if both ends dial at once.
 const FULL_WINDOWS_MAX: usize = 2;
 
 /// A connection whose ends are proven, as the driver hands it over.
-pub struct Opened {
+pub struct MessageIo {
     /// Its bytes.
-    pub io: Stream,
+    pub io: BoxedStream,
     /// Bytes that were read after the handshake.
-    pub early: Vec<u8>,
+    pub buffered: Vec<u8>,
     /// Bytes that are written before anything else.
-    pub first: Vec<u8>,
+    pub preamble: Vec<u8>,
     /// The side of this end.
     pub side: Side,
     /// The QUIC connection, which carries each byte stream separately.
-    pub quic: Option<quic::Connection>,
+    pub quic: Option<quic::QuicConnection>,
     /// The budget of the peer's key, if that key is foreign.
-    pub budget: Option<Arc<Budget>>,
+    pub budget: Option<Arc<MemoryBudget>>,
 }
 
 /// The frames of a session for streams that QUIC carries.
-pub type Carried = mpsc::UnboundedReceiver<(StreamId, Frame)>;
+pub type CarriedFrames = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
 /// Passes the peer's frames on such streams to the session.
-pub type Inlet = Arc<dyn Fn(StreamId, Frame) + Send + Sync>;
+pub type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
 
 /// Receives the requests and streams that the peer begins. It runs on the task of the connection,
 /// so it must not block. It may keep them. They use the places and windows of the peer until they
@@ -90,24 +90,24 @@ pub trait Inbox: Send + Sync {
 
 /// The end of a message connection.
 #[derive(Debug)]
-pub struct Closed {
+pub struct ChannelClosed {
     /// The code, and the cause of the end.
-    pub ending: Ending,
+    pub reason: CloseReason,
     /// The error of the socket, if there was one.
     pub source: Option<io::Error>,
 }
 
-impl Closed {
+impl ChannelClosed {
     /// Returns whether the connection was lost, and neither side has closed it.
     #[must_use]
     pub const fn is_loss(&self) -> bool {
-        matches!(self.ending.cause, Cause::Lost)
+        matches!(self.reason.cause, CloseCause::Lost)
     }
 }
 
 /// The present use of a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Usage {
+pub struct ChannelUsage {
     /// The open requests and messages, in both directions.
     pub calls: usize,
     /// The open streams, in both directions.
@@ -123,18 +123,21 @@ pub struct Usage {
 /// Starts to use a connection for messages. Returns a handle, and the task that runs the connection
 /// and ends with it. The connection breaks if the task is dropped, but not if handles are dropped.
 pub fn open(
-    mut opened: Opened,
+    mut opened: MessageIo,
     options: SessionOptions,
     inbox: Arc<dyn Inbox>,
-    surroundings: Arc<dyn Surroundings>,
-) -> (Channel, impl Future<Output = Closed> + Send + 'static) {
+    runtime: Arc<dyn NodeRuntime>,
+) -> (
+    MessageChannel,
+    impl Future<Output = ChannelClosed> + Send + 'static,
+) {
     let (side, quic) = (opened.side, opened.quic.take());
     let (carrier, carried) = mpsc::unbounded_channel();
     let carrier = quic.is_some().then_some(carrier);
-    let shared = Arc::new(Shared::new(
+    let shared = Arc::new(SharedSession::new(
         side,
         options,
-        surroundings,
+        runtime,
         carrier,
         opened.budget.take(),
     ));
@@ -147,15 +150,15 @@ pub fn open(
             small = Some(quic.clone());
         }
     }
-    let channel = Channel::new(Arc::clone(&shared));
-    let task = Task::new(opened, Arc::clone(&shared), inbox, small).run();
+    let channel = MessageChannel::new(Arc::clone(&shared));
+    let task = SessionTask::new(opened, Arc::clone(&shared), inbox, small).run();
     let run = async move {
         let Some(quic) = quic else { return task.await };
-        let inlet = Arc::new(move |id, frame| shared.hear(id, frame));
+        let sink = Arc::new(move |id, frame| shared.handle_carried(id, frame));
         tokio::select! {
             biased;
             closed = task => closed,
-            never = quic.carry(side, carried, inlet) => match never {},
+            never = quic.carry(side, carried, sink) => match never {},
         }
     };
     (channel, run)

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 
-use crate::surroundings::Surroundings;
-use phalanx_messages::{Compression, Message, Unreadable};
+use crate::surroundings::NodeRuntime;
+use phalanx_messages::{Compression, DecompressError, EncodedPayload};
 
 /// The least length of a payload that is worth another thread. It takes about a millisecond.
 const LONG_LEN_MIN: usize = 64 * 1024;
 
 /// Returns whether it takes long to decompress this message.
-pub(super) fn is_long(message: &Message) -> bool {
+pub(super) fn is_long(message: &EncodedPayload) -> bool {
     message.is_compressed() && message.len() >= LONG_LEN_MIN
 }
 
@@ -20,30 +20,30 @@ pub(super) const fn is_long_payload(payload: &Bytes) -> bool {
 }
 
 /// Returns the message for a payload, compressed if possible.
-pub(super) async fn pack(
-    surroundings: &dyn Surroundings,
+pub(super) async fn compress(
+    runtime: &dyn NodeRuntime,
     payload: Bytes,
     compression: Compression,
-    understood: u8,
-) -> Message {
+    supported: u8,
+) -> EncodedPayload {
     if !is_long_payload(&payload) {
-        return Message::compressed(payload, compression, understood);
+        return EncodedPayload::compressed(payload, compression, supported);
     }
     let plain = payload.clone();
-    let packed = move || Message::compressed(payload, compression, understood);
+    let compressed = move || EncodedPayload::compressed(payload, compression, supported);
     // Without an answer, the runtime is about to end.
-    let packed = surroundings.result_of(packed).await;
-    packed.unwrap_or_else(|| Message::plain(plain))
+    let compressed = runtime.run_blocking(compressed).await;
+    compressed.unwrap_or_else(|| EncodedPayload::plain(plain))
 }
 
 /// Returns the payload of a message.
-pub(super) async fn unpack(
-    surroundings: &dyn Surroundings,
-    message: Message,
-) -> Result<Bytes, Unreadable> {
+pub(super) async fn decompress(
+    runtime: &dyn NodeRuntime,
+    message: EncodedPayload,
+) -> Result<Bytes, DecompressError> {
     if !is_long(&message) {
         return message.decode();
     }
-    let unpacked = surroundings.result_of(move || message.decode()).await;
-    unpacked.unwrap_or(Err(Unreadable))
+    let decompressed = runtime.run_blocking(move || message.decode()).await;
+    decompressed.unwrap_or(Err(DecompressError))
 }

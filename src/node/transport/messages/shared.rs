@@ -1,4 +1,4 @@
-//! [`Shared`]: the session and the callers that wait for its events, behind one lock.
+//! [`SharedSession`]: the session and the callers that wait for its events, behind one lock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,40 +10,40 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::packing;
-use super::{Failure, IncomingCall, MessageError, OfferedStream, SessionOptions};
-use crate::surroundings::Surroundings;
+use super::{IncomingCall, MessageError, OfferedStream, RemoteFailure, SessionOptions};
+use crate::surroundings::NodeRuntime;
 use phalanx_gossip::wire::hello::Side;
-use phalanx_messages::wire::Frame;
+use phalanx_messages::wire::SessionFrame;
 use phalanx_messages::{
-    Budget, COMPRESSED_LEN_MIN, CallId, Compression, Event, Message, Outgoing, ServedId, Session,
-    StreamId, Unreadable,
+    COMPRESSED_LEN_MIN, CallId, Compression, DecompressError, EncodedPayload, InboundCallId,
+    MemoryBudget, MessageSession, SendBuffer, SessionEvent, StreamId,
 };
 use phalanx_time::Timestamp;
 
 /// The state that handles and the task share.
-pub(super) struct Shared {
-    state: Mutex<State>,
+pub(super) struct SharedSession {
+    state: Mutex<ChannelState>,
     /// True if a command woke the task.
-    called: AtomicBool,
+    woken_by_command: AtomicBool,
     started: Instant,
-    surroundings: Arc<dyn Surroundings>,
+    runtime: Arc<dyn NodeRuntime>,
     compression: Compression,
     /// The compressions that the peer supports, as soon as it has said so.
-    understood: OnceLock<u8>,
-    settled: Notify,
+    peer_compressions: OnceLock<u8>,
+    settings_received: Notify,
 }
 
-pub(super) struct State {
-    pub(super) session: Session,
+pub(super) struct ChannelState {
+    pub(super) session: MessageSession,
     /// The budget of the peer's key, if that key is foreign.
-    budget: Option<Arc<Budget>>,
+    budget: Option<Arc<MemoryBudget>>,
     /// Receives the session's frames on streams that the transport carries.
-    carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
-    pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<Message, MessageError>>>,
+    carrier: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
+    pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<EncodedPayload, MessageError>>>,
     pub(super) openings: BTreeMap<StreamId, oneshot::Sender<Result<(), MessageError>>>,
-    pub(super) responders: BTreeMap<ServedId, Waker>,
+    pub(super) responders: BTreeMap<InboundCallId, Waker>,
     /// The payloads of calls that wait for a handler.
-    pub(super) parked: BTreeMap<ServedId, Bytes>,
+    pub(super) parked: BTreeMap<InboundCallId, Bytes>,
     pub(super) readers: BTreeMap<StreamId, Waker>,
     pub(super) writers: BTreeMap<StreamId, Waker>,
     pub(super) bytes_in: u64,
@@ -55,10 +55,10 @@ pub(super) struct State {
 }
 
 /// The reaction to an event of the session, which runs without the lock.
-pub(super) enum Action {
-    Answer(
-        oneshot::Sender<Result<Message, MessageError>>,
-        Result<Message, MessageError>,
+pub(super) enum DeferredAction {
+    Reply(
+        oneshot::Sender<Result<EncodedPayload, MessageError>>,
+        Result<EncodedPayload, MessageError>,
     ),
     Open(
         oneshot::Sender<Result<(), MessageError>>,
@@ -66,23 +66,28 @@ pub(super) enum Action {
     ),
     Call(IncomingCall),
     Stream(OfferedStream),
-    Settle(u8),
+    PeerSettings(u8),
     Wake(Waker),
 }
 
-impl Shared {
+impl SharedSession {
     pub(super) fn new(
         side: Side,
         mut options: SessionOptions,
-        surroundings: Arc<dyn Surroundings>,
-        carrier: Option<mpsc::UnboundedSender<(StreamId, Frame)>>,
-        budget: Option<Arc<Budget>>,
+        runtime: Arc<dyn NodeRuntime>,
+        carrier: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
+        budget: Option<Arc<MemoryBudget>>,
     ) -> Self {
         let started = Instant::now();
-        options.are_streams_carried = carrier.is_some();
+        options.native_streams = carrier.is_some();
         Self {
-            state: Mutex::new(State {
-                session: Session::with_budget(Timestamp::ZERO, side, options, budget.clone()),
+            state: Mutex::new(ChannelState {
+                session: MessageSession::with_budget(
+                    Timestamp::ZERO,
+                    side,
+                    options,
+                    budget.clone(),
+                ),
                 budget,
                 carrier,
                 calls: BTreeMap::new(),
@@ -96,19 +101,19 @@ impl Shared {
                 sleeping: None,
                 wakes_at: Timestamp::ZERO,
             }),
-            called: AtomicBool::new(false),
+            woken_by_command: AtomicBool::new(false),
             started,
-            surroundings,
+            runtime,
             compression: options.compression,
-            understood: OnceLock::new(),
-            settled: Notify::new(),
+            peer_compressions: OnceLock::new(),
+            settings_received: Notify::new(),
         }
     }
 
     /// Runs a command of a handle. Wakes the task if it has something to do now. The command
     /// returns the wakers and senders that it replaces, so that they are dropped without the lock,
     /// because their drop may run foreign code.
-    pub(super) fn with<T>(&self, command: impl FnOnce(&mut State, Timestamp) -> T) -> T {
+    pub(super) fn with<T>(&self, command: impl FnOnce(&mut ChannelState, Timestamp) -> T) -> T {
         let now = self.now();
         let mut state = self.lock();
         let result = command(&mut state, now);
@@ -116,26 +121,26 @@ impl Shared {
         drop(state);
         if let Some(task) = task {
             // This order ensures that the task sees the flag when it wakes.
-            self.called.store(true, Ordering::Relaxed);
+            self.woken_by_command.store(true, Ordering::Relaxed);
             task.wake();
         }
         result
     }
 
     /// Handles a frame of the peer on a stream that the transport carries.
-    pub(super) fn hear(&self, id: StreamId, frame: Frame) {
+    pub(super) fn handle_carried(&self, id: StreamId, frame: SessionFrame) {
         self.with(|state, now| {
             state.bytes_in += frame.data().map_or(0, |data| data.len() as u64);
-            state.session.handle_carried(now, id, frame);
+            state.session.handle_native_frame(now, id, frame);
         });
     }
 
     /// Returns whether a command has woken the task since the last call.
-    pub(super) fn take_called(&self) -> bool {
-        self.called.swap(false, Ordering::Relaxed)
+    pub(super) fn take_woken(&self) -> bool {
+        self.woken_by_command.swap(false, Ordering::Relaxed)
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ChannelState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -152,7 +157,7 @@ impl Shared {
         // A deadline that the clock cannot represent never comes.
         self.started
             .checked_add(since)
-            .unwrap_or_else(|| self.started + FAR)
+            .unwrap_or_else(|| self.started + FAR_FUTURE)
     }
 
     /// Returns whether the compressions of the peer matter for a payload.
@@ -169,54 +174,57 @@ impl Shared {
 
     /// Returns the message for a payload, after the peer has sent the compressions that it
     /// supports.
-    pub(super) async fn pack(&self, payload: Bytes) -> Message {
-        let understood = loop {
-            let settled = self.settled.notified();
-            if let Some(understood) = self.understood.get() {
-                break *understood;
+    pub(super) async fn compress(&self, payload: Bytes) -> EncodedPayload {
+        let supported = loop {
+            let received = self.settings_received.notified();
+            if let Some(supported) = self.peer_compressions.get() {
+                break *supported;
             }
-            settled.await;
+            received.await;
         };
-        packing::pack(&*self.surroundings, payload, self.compression, understood).await
+        packing::compress(&*self.runtime, payload, self.compression, supported).await
     }
 
     /// Returns the payload of a message. A long decompression does not delay others.
-    pub(super) async fn unpack(&self, message: Message) -> Result<Bytes, Unreadable> {
-        packing::unpack(&*self.surroundings, message).await
+    pub(super) async fn decompress(
+        &self,
+        message: EncodedPayload,
+    ) -> Result<Bytes, DecompressError> {
+        packing::decompress(&*self.runtime, message).await
     }
 
     /// Returns the message for a payload. The peer's settings are known, because it has already
     /// sent a request.
-    pub(super) fn pack_now(&self, payload: Bytes) -> Message {
-        let understood = self.understood.get().copied().unwrap_or(0);
-        Message::compressed(payload, self.compression, understood)
+    pub(super) fn compress_inline(&self, payload: Bytes) -> EncodedPayload {
+        let supported = self.peer_compressions.get().copied().unwrap_or(0);
+        EncodedPayload::compressed(payload, self.compression, supported)
     }
 
     /// Carries out the action for an event. The lock is not held.
-    pub(super) fn act(&self, action: Action, inbox: Option<&dyn super::Inbox>) {
+    pub(super) fn perform(&self, action: DeferredAction, inbox: Option<&dyn super::Inbox>) {
         match (action, inbox) {
-            (Action::Answer(caller, result), _) => drop(caller.send(result)),
-            (Action::Open(opener, result), _) => drop(opener.send(result)),
-            (Action::Call(call), Some(inbox)) => inbox.call(call),
-            (Action::Stream(stream), Some(inbox)) => inbox.stream(stream),
-            (Action::Settle(understood), _) => {
-                let _ = self.understood.set(understood);
-                self.settled.notify_waiters();
+            (DeferredAction::Reply(caller, result), _) => drop(caller.send(result)),
+            (DeferredAction::Open(opener, result), _) => drop(opener.send(result)),
+            (DeferredAction::Call(call), Some(inbox)) => inbox.call(call),
+            (DeferredAction::Stream(stream), Some(inbox)) => inbox.stream(stream),
+            (DeferredAction::PeerSettings(supported), _) => {
+                let _ = self.peer_compressions.set(supported);
+                self.settings_received.notify_waiters();
             }
-            (Action::Wake(waker), _) => waker.wake(),
-            (Action::Call(_) | Action::Stream(_), None) => {}
+            (DeferredAction::Wake(waker), _) => waker.wake(),
+            (DeferredAction::Call(_) | DeferredAction::Stream(_), None) => {}
         }
     }
 }
 
-impl Action {
+impl DeferredAction {
     /// Returns whether this action is for the application, which may answer at once.
     pub(super) const fn is_for_inbox(&self) -> bool {
         matches!(self, Self::Call(_) | Self::Stream(_))
     }
 }
 
-impl State {
+impl ChannelState {
     /// Returns the number of connections that share this one's budget.
     pub(super) fn connections(&self) -> usize {
         self.budget
@@ -225,9 +233,9 @@ impl State {
     }
 
     /// Moves the session's output into `out`, until about `len_max` bytes wait there.
-    pub(super) fn take_out(&mut self, now: Timestamp, out: &mut Outgoing, len_max: usize) {
+    pub(super) fn poll_transmit(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
         if let Some(carrier) = &self.carrier {
-            while let Some((id, frame)) = self.session.poll_carried() {
+            while let Some((id, frame)) = self.session.poll_native_frame() {
                 self.bytes_out += frame.data().map_or(0, |data| data.len() as u64);
                 let _ = carrier.send((id, frame));
             }
@@ -243,54 +251,54 @@ impl State {
     /// the reply may exhaust the budget.
     pub(super) fn collect(
         &mut self,
-        shared: &Arc<Shared>,
-        actions: &mut Vec<Action>,
-        mut takes_calls: bool,
+        shared: &Arc<SharedSession>,
+        actions: &mut Vec<DeferredAction>,
+        mut include_calls: bool,
     ) {
         loop {
-            let event = if takes_calls {
+            let event = if include_calls {
                 self.session.poll_event()
             } else {
                 self.session.poll_event_except_calls()
             };
             let Some(event) = event else { break };
             let action = match event {
-                Event::Answered { id, result } => {
+                SessionEvent::CallCompleted { id, result } => {
                     let caller = self.calls.remove(&id);
-                    caller.map(|caller| Action::Answer(caller, result))
+                    caller.map(|caller| DeferredAction::Reply(caller, result))
                 }
-                Event::Called(called) => {
-                    takes_calls = self.budget.is_none();
-                    let call = IncomingCall::new(Arc::clone(shared), called);
-                    Some(Action::Call(call))
+                SessionEvent::CallReceived(received_call) => {
+                    include_calls = self.budget.is_none();
+                    let call = IncomingCall::new(Arc::clone(shared), received_call);
+                    Some(DeferredAction::Call(call))
                 }
-                Event::CallerGone(id) => {
+                SessionEvent::CallCancelled(id) => {
                     if self.parked.remove(&id).is_some() {
-                        let gone = Err(Failure::Cancelled);
-                        self.session.answer(shared.now(), id, gone);
+                        let gone = Err(RemoteFailure::Cancelled);
+                        self.session.respond(shared.now(), id, gone);
                     }
-                    self.responders.remove(&id).map(Action::Wake)
+                    self.responders.remove(&id).map(DeferredAction::Wake)
                 }
-                Event::Readable(id) => self.readers.remove(&id).map(Action::Wake),
-                Event::Settled => {
+                SessionEvent::Readable(id) => self.readers.remove(&id).map(DeferredAction::Wake),
+                SessionEvent::SettingsReceived => {
                     let peer = self.session.peer();
-                    peer.map(|peer| Action::Settle(peer.compressions))
+                    peer.map(|peer| DeferredAction::PeerSettings(peer.compressions))
                 }
-                Event::StreamAnswered { id, result } => {
+                SessionEvent::StreamOpenCompleted { id, result } => {
                     let opener = self.openings.remove(&id);
-                    opener.map(|opener| Action::Open(opener, result))
+                    opener.map(|opener| DeferredAction::Open(opener, result))
                 }
-                Event::StreamOffered { id, subject } => {
+                SessionEvent::IncomingStream { id, subject } => {
                     let stream = OfferedStream::new(Arc::clone(shared), id, subject);
-                    Some(Action::Stream(stream))
+                    Some(DeferredAction::Stream(stream))
                 }
-                Event::Writable(id) => self.writers.remove(&id).map(Action::Wake),
+                SessionEvent::Writable(id) => self.writers.remove(&id).map(DeferredAction::Wake),
             };
             actions.extend(action);
         }
-        if self.session.ending().is_some() {
+        if self.session.close_reason().is_some() {
             // There will be no settings. The request itself reports the end of the connection.
-            actions.push(Action::Settle(0));
+            actions.push(DeferredAction::PeerSettings(0));
         }
     }
 
@@ -306,4 +314,4 @@ impl State {
     }
 }
 
-const FAR: std::time::Duration = std::time::Duration::from_secs(365 * 24 * 60 * 60);
+const FAR_FUTURE: std::time::Duration = std::time::Duration::from_secs(365 * 24 * 60 * 60);

@@ -12,14 +12,14 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::shared::Shared;
-use super::{Failure, StreamError};
-use phalanx_messages::{Read, StreamId, Taken};
+use super::shared::SharedSession;
+use super::{RemoteFailure, StreamError};
+use phalanx_messages::{ReadOutcome, StreamId, WriteOutcome};
 
 /// A stream that the peer has opened, and that was not accepted yet. If it is dropped, it is
 /// refused like one whose handler gave no answer.
 pub struct OfferedStream {
-    shared: Arc<Shared>,
+    shared: Arc<SharedSession>,
     id: StreamId,
     subject: String,
     is_answered: bool,
@@ -34,25 +34,25 @@ pub struct ByteStream {
 
 /// The reading half. If it is dropped before the end, it tells the other end to stop writing.
 pub struct StreamReader {
-    handle: Arc<Handle>,
+    handle: Arc<StreamGuard>,
     rest: Bytes,
     has_ended: bool,
 }
 
 /// The writing half. If it is dropped before [`StreamWriter::finish`], it resets the stream.
 pub struct StreamWriter {
-    handle: Arc<Handle>,
+    handle: Arc<StreamGuard>,
     has_ended: bool,
 }
 
 /// Releases the stream when both halves are dropped.
-struct Handle {
-    shared: Arc<Shared>,
+struct StreamGuard {
+    shared: Arc<SharedSession>,
     id: StreamId,
 }
 
 impl OfferedStream {
-    pub(super) const fn new(shared: Arc<Shared>, id: StreamId, subject: String) -> Self {
+    pub(super) const fn new(shared: Arc<SharedSession>, id: StreamId, subject: String) -> Self {
         Self {
             shared,
             id,
@@ -77,11 +77,11 @@ impl OfferedStream {
     }
 
     /// Refuses the stream for this reason.
-    pub fn refuse(mut self, failure: Failure) {
-        self.answer(failure);
+    pub fn refuse(mut self, failure: RemoteFailure) {
+        self.reject(failure);
     }
 
-    fn answer(&mut self, failure: Failure) {
+    fn reject(&mut self, failure: RemoteFailure) {
         self.is_answered = true;
         self.shared
             .with(|state, now| state.session.reject_stream(now, self.id, failure));
@@ -92,14 +92,14 @@ impl Drop for OfferedStream {
     fn drop(&mut self) {
         if !self.is_answered {
             let text = "the handler gave no answer".to_owned();
-            self.answer(Failure::HandlerFailed(text));
+            self.reject(RemoteFailure::HandlerFailed(text));
         }
     }
 }
 
 impl ByteStream {
-    pub(super) fn new(shared: Arc<Shared>, id: StreamId) -> Self {
-        let handle = Arc::new(Handle { shared, id });
+    pub(super) fn new(shared: Arc<SharedSession>, id: StreamId) -> Self {
+        let handle = Arc::new(StreamGuard { shared, id });
         Self {
             reader: StreamReader {
                 handle: Arc::clone(&handle),
@@ -165,7 +165,7 @@ impl StreamReader {
 
     /// Stops reading. The other end's writer receives `code`.
     pub fn stop(mut self, code: u32) {
-        self.give_up(code);
+        self.send_stop(code);
     }
 
     fn poll_bytes(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
@@ -173,9 +173,9 @@ impl StreamReader {
             return Poll::Ready(Ok(Some(std::mem::take(&mut self.rest))));
         }
         let id = self.handle.id;
-        let (read, _former) = self.handle.shared.with(|state, _| {
+        let (read, _previous) = self.handle.shared.with(|state, _| {
             let read = state.session.read(id);
-            let waits = matches!(read, Ok(Read::Nothing));
+            let waits = matches!(read, Ok(ReadOutcome::Blocked));
             let waker = waits.then(|| cx.waker().clone());
             (
                 read,
@@ -183,12 +183,12 @@ impl StreamReader {
             )
         });
         match read {
-            Ok(Read::Bytes(bytes)) => Poll::Ready(Ok(Some(bytes))),
-            Ok(Read::End) => {
+            Ok(ReadOutcome::Bytes(bytes)) => Poll::Ready(Ok(Some(bytes))),
+            Ok(ReadOutcome::End) => {
                 self.has_ended = true;
                 Poll::Ready(Ok(None))
             }
-            Ok(Read::Nothing) => Poll::Pending,
+            Ok(ReadOutcome::Blocked) => Poll::Pending,
             Err(error) => {
                 self.has_ended = true;
                 Poll::Ready(Err(error))
@@ -196,10 +196,10 @@ impl StreamReader {
         }
     }
 
-    fn give_up(&mut self, code: u32) {
+    fn send_stop(&mut self, code: u32) {
         if !std::mem::replace(&mut self.has_ended, true) {
             let id = self.handle.id;
-            let _former = self.handle.shared.with(|state, _| {
+            let _previous = self.handle.shared.with(|state, _| {
                 state.session.stop(id, code);
                 state.readers.remove(&id)
             });
@@ -221,19 +221,19 @@ impl StreamWriter {
             let Some(waiting) = bytes.take() else {
                 return Poll::Ready(Ok(()));
             };
-            let (taken, _former) = self.handle.shared.with(|state, _| {
-                let taken = state.session.write(id, waiting);
-                let waits = matches!(taken, Ok(Taken::Back(_)));
+            let (outcome, _previous) = self.handle.shared.with(|state, _| {
+                let outcome = state.session.write(id, waiting);
+                let waits = matches!(outcome, Ok(WriteOutcome::Blocked(_)));
                 let waker = waits.then(|| cx.waker().clone());
                 (
-                    taken,
+                    outcome,
                     waker.and_then(|waker| state.writers.insert(id, waker)),
                 )
             });
-            match taken {
-                Ok(Taken::All) => Poll::Ready(Ok(())),
-                Ok(Taken::Back(back)) => {
-                    bytes = Some(back);
+            match outcome {
+                Ok(WriteOutcome::Written) => Poll::Ready(Ok(())),
+                Ok(WriteOutcome::Blocked(unwritten)) => {
+                    bytes = Some(unwritten);
                     Poll::Pending
                 }
                 Err(error) => Poll::Ready(Err(error)),
@@ -258,7 +258,7 @@ impl StreamWriter {
     /// `code`.
     pub fn reset(mut self, code: u32) {
         self.has_ended = true;
-        self.give_up(code);
+        self.send_reset(code);
     }
 
     fn poll_slice(&self, cx: &Context<'_>, bytes: &[u8]) -> Poll<Result<usize, StreamError>> {
@@ -266,7 +266,7 @@ impl StreamWriter {
             return Poll::Ready(Ok(0));
         }
         let id = self.handle.id;
-        let (count, _former) = self.handle.shared.with(|state, _| {
+        let (count, _previous) = self.handle.shared.with(|state, _| {
             let count = state.session.write_slice(id, bytes);
             let waker = matches!(count, Ok(0)).then(|| cx.waker().clone());
             (
@@ -280,9 +280,9 @@ impl StreamWriter {
         }
     }
 
-    fn give_up(&self, code: u32) {
+    fn send_reset(&self, code: u32) {
         let id = self.handle.id;
-        let _former = self.handle.shared.with(|state, _| {
+        let _previous = self.handle.shared.with(|state, _| {
             state.session.reset(id, code);
             state.writers.remove(&id)
         });
@@ -291,21 +291,21 @@ impl StreamWriter {
 
 impl Drop for StreamReader {
     fn drop(&mut self) {
-        self.give_up(0);
+        self.send_stop(0);
     }
 }
 
 impl Drop for StreamWriter {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.give_up(0);
+            self.send_reset(0);
         }
     }
 }
 
-impl Drop for Handle {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
-        let _former = self.shared.with(|state, now| {
+        let _previous = self.shared.with(|state, now| {
             state.session.drop_stream(now, self.id);
             let reader = state.readers.remove(&self.id);
             (reader, state.writers.remove(&self.id))

@@ -1,4 +1,4 @@
-//! [`Task`]: reads, writes and flushes, and wakes callers.
+//! [`SessionTask`]: reads, writes and flushes, and wakes callers.
 //!
 //! * It reads into one buffer, and passes long payloads on without a copy. The buffer adapts its
 //!   length to the last reads, within limits.
@@ -22,12 +22,12 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Sleep, sleep_until, timeout};
 
-use super::shared::{Action, Shared};
-use super::{Closed, FULL_WINDOWS_MAX, Inbox, Opened};
-use crate::transport::door::Stream;
+use super::shared::{DeferredAction, SharedSession};
+use super::{ChannelClosed, FULL_WINDOWS_MAX, Inbox, MessageIo};
+use crate::transport::door::BoxedStream;
 use crate::transport::{LINGER, drain, quic};
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_messages::{Cause, Ending, Outgoing};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::{CloseCause, CloseReason, SendBuffer};
 use phalanx_time::Timestamp;
 
 /// The least number of bytes for one write. A new message waits behind all of them.
@@ -48,20 +48,20 @@ const SHORT_LEN_MAX: usize = 4 * 1024;
 /// The most pieces in one write.
 const PIECES_MAX: usize = 32;
 
-pub(super) struct Task {
-    io: Stream,
-    shared: Arc<Shared>,
+pub(super) struct SessionTask {
+    io: BoxedStream,
+    shared: Arc<SharedSession>,
     inbox: Arc<dyn Inbox>,
     buffer: BytesMut,
     read_len: usize,
     read_len_max: usize,
     /// The QUIC connection, while it has small windows because its key has many connections.
-    small_quic: Option<quic::Connection>,
+    small_quic: Option<quic::QuicConnection>,
     /// True while the session is paused. Nothing more is read then.
     is_paused: bool,
     /// The number of new bytes that the session has not handled.
-    news: usize,
-    out: Outgoing,
+    unprocessed: usize,
+    out: SendBuffer,
     /// The length of a burst. It grows while the network takes bursts at once.
     burst_len: usize,
     /// The time since when a whole burst has been waiting.
@@ -70,28 +70,28 @@ pub(super) struct Task {
     /// True if the session has more output.
     has_more: bool,
     sleep: Pin<Box<Sleep>>,
-    actions: Vec<Action>,
+    actions: Vec<DeferredAction>,
 }
 
 /// The error that ended the loop, if it did not come from the session.
-type Broken = Option<io::Error>;
+type SocketFailure = Option<io::Error>;
 
-impl Task {
+impl SessionTask {
     pub(super) fn new(
-        opened: Opened,
-        shared: Arc<Shared>,
+        opened: MessageIo,
+        shared: Arc<SharedSession>,
         inbox: Arc<dyn Inbox>,
-        small_quic: Option<quic::Connection>,
+        small_quic: Option<quic::QuicConnection>,
     ) -> Self {
-        let mut out = Outgoing::default();
-        out.push(opened.first.into());
+        let mut out = SendBuffer::default();
+        out.push(opened.preamble.into());
         let sleep = Box::pin(sleep_until(shared.instant(Timestamp::ZERO)));
         Self {
             io: opened.io,
             shared,
             inbox,
-            news: opened.early.len(),
-            buffer: opened.early[..].into(),
+            unprocessed: opened.buffered.len(),
+            buffer: opened.buffered[..].into(),
             read_len: READ_LEN_MIN,
             read_len_max: READ_LEN_MIN,
             small_quic,
@@ -106,18 +106,18 @@ impl Task {
         }
     }
 
-    pub(super) async fn run(mut self) -> Closed {
+    pub(super) async fn run(mut self) -> ChannelClosed {
         let source = poll_fn(|cx| self.poll(cx)).await;
-        let ending = self.shared.lock().session.ending();
-        let ending = ending.unwrap_or(LOST);
-        let has_farewell = !matches!(ending.cause, Cause::Lost | Cause::Farewell);
-        if has_farewell {
-            let _ = timeout(LINGER, self.say_farewell()).await;
+        let reason = self.shared.lock().session.close_reason();
+        let reason = reason.unwrap_or(LOST);
+        let sends_go_away = !matches!(reason.cause, CloseCause::Lost | CloseCause::GoAway);
+        if sends_go_away {
+            let _ = timeout(LINGER, self.send_go_away()).await;
             drain(&mut self.io).await;
         } else if source.is_none() {
             let _ = timeout(LINGER, self.io.shutdown()).await;
         }
-        Closed { ending, source }
+        ChannelClosed { reason, source }
     }
 
     /// Runs the connection until it has ended and all callers have their answers.
@@ -125,18 +125,18 @@ impl Task {
     /// This runs one round, or two if the first was for only one message. If there is more to do,
     /// other tasks run first, because this round may have woken some of them. The task may then go
     /// on in another thread.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Broken> {
-        let mut read = match self.shared.take_called() {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
+        let mut read = match self.shared.take_woken() {
             true => Poll::Ready(Ok(())),
             false => self.read(cx, SHORT_LEN_MAX),
         };
-        if matches!(read, Poll::Ready(Ok(()))) && self.news < SHORT_LEN_MAX {
+        if matches!(read, Poll::Ready(Ok(()))) && self.unprocessed < SHORT_LEN_MAX {
             if let Some(end) = self.round(cx, None, false) {
                 return Poll::Ready(end);
             }
             read = self.read(cx, 0);
-            if read.is_pending() && self.news == 0 && !self.sleep.is_elapsed() {
-                return self.rest(cx, true);
+            if read.is_pending() && self.unprocessed == 0 && !self.sleep.is_elapsed() {
+                return self.wait(cx, true);
             }
         }
         let (is_drained, broken) = match read {
@@ -145,7 +145,7 @@ impl Task {
         };
         match self.round(cx, broken, true) {
             Some(end) => Poll::Ready(end),
-            None => self.rest(cx, is_drained),
+            None => self.wait(cx, is_drained),
         }
     }
 
@@ -156,12 +156,12 @@ impl Task {
         cx: &mut Context<'_>,
         broken: Option<io::Error>,
         may_fire: bool,
-    ) -> Option<Broken> {
-        if self.turn(cx, broken.is_some(), may_fire) {
-            return Some(broken.filter(|error| !is_end(error)));
+    ) -> Option<SocketFailure> {
+        if self.drive_session(cx, broken.is_some(), may_fire) {
+            return Some(broken.filter(|error| !is_clean_eof(error)));
         }
         if let Poll::Ready(Err(error)) = self.poll_write(cx) {
-            self.turn(cx, true, false);
+            self.drive_session(cx, true, false);
             return Some(Some(error));
         }
         None
@@ -169,7 +169,7 @@ impl Task {
 
     /// Passes new bytes to the session, and carries out its events. Returns whether the session has
     /// ended.
-    fn turn(&mut self, cx: &Context<'_>, is_broken: bool, may_fire: bool) -> bool {
+    fn drive_session(&mut self, cx: &Context<'_>, is_broken: bool, may_fire: bool) -> bool {
         let mut now = self.shared.now();
         self.adapt_burst(now);
         let mut state = self.shared.lock();
@@ -183,8 +183,8 @@ impl Task {
         }
         let was_paused = self.is_paused;
         state.session.poll_budget(cx.waker());
-        if !state.session.is_paused() && (self.news > 0 || was_paused) {
-            state.bytes_in += std::mem::take(&mut self.news) as u64;
+        if !state.session.is_paused() && (self.unprocessed > 0 || was_paused) {
+            state.bytes_in += std::mem::take(&mut self.unprocessed) as u64;
             state.session.handle_bytes(now, &mut self.buffer);
         }
         self.is_paused = state.session.is_paused();
@@ -198,13 +198,13 @@ impl Task {
         }
         loop {
             state.session.poll_budget(cx.waker());
-            state.take_out(now, &mut self.out, self.burst_len);
+            state.poll_transmit(now, &mut self.out, self.burst_len);
             if self.out.len() >= self.burst_len {
                 self.burst_since.get_or_insert(now);
             }
             state.collect(&self.shared, &mut self.actions, true);
-            let has_ended = state.session.ending().is_some();
-            let is_done = has_ended || !self.actions.iter().any(Action::is_for_inbox);
+            let has_ended = state.session.close_reason().is_some();
+            let is_done = has_ended || !self.actions.iter().any(DeferredAction::is_for_inbox);
             if is_done {
                 if (was_paused || self.is_paused) && !state.session.is_paused() {
                     // The socket was not polled, so it would not wake the task.
@@ -222,7 +222,7 @@ impl Task {
             }
             drop(state);
             for action in self.actions.drain(..) {
-                self.shared.act(action, Some(&*self.inbox));
+                self.shared.perform(action, Some(&*self.inbox));
             }
             if is_done {
                 return has_ended;
@@ -248,7 +248,7 @@ impl Task {
 
     /// Waits for the socket, for commands or for a timer, unless there is more to do. Each of these
     /// wakes the task.
-    fn rest(&mut self, cx: &mut Context<'_>, is_drained: bool) -> Poll<Broken> {
+    fn wait(&mut self, cx: &mut Context<'_>, is_drained: bool) -> Poll<SocketFailure> {
         let has_more = self.has_more && self.out.len() < self.burst_len;
         if !is_drained || has_more || self.sleep.as_mut().poll(cx).is_ready() {
             cx.waker().wake_by_ref();
@@ -271,7 +271,7 @@ impl Task {
                 Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
                 Poll::Ready(len) => {
                     read += len;
-                    self.news += len;
+                    self.unprocessed += len;
                     if read < short {
                         return Poll::Ready(Ok(()));
                     }
@@ -312,13 +312,13 @@ impl Task {
         Poll::Ready(Ok(()))
     }
 
-    async fn say_farewell(&mut self) -> io::Result<()> {
+    async fn send_go_away(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_write(cx)).await?;
         self.io.shutdown().await
     }
 }
 
-impl Drop for Task {
+impl Drop for SessionTask {
     /// Ends all waiting calls, because the task was dropped.
     fn drop(&mut self) {
         let now = self.shared.now();
@@ -327,17 +327,17 @@ impl Drop for Task {
         state.collect(&self.shared, &mut self.actions, false);
         drop(state);
         for action in self.actions.drain(..) {
-            self.shared.act(action, None);
+            self.shared.perform(action, None);
         }
     }
 }
 
-const LOST: Ending = Ending {
-    code: Code::Unreachable,
-    cause: Cause::Lost,
+const LOST: CloseReason = CloseReason {
+    code: RefusalCode::Unreachable,
+    cause: CloseCause::Lost,
 };
 
 /// Returns whether the peer has closed its sending half. This is not an error of the socket.
-fn is_end(error: &io::Error) -> bool {
+fn is_clean_eof(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof && error.get_ref().is_none()
 }

@@ -24,19 +24,24 @@ use quinn::{Chunk, ReadError, RecvStream, SendStream, VarInt, WriteError, Writte
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::Connection;
-use crate::transport::messages::{Carried, Inlet};
+use super::QuicConnection;
+use crate::transport::messages::{CarriedFrames, FrameSink};
 use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::StreamId;
-use phalanx_messages::wire::Frame;
+use phalanx_messages::wire::SessionFrame;
 
 /// The number of streams that QUIC allows beyond twice those that are open, because streams that have
 /// just ended still count there for a moment. QUIC keeps 80 bytes for each that it allows.
 const STREAMS_SPARE: usize = 256;
 
-impl Connection {
+impl QuicConnection {
     /// Carries the streams of a session until the future is dropped.
-    pub async fn carry(&self, side: Side, mut frames: Carried, inlet: Inlet) -> Infallible {
+    pub async fn carry(
+        &self,
+        side: Side,
+        mut frames: CarriedFrames,
+        sink: FrameSink,
+    ) -> Infallible {
         let connection = &self.0;
         let mut streams = BTreeMap::new();
         let (mut opening, mut arriving) = (VecDeque::new(), VecDeque::new());
@@ -45,7 +50,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 Some((id, frame)) = frames.recv() => {
-                    if frame == Frame::Opened {
+                    if frame == SessionFrame::Opened {
                         let (stream, frames) = mpsc::unbounded_channel();
                         streams.insert(id, stream);
                         let allowed = 2 * streams.len() + STREAMS_SPARE;
@@ -61,11 +66,11 @@ impl Connection {
                 Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
                 Ok(halves) = connection.open_bi(), if !opening.is_empty() => {
                     let (id, frames) = opening.pop_front().expect("one is opening");
-                    tasks.spawn(Stream::new(id, halves, &inlet).run(frames, true));
+                    tasks.spawn(CarriedStream::new(id, halves, &sink).run(frames, true));
                 }
                 Ok(halves) = connection.accept_bi(), if !arriving.is_empty() => {
                     let (id, frames) = arriving.pop_front().expect("one is arriving");
-                    tasks.spawn(Stream::new(id, halves, &inlet).run(frames, false));
+                    tasks.spawn(CarriedStream::new(id, halves, &sink).run(frames, false));
                 }
                 else => std::future::pending().await,
             }
@@ -79,24 +84,24 @@ const fn is_opener(side: Side, id: u64) -> bool {
 }
 
 /// One stream.
-struct Stream {
+struct CarriedStream {
     id: StreamId,
     send: SendStream,
     recv: RecvStream,
-    inlet: Inlet,
+    sink: FrameSink,
     /// Bytes that QUIC has not taken yet.
     waiting: VecDeque<Bytes>,
     /// True if the stream must end after the waiting bytes.
     is_finishing: bool,
 }
 
-impl Stream {
-    fn new(id: StreamId, (send, recv): (SendStream, RecvStream), inlet: &Inlet) -> Self {
+impl CarriedStream {
+    fn new(id: StreamId, (send, recv): (SendStream, RecvStream), sink: &FrameSink) -> Self {
         Self {
             id,
             send,
             recv,
-            inlet: Arc::clone(inlet),
+            sink: Arc::clone(sink),
             waiting: VecDeque::new(),
             is_finishing: false,
         }
@@ -105,7 +110,7 @@ impl Stream {
     /// Carries the stream until it has ended in both directions.
     async fn run(
         mut self,
-        mut frames: mpsc::UnboundedReceiver<Frame>,
+        mut frames: mpsc::UnboundedReceiver<SessionFrame>,
         is_opener: bool,
     ) -> StreamId {
         let (mut has_sent, mut has_received) = (false, false);
@@ -123,17 +128,17 @@ impl Stream {
                 biased;
                 frame = frames.recv() => match frame {
                     None => break,
-                    Some(Frame::Data(bytes)) => self.waiting.push_back(bytes),
-                    Some(Frame::Fin) => self.is_finishing = true,
-                    Some(Frame::Reset(code)) => {
+                    Some(SessionFrame::Data(bytes)) => self.waiting.push_back(bytes),
+                    Some(SessionFrame::Fin) => self.is_finishing = true,
+                    Some(SessionFrame::Reset(code)) => {
                         self.waiting.clear();
                         let _ = self.send.reset(code.into());
                         has_sent = true;
                     }
-                    Some(Frame::Stop(code)) if !has_received => {
+                    Some(SessionFrame::Stop(code)) if !has_received => {
                         let _ = self.recv.stop(code.into());
                         has_received = true;
-                        self.hear(Frame::Fin);
+                        self.deliver(SessionFrame::Fin);
                     }
                     _ => {}
                 },
@@ -145,7 +150,7 @@ impl Stream {
                 stop = &mut stopped, if !has_sent && !is_stopped => {
                     is_stopped = true;
                     if let Ok(Some(code)) = stop {
-                        self.hear(Frame::Stop(code_of(code)));
+                        self.deliver(SessionFrame::Stop(code_of(code)));
                     }
                 }
             }
@@ -161,12 +166,12 @@ impl Stream {
         match written {
             Ok(written) => {
                 self.waiting.drain(..written.chunks);
-                self.hear(Frame::Window(written.bytes as u32));
+                self.deliver(SessionFrame::Window(written.bytes as u32));
             }
             Err(error) => {
                 self.waiting.clear();
                 if let WriteError::Stopped(code) = error {
-                    self.hear(Frame::Stop(code_of(code)));
+                    self.deliver(SessionFrame::Stop(code_of(code)));
                 }
             }
         }
@@ -176,19 +181,19 @@ impl Stream {
     fn handle_chunk(&mut self, chunk: Result<Option<Chunk>, ReadError>) -> bool {
         match chunk {
             Ok(Some(chunk)) => {
-                self.hear(Frame::Data(chunk.bytes));
+                self.deliver(SessionFrame::Data(chunk.bytes));
                 return false;
             }
-            Ok(None) => self.hear(Frame::Fin),
-            Err(ReadError::Reset(code)) => self.hear(Frame::Reset(code_of(code))),
+            Ok(None) => self.deliver(SessionFrame::Fin),
+            Err(ReadError::Reset(code)) => self.deliver(SessionFrame::Reset(code_of(code))),
             // The connection is lost. The session learns that from its first stream.
             Err(_) => {}
         }
         true
     }
 
-    fn hear(&self, frame: Frame) {
-        (self.inlet)(self.id, frame);
+    fn deliver(&self, frame: SessionFrame) {
+        (self.sink)(self.id, frame);
     }
 }
 

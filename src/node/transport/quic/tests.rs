@@ -7,17 +7,17 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::transport::door;
-use crate::transport::{Security, link};
+use crate::transport::{TransportSecurity, link};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_time::Timestamp;
-use phalanx_trust::{ClientAuth, TrustPem};
+use phalanx_trust::{ClientAuth, TlsPem};
 
 /// This is longer than anything in these tests takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+struct QuicTestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl QuicTestCa {
     fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -27,75 +27,84 @@ impl Authority {
     }
 
     /// Returns a node that trusts this CA and has a certificate from `issuer`.
-    fn trust_from(&self, issuer: &Self, client_auth: ClientAuth) -> Trust {
+    fn context_issued_by(&self, issuer: &Self, client_auth: ClientAuth) -> TlsContext {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["node".to_owned()]).unwrap();
         let leaf = params.signed_by(&key, &issuer.0).unwrap();
         let (chain, key) = (leaf.pem() + &issuer.0.pem(), key.serialize_pem());
         let trusted = self.0.pem();
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
             trusted_certificates: Some(trusted.as_bytes()),
             client_auth,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
         let now = Timestamp::from_secs(1_800_000_000);
-        Trust::from_pem(&pem, now).unwrap().0
+        TlsContext::from_pem(&pem, now).unwrap().0
     }
 
-    fn trust(&self, client_auth: ClientAuth) -> Trust {
-        self.trust_from(self, client_auth)
+    fn context(&self, client_auth: ClientAuth) -> TlsContext {
+        self.context_issued_by(self, client_auth)
     }
 }
 
-fn endpoint(trust: &Trust) -> (Endpoint, SocketAddr) {
+fn endpoint(trust: &TlsContext) -> (QuicEndpoint, SocketAddr) {
     let any = "127.0.0.1:0".parse().unwrap();
-    let endpoint = Endpoint::bind(any, &SocketOptions::default(), trust).unwrap();
+    let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), trust).unwrap();
     let port = endpoint.port();
     (endpoint, SocketAddr::new([127, 0, 0, 1].into(), port))
 }
 
 /// Answers one dialer in the background.
-fn answer(endpoint: &Endpoint, trust: &Trust) -> JoinHandle<Result<Secured, LinkError>> {
+fn spawn_accept(
+    endpoint: &QuicEndpoint,
+    trust: &TlsContext,
+) -> JoinHandle<Result<SecuredStream, LinkError>> {
     let (endpoint, trust) = (endpoint.clone(), trust.clone());
     tokio::spawn(async move {
-        let (knock, _place) = endpoint.accept().await.expect("it is open");
-        knock.answer(&trust, PATIENCE).await
+        let (incoming, _permit) = endpoint.accept().await.expect("it is open");
+        incoming.accept(&trust, TEST_TIMEOUT).await
     })
 }
 
 #[tokio::test]
-async fn both_ends_know_the_connection_they_prove_themselves_on() {
-    let authority = Authority::new("ours");
-    let [here, there] = [0, 1].map(|_| authority.trust(ClientAuth::Required));
-    let (listener, addr) = endpoint(&there);
-    let (dialer, _) = endpoint(&here);
+async fn quic_peers_derive_same_exporter() {
+    let ca = QuicTestCa::new("ours");
+    let [dialer_tls, listener_tls] = [0, 1].map(|_| ca.context(ClientAuth::Required));
+    let (listener, addr) = endpoint(&listener_tls);
+    let (dialer, _) = endpoint(&dialer_tls);
     let mut seen = Vec::new();
     for _ in 0..2 {
-        let accepted = answer(&listener, &there);
-        let mut dialled = dialer.dial(addr, &[], &here, PATIENCE).await.unwrap();
+        let accepted = spawn_accept(&listener, &listener_tls);
+        let mut dialed = dialer
+            .dial(addr, &[], &dialer_tls, TEST_TIMEOUT)
+            .await
+            .unwrap();
         // The other end sees a stream only after the first byte.
-        dialled.stream.write_all(b"hello").await.unwrap();
+        dialed.stream.write_all(b"hello").await.unwrap();
         let mut accepted = accepted.await.unwrap().unwrap();
-        let mut said = [0; 5];
-        accepted.stream.read_exact(&mut said).await.unwrap();
-        assert_eq!(&said, b"hello");
+        let mut received = [0; 5];
+        accepted.stream.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"hello");
         let (LinkSecurity::Tls { exporter, .. }, LinkSecurity::Tls { exporter: same, .. }) =
-            (dialled.channel, accepted.channel)
+            (dialed.security, accepted.security)
         else {
             panic!("QUIC is TLS");
         };
         assert_eq!(exporter, same);
-        assert!(dialled.correlation.is_some());
-        assert_eq!(dialled.correlation, accepted.correlation);
-        seen.push((exporter, dialled.correlation));
-        for (secured, own, other) in [(&dialled, &here, &there), (&accepted, &there, &here)] {
+        assert!(dialed.correlation.is_some());
+        assert_eq!(dialed.correlation, accepted.correlation);
+        seen.push((exporter, dialed.correlation));
+        for (secured, own, other) in [
+            (&dialed, &dialer_tls, &listener_tls),
+            (&accepted, &listener_tls, &dialer_tls),
+        ] {
             let LinkSecurity::Tls {
                 peer_leaf,
                 our_leaf,
                 ..
-            } = secured.channel
+            } = secured.security
             else {
                 panic!("QUIC is TLS");
             };
@@ -110,20 +119,20 @@ async fn both_ends_know_the_connection_they_prove_themselves_on() {
 
 /// A refused peer learns the same code over QUIC as over TCP.
 #[tokio::test]
-async fn a_stranger_is_refused_with_the_code_that_tcp_has() {
-    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let trust = ours.trust(ClientAuth::Required);
+async fn untrusted_dialer_gets_same_code_as_over_tcp() {
+    let (ours, theirs) = (QuicTestCa::new("ours"), QuicTestCa::new("theirs"));
+    let trust = ours.context(ClientAuth::Required);
     // The stranger trusts our CA.
-    let stranger = ours.trust_from(&theirs, ClientAuth::Required);
+    let untrusted = ours.context_issued_by(&theirs, ClientAuth::Required);
     let (listener, addr) = endpoint(&trust);
-    let (dialer, _) = endpoint(&stranger);
-    let accepted = answer(&listener, &trust);
-    let code = match dialer.dial(addr, &[], &stranger, PATIENCE).await {
+    let (dialer, _) = endpoint(&untrusted);
+    let accepted = spawn_accept(&listener, &trust);
+    let code = match dialer.dial(addr, &[], &untrusted, TEST_TIMEOUT).await {
         Err(error) => error.code,
         // At the dialer, TLS was complete before the listener had verified the certificate.
-        Ok(mut dialled) => {
-            let _ = dialled.stream.write_all(b"hello").await;
-            let error = dialled.stream.read_to_end(&mut Vec::new()).await;
+        Ok(mut dialed) => {
+            let _ = dialed.stream.write_all(b"hello").await;
+            let error = dialed.stream.read_to_end(&mut Vec::new()).await;
             let error = error.unwrap_err();
             assert!(crate::transport::tls::is_alert(&error));
             crate::transport::tls::established_code(&error).unwrap()
@@ -138,56 +147,59 @@ async fn a_stranger_is_refused_with_the_code_that_tcp_has() {
     )
     .unwrap();
     let addr = tcp.local_addr().unwrap();
-    let security = Security::Tls(trust.clone());
+    let security = TransportSecurity::Tls(trust.clone());
     let accepted = tokio::spawn(async move {
         let stream = tcp.accept().await.unwrap().stream;
-        door::answer(stream, &security, PATIENCE).await
+        door::accept(stream, &security, TEST_TIMEOUT).await
     });
     let options = SocketOptions::default();
-    let security = Security::Tls(stranger);
-    let dialled = door::dial(addr.into(), &options, &security, PATIENCE).await;
-    let mut words = Vec::new();
-    let _ = dialled.unwrap().stream.read_to_end(&mut words).await;
-    let told = Frame::Refused {
-        code: Code::UnknownIssuer,
+    let security = TransportSecurity::Tls(untrusted);
+    let dialed = door::dial(addr.into(), &options, &security, TEST_TIMEOUT).await;
+    let mut received = Vec::new();
+    let _ = dialed.unwrap().stream.read_to_end(&mut received).await;
+    let refusal = Frame::Refused {
+        code: RefusalCode::UnknownIssuer,
         after_ms: 0,
     };
-    assert_eq!(words, told.encode().unwrap());
+    assert_eq!(received, refusal.encode().unwrap());
     let over_tcp = accepted.await.unwrap().err().unwrap().unwrap();
-    assert_eq!(over_tcp.code, Code::UnknownIssuer);
+    assert_eq!(over_tcp.code, RefusalCode::UnknownIssuer);
     assert_eq!((code, refused.code), (over_tcp.code, over_tcp.code));
     assert!(refused.certificate_error().is_some());
 }
 
 #[tokio::test]
-async fn a_listener_that_is_not_believed_is_told_so() {
-    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let (trust, stranger) = (ours.trust(ClientAuth::None), theirs.trust(ClientAuth::None));
-    let (listener, addr) = endpoint(&stranger);
+async fn untrusted_listener_receives_refusal_code() {
+    let (ours, theirs) = (QuicTestCa::new("ours"), QuicTestCa::new("theirs"));
+    let (trust, untrusted) = (
+        ours.context(ClientAuth::None),
+        theirs.context(ClientAuth::None),
+    );
+    let (listener, addr) = endpoint(&untrusted);
     let (dialer, _) = endpoint(&trust);
-    let accepted = answer(&listener, &stranger);
+    let accepted = spawn_accept(&listener, &untrusted);
     let refused = dialer
-        .dial(addr, &[], &trust, PATIENCE)
+        .dial(addr, &[], &trust, TEST_TIMEOUT)
         .await
         .err()
         .unwrap();
-    assert_eq!(refused.code, Code::UnknownIssuer);
+    assert_eq!(refused.code, RefusalCode::UnknownIssuer);
     assert!(refused.certificate_error().is_some());
     assert_eq!(
         accepted.await.unwrap().err().unwrap().code,
-        Code::UnknownIssuer
+        RefusalCode::UnknownIssuer
     );
 }
 
 /// Returns the first datagram of a dialer.
-async fn initial(trust: &Trust) -> Vec<u8> {
+async fn initial(trust: &TlsContext) -> Vec<u8> {
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let (dialer, _) = endpoint(trust);
     let to = silent.local_addr().unwrap();
     let mut bytes = vec![0; 65_535];
     let len = tokio::select! {
         received = silent.recv(&mut bytes) => received.unwrap(),
-        _ = dialer.dial(to, &[], trust, PATIENCE) => panic!("nobody answers"),
+        _ = dialer.dial(to, &[], trust, TEST_TIMEOUT) => panic!("nobody answers"),
     };
     bytes.truncate(len);
     bytes
@@ -195,16 +207,16 @@ async fn initial(trust: &Trust) -> Vec<u8> {
 
 /// Nothing is stored for a source until it has proven that it receives packets at its address.
 #[tokio::test]
-async fn the_first_datagram_is_answered_by_a_shorter_retry_and_nothing_is_kept() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn initial_packet_gets_stateless_retry() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let bytes = initial(&trust).await;
     let (listener, addr) = endpoint(&trust);
     let accepting = listener.clone();
     let accepted = tokio::spawn(async move { accepting.accept().await.is_some() });
-    let stranger = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    stranger.send_to(&bytes, addr).await.unwrap();
+    let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    socket.send_to(&bytes, addr).await.unwrap();
     let mut reply = vec![0; 65_535];
-    let received = timeout(PATIENCE, stranger.recv_from(&mut reply)).await;
+    let received = timeout(TEST_TIMEOUT, socket.recv_from(&mut reply)).await;
     let (len, _) = received.unwrap().unwrap();
     assert!(len < bytes.len(), "{len} bytes for {}", bytes.len());
     // This is a long header with the type Retry (RFC 9000 §17.2.5).
@@ -215,8 +227,8 @@ async fn the_first_datagram_is_answered_by_a_shorter_retry_and_nothing_is_kept()
 
 /// No answer to a stranger is longer than what came.
 #[tokio::test]
-async fn garbage_is_never_answered_by_more_than_came() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn invalid_packets_are_not_amplified() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let mut unknown_version = vec![0_u8; 1_250];
     unknown_version[..6].copy_from_slice(&[0xC0, 0x1A, 0x2A, 0x3A, 0x4A, 8]);
@@ -240,10 +252,10 @@ async fn garbage_is_never_answered_by_more_than_came() {
         socket
     });
     // All answers to earlier packets were sent before this handshake is complete.
-    let accepted = answer(&listener, &trust);
+    let accepted = spawn_accept(&listener, &trust);
     let (dialer, _) = endpoint(&trust);
-    let mut dialled = dialer.dial(addr, &[], &trust, PATIENCE).await.unwrap();
-    dialled.stream.write_all(b"hello").await.unwrap();
+    let mut dialed = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await.unwrap();
+    dialed.stream.write_all(b"hello").await.unwrap();
     accepted.await.unwrap().unwrap();
     for (socket, bytes) in sockets.iter().zip(&rows) {
         let (mut reply, mut answered) = (vec![0; 65_535], 0);
@@ -257,18 +269,18 @@ async fn garbage_is_never_answered_by_more_than_came() {
 
 /// A resumed handshake would skip the verifier.
 #[tokio::test]
-async fn a_dialer_that_would_resume_finds_nothing_to_resume_with() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn quic_session_resumption_is_disabled() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
-    let (tls, _) = trust.dialling_quic(&[]);
+    let (tls, _) = trust.quic_client_config(&[]);
     let mut tls = Arc::unwrap_or_clone(tls);
     tls.resumption = Resumption::in_memory_sessions(8);
     tls.enable_early_data = true;
     let crypto = QuicClientConfig::with_initial(tls.into(), initial_suite()).unwrap();
     let config = ClientConfig::new(Arc::new(crypto));
     for _ in 0..2 {
-        let accepted = answer(&listener, &trust);
+        let accepted = spawn_accept(&listener, &trust);
         let connecting = dialer.inner.connect_with(config.clone(), addr, "node");
         let Err(connecting) = connecting.unwrap().into_0rtt() else {
             panic!("there is early data");
@@ -285,72 +297,78 @@ async fn a_dialer_that_would_resume_finds_nothing_to_resume_with() {
 }
 
 #[tokio::test]
-async fn another_application_protocol_is_refused() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn unknown_alpn_protocol_is_refused() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
-    let (tls, _) = trust.dialling_quic(&[]);
+    let (tls, _) = trust.quic_client_config(&[]);
     let mut tls = Arc::unwrap_or_clone(tls);
     tls.alpn_protocols = vec![b"h3".to_vec()];
     let crypto = QuicClientConfig::with_initial(tls.into(), initial_suite()).unwrap();
-    let accepted = answer(&listener, &trust);
+    let accepted = spawn_accept(&listener, &trust);
     let config = ClientConfig::new(Arc::new(crypto));
     let connecting = dialer.inner.connect_with(config, addr, "node").unwrap();
-    assert_eq!(code(&connecting.await.unwrap_err()), Code::ProtocolMismatch);
+    assert_eq!(
+        code(&connecting.await.unwrap_err()),
+        RefusalCode::ProtocolMismatch
+    );
     let refused = accepted.await.unwrap().err().unwrap();
-    assert_eq!(refused.code, Code::ProtocolMismatch);
+    assert_eq!(refused.code, RefusalCode::ProtocolMismatch);
 }
 
 #[tokio::test]
-async fn silence_ends_at_the_deadline() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn silent_peer_hits_handshake_timeout() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let (dialer, _) = endpoint(&trust);
     let soon = Duration::from_millis(100);
-    let dialled = dialer.dial(silent.local_addr().unwrap(), &[], &trust, soon);
-    let error = dialled.await.err().unwrap();
-    assert_eq!(error.code, Code::HandshakeTimeout);
+    let dialed = dialer.dial(silent.local_addr().unwrap(), &[], &trust, soon);
+    let error = dialed.await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::HandshakeTimeout);
     // This dialer opens no stream.
     let (listener, addr) = endpoint(&trust);
     let accepting = {
         let (listener, trust) = (listener.clone(), trust.clone());
         tokio::spawn(async move {
-            let (knock, _place) = listener.accept().await.unwrap();
-            knock.answer(&trust, soon).await.err().unwrap().code
+            let (incoming, _permit) = listener.accept().await.unwrap();
+            incoming.accept(&trust, soon).await.err().unwrap().code
         })
     };
-    let _idle = dialer.dial(addr, &[], &trust, PATIENCE).await.unwrap();
-    assert_eq!(accepting.await.unwrap(), Code::HandshakeTimeout);
+    let _idle = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await.unwrap();
+    assert_eq!(accepting.await.unwrap(), RefusalCode::HandshakeTimeout);
 }
 
 /// A link over QUIC delivers its last frame before it ends, like a link over TCP.
 #[tokio::test]
-async fn a_refusal_is_read_before_the_connection_ends() {
-    let trust = Authority::new("ours").trust(ClientAuth::None);
+async fn refusal_frame_arrives_before_close() {
+    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
-    let accepted = answer(&listener, &trust);
-    let dialled = dialer.dial(addr, &[], &trust, PATIENCE).await.unwrap();
-    let (events, mut heard) = tokio::sync::mpsc::channel(4);
-    let (handle, task) = link::open(dialled.stream, (), events);
-    let dialling = tokio::spawn(task);
+    let accepted = spawn_accept(&listener, &trust);
+    let dialed = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await.unwrap();
+    let (events, mut received) = tokio::sync::mpsc::channel(4);
+    let (handle, task) = link::open(dialed.stream, (), events);
+    let dialing = tokio::spawn(task);
     handle.send(&Frame::Ready).unwrap();
     let accepted = accepted.await.unwrap().unwrap();
     let (events, _unread) = tokio::sync::mpsc::channel(4);
     let (refusing, task) = link::open(accepted.stream, (), events);
-    let told = Frame::Refused {
-        code: Code::JoinFirst,
+    let refusal = Frame::Refused {
+        code: RefusalCode::JoinFirst,
         after_ms: 0,
     };
-    refusing.send(&told).unwrap();
+    refusing.send(&refusal).unwrap();
     drop(refusing);
     let refusing = tokio::spawn(task);
-    let (_, event) = timeout(PATIENCE, heard.recv()).await.unwrap().unwrap();
+    let (_, event) = timeout(TEST_TIMEOUT, received.recv())
+        .await
+        .unwrap()
+        .unwrap();
     let link::LinkEvent::Frame(frame) = event else {
         panic!("{event:?}");
     };
-    assert_eq!(frame, told);
+    assert_eq!(frame, refusal);
     drop(handle);
-    timeout(PATIENCE, refusing).await.unwrap().unwrap();
-    timeout(PATIENCE, dialling).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, refusing).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, dialing).await.unwrap().unwrap();
 }

@@ -2,58 +2,65 @@
 
 use std::net::SocketAddr;
 
-use super::{Acceptor, DIAL_BACKS_MAX, Pending, Stage, aim, is_same_host, rehearsed};
-use crate::admission::action::{AdmissionAction, Peer};
-use crate::admission::connection::Connection;
-use crate::admission::context::Context;
-use crate::admission::link::{End, LinkId, Work};
-use crate::admission::links::Links;
+use super::{
+    Acceptor, DIAL_BACKS_MAX, PendingJoin, PendingJoinStage, dial_back_target, dry_run_result,
+    is_same_host,
+};
+use crate::admission::action::{AdmissionAction, PeerInfo};
+use crate::admission::connection::LinkHandshake;
+use crate::admission::context::AdmissionContext;
+use crate::admission::link::{LinkClosure, LinkId, LinkTask};
+use crate::admission::links::LinkTable;
 use crate::admission::local::LocalIdentity;
-use crate::admission::options::DialBack;
+use crate::admission::options::DialBackPolicy;
 use phalanx_gossip::wire::hello::JoinId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl Acceptor {
     /// Checks the advertised address of a joining node, and queues the node for a dial-back there.
     ///
-    /// With [`DialBack::SameHost`], only the host from which the connection comes may be dialled.
+    /// With [`DialBackPolicy::SameHost`], only the host from which the connection comes may be dialled.
     /// If the joining node advertises another host, this node dials the allowed one to find the
     /// fault. If the joining node answers there, it advertises a wrong address. If not, its
     /// connection comes through a proxy.
     pub(super) fn check_address(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         join: JoinId,
     ) {
-        let Pending { peer, record, .. } = &self.pending[&join];
+        let PendingJoin { peer, record, .. } = &self.pending[&join];
         let (addr, source) = (record.addr, peer.addr.ip());
         let options = context.local.options();
         let is_same_host = is_same_host(addr.ip(), source, options.advertised.ip());
         let dialed = match options.dial_back {
-            DialBack::SameHost if !is_same_host => SocketAddr::new(source, addr.port()),
+            DialBackPolicy::SameHost if !is_same_host => SocketAddr::new(source, addr.port()),
             _ => addr,
         };
         let refusal = match options.dial_back {
-            _ if addr == options.advertised => {
-                (Code::DialBackFailed, Some(Code::OwnAddress), Some(addr))
-            }
-            DialBack::Off => return self.admit(context, links, join),
+            _ if addr == options.advertised => (
+                RefusalCode::DialBackFailed,
+                Some(RefusalCode::OwnAddress),
+                Some(addr),
+            ),
+            DialBackPolicy::Off => return self.admit(context, links, join),
             // The connection comes through a sidecar on this host, which forwards connections from
             // other hosts.
             _ if dialed != addr && source.is_loopback() => {
-                (Code::AddressMismatch, None, Some(addr))
+                (RefusalCode::AddressMismatch, None, Some(addr))
             }
             // The address may belong to a third party. A hostile node could use this node to flood
             // it.
-            _ if !self.may_aim(context.now, join, dialed) => {
-                (Code::DialBackFailed, Some(Code::Unreachable), Some(addr))
-            }
-            DialBack::Any | DialBack::SameHost => {
+            _ if !self.try_reserve_dial(context.now, join, dialed) => (
+                RefusalCode::DialBackFailed,
+                Some(RefusalCode::Unreachable),
+                Some(addr),
+            ),
+            DialBackPolicy::Any | DialBackPolicy::SameHost => {
                 let pending = self.pending.get_mut(&join);
                 pending.expect("the join is pending").dialed = dialed;
-                self.set_stage(join, Stage::Queued);
+                self.set_stage(join, PendingJoinStage::Queued);
                 self.queue.push_back(join);
                 return self.dial_back(context, links);
             }
@@ -62,26 +69,33 @@ impl Acceptor {
     }
 
     /// Returns whether this node may dial an address again for a joining node.
-    pub(super) fn may_aim(&mut self, now: Timestamp, join: JoinId, addr: SocketAddr) -> bool {
+    pub(super) fn try_reserve_dial(
+        &mut self,
+        now: Timestamp,
+        join: JoinId,
+        addr: SocketAddr,
+    ) -> bool {
         let joiner = &self.pending[&join].peer;
-        self.aims.take(now, aim(joiner, addr))
+        self.dial_limit
+            .try_acquire(now, dial_back_target(joiner, addr))
     }
 
     /// Connects back to joining nodes in the queue, up to [`DIAL_BACKS_MAX`] at the same time.
-    pub(super) fn dial_back(&mut self, context: &mut Context<'_>, links: &mut Links) {
+    pub(super) fn dial_back(&mut self, context: &mut AdmissionContext<'_>, links: &mut LinkTable) {
         while let Some(join) = self.next_to_dial_back() {
             let addr = self.pending[&join].dialed;
-            let link = links.dial(context, addr, Work::DialBack(join));
-            self.set_stage(join, Stage::DialedBack(link));
+            let link = links.dial(context, addr, LinkTask::DialBack(join));
+            self.set_stage(join, PendingJoinStage::DialingBack(link));
         }
     }
 
     /// Removes and returns the first joining node in the queue for whose source no other dial-back
     /// runs.
     pub(super) fn next_to_dial_back(&mut self) -> Option<JoinId> {
-        let is_dialed = |held: &&Pending| matches!(held.stage, Stage::DialedBack(_));
+        let is_dialed =
+            |pending: &&PendingJoin| matches!(pending.stage, PendingJoinStage::DialingBack(_));
         let dialed = self.pending.values().filter(is_dialed);
-        let dialed: Vec<_> = dialed.map(|held| held.peer.addr.ip()).collect();
+        let dialed: Vec<_> = dialed.map(|pending| pending.peer.addr.ip()).collect();
         let is_free = |join| !dialed.contains(&self.pending[join].peer.addr.ip());
         let next = self.queue.iter().position(is_free)?;
         if dialed.len() < DIAL_BACKS_MAX {
@@ -96,67 +110,70 @@ impl Acceptor {
     pub(in crate::admission) fn joiner_nonce(
         &self,
         local: &LocalIdentity,
-        links: &Links,
+        links: &LinkTable,
         join: JoinId,
     ) -> Option<[u8; 32]> {
         let link = self.link(join).filter(|_| !local.options().tls)?;
-        Some(links.connection(link)?.theirs()?.nonce)
+        Some(links.handshake(link)?.theirs()?.nonce)
     }
 
     /// Handles a proven node at the dialled address. It must be the joining node itself.
     pub(in crate::admission) fn handle_dial_back(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         link: LinkId,
         join: JoinId,
-        found: &Peer,
+        found: &PeerInfo,
         echo: Option<[u8; 32]>,
-    ) -> Result<(), Code> {
-        let pending = self.pending.get(&join).ok_or(Code::NotPending)?;
+    ) -> Result<(), RefusalCode> {
+        let pending = self.pending.get(&join).ok_or(RefusalCode::NotPending)?;
         // A dial-back can outlive its join, and the joiner chooses the join id. So a later join with
         // that id may advertise another address, of which this connection proves nothing.
-        if pending.stage != Stage::DialedBack(link) {
-            return Err(Code::NotPending);
+        if pending.stage != PendingJoinStage::DialingBack(link) {
+            return Err(RefusalCode::NotPending);
         }
-        let first = links.connection(pending.link.id());
-        let ours = first.and_then(Connection::ours).ok_or(Code::NotPending)?;
+        let first = links.handshake(pending.link.id());
+        let ours = first
+            .and_then(LinkHandshake::ours)
+            .ok_or(RefusalCode::NotPending)?;
         let joiner = &pending.peer;
         let is_joiner = found.id == joiner.id
             && found.generation == joiner.generation
-            && found.introduction == joiner.introduction
+            && found.identity == joiner.identity
             && (context.local.options().tls || echo == Some(ours.nonce));
         if !is_joiner {
-            return Err(Code::WrongMember);
+            return Err(RefusalCode::WrongMember);
         }
-        self.aims.restore(&aim(joiner, pending.dialed));
+        self.dial_limit
+            .reset(&dial_back_target(joiner, pending.dialed));
         let advertised = pending.record.addr;
         if pending.dialed == advertised {
             links.send_ready(context, link);
             self.admit(context, links, join);
         } else {
-            let refusal = (Code::DialBackFailed, None, Some(advertised));
+            let refusal = (RefusalCode::DialBackFailed, None, Some(advertised));
             self.refuse(context, links, join, refusal);
         }
         // Both nodes can reach each other, so this connection has no further use.
-        links.close(context, link, End::Bye(Code::Unreachable));
+        links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
         Ok(())
     }
 
     /// Handles the end of a dial-back's connection.
     pub(in crate::admission) fn handle_dial_back_closed(
         &mut self,
-        context: &mut Context<'_>,
-        links: &mut Links,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
         link: LinkId,
         join: JoinId,
-        cause: Code,
+        cause: RefusalCode,
     ) {
-        if self.stage(join) == Some(Stage::DialedBack(link)) {
+        if self.stage(join) == Some(PendingJoinStage::DialingBack(link)) {
             let refusal = match cause {
                 // The joining node is leaving already.
-                Code::Leaving => (cause, None, None),
-                _ => self.pending[&join].not_found(cause),
+                RefusalCode::Leaving => (cause, None, None),
+                _ => self.pending[&join].dial_back_refusal(cause),
             };
             self.refuse(context, links, join, refusal);
         }
@@ -165,15 +182,20 @@ impl Acceptor {
 
     /// Asks the parent for keys and view. If the node only asked whether a join would succeed,
     /// tells it so instead.
-    pub(super) fn admit(&mut self, context: &mut Context<'_>, links: &mut Links, join: JoinId) {
-        self.set_stage(join, Stage::Met);
+    pub(super) fn admit(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+    ) {
+        self.set_stage(join, PendingJoinStage::AddressValidated);
         let pending = &self.pending[&join];
         let link = pending.link;
-        if pending.is_rehearsal {
+        if pending.is_dry_run {
             self.remove(join);
-            let answer = rehearsed(context.now, join, None, None, None);
-            context.send_secret(link, answer);
-            links.close(context, link.id(), End::Bye(Code::JoinFirst));
+            let reply = dry_run_result(context.now, join, None, None, None);
+            context.send_secret(link, reply);
+            links.close(context, link.id(), LinkClosure::Bye(RefusalCode::JoinFirst));
         } else {
             let (peer, record) = (pending.peer.clone(), pending.record.clone());
             let action = AdmissionAction::Accept { join, peer, record };
@@ -182,13 +204,16 @@ impl Acceptor {
     }
 }
 
-impl Pending {
+impl PendingJoin {
     /// Returns the refusal for a joining node that did not answer at the dialled address.
-    pub(super) fn not_found(&self, cause: Code) -> (Code, Option<Code>, Option<SocketAddr>) {
+    pub(super) fn dial_back_refusal(
+        &self,
+        cause: RefusalCode,
+    ) -> (RefusalCode, Option<RefusalCode>, Option<SocketAddr>) {
         let addr = self.record.addr;
         match self.dialed == addr {
-            true => (Code::DialBackFailed, Some(cause), Some(addr)),
-            false => (Code::AddressMismatch, None, Some(addr)),
+            true => (RefusalCode::DialBackFailed, Some(cause), Some(addr)),
+            false => (RefusalCode::AddressMismatch, None, Some(addr)),
         }
     }
 }

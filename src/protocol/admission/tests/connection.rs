@@ -5,16 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::super::*;
-use super::world::{World, another_trust, ip, options, sign};
+use super::world::{AdmissionNetwork, another_trust, ip, options, sign};
 use crate::seal::GossipKeyPair;
-use phalanx_gossip::member::{Generation, Lineage};
+use phalanx_gossip::member::{ClusterOrigin, Generation};
 use phalanx_gossip::wire::frame::{PageEntry, WireKey, WireKeyring};
-use phalanx_gossip::wire::hello::{
-    Hello, Introduction, IntroductionFields, IntroductionHash, Side,
-};
+use phalanx_gossip::wire::hello::{Hello, IdentityClaims, IdentityHash, Side, SignedIdentity};
 
 /// Checks that `by` has refused `of` with this code, and that both ends report it.
-pub(super) fn assert_refused(world: &World, by: usize, of: usize, code: Code) {
+pub(super) fn assert_refused(world: &AdmissionNetwork, by: usize, of: usize, code: RefusalCode) {
     assert_eq!(
         world.refusals(by, true),
         [(code, None)],
@@ -25,34 +23,35 @@ pub(super) fn assert_refused(world: &World, by: usize, of: usize, code: Code) {
         [(code, None)],
         "the one that is refused"
     );
-    assert!(world.proven(by).is_empty() && world.proven(of).is_empty());
+    assert!(world.authenticated(by).is_empty() && world.authenticated(of).is_empty());
     world.assert_idle(by);
     world.assert_idle(of);
 }
 
 #[test]
-fn members_prove_themselves_and_talk() {
-    for mut world in World::both(2) {
-        world.hold(0, 1);
+fn members_authenticate_and_exchange_frames() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
         let link = world.dial_member(1, 0);
-        assert_eq!(world.proven(1), [(link, Purpose::Member)]);
-        let (far, purpose) = world.proven(0)[0];
-        assert_eq!(purpose, Purpose::Member);
-        world.inject(0, far, Frame::Same);
+        assert_eq!(world.authenticated(1), [(link, LinkPurpose::Member)]);
+        let (accepted, purpose) = world.authenticated(0)[0];
+        assert_eq!(purpose, LinkPurpose::Member);
+        world.inject(0, accepted, Frame::Same);
         world.inject(1, link, Frame::Bye);
-        assert_eq!(world.nodes[0].inbox, [(far, Frame::Same)]);
+        assert_eq!(world.nodes[0].inbox, [(accepted, Frame::Same)]);
         assert_eq!(world.nodes[1].inbox, [(link, Frame::Bye)]);
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
 #[test]
-fn the_other_end_is_described_as_proven() {
-    for mut world in World::both(2) {
+fn handshake_reports_peer_identity() {
+    for mut world in AdmissionNetwork::both(2) {
         world.nodes[1].admission.set_key_ids(vec![7, 3]);
-        world.hold(0, 1);
+        world.add_member(0, 1);
         world.dial_member(1, 0);
-        let Some(AdmissionAction::Proven { peer, side, .. }) = world.nodes[0].events.last() else {
+        let Some(AdmissionAction::Authenticated { peer, side, .. }) = world.nodes[0].events.last()
+        else {
             panic!("proven last");
         };
         let leaf = world.nodes[1]
@@ -64,95 +63,92 @@ fn the_other_end_is_described_as_proven() {
             (&peer.id, peer.generation),
             (&world.id(1), Generation::new(1))
         );
-        assert_eq!(
-            (peer.introduction, peer.leaf),
-            (world.introduction(1), leaf)
-        );
+        assert_eq!((peer.identity, peer.leaf), (world.identity_hash(1), leaf));
         assert_eq!(peer.key_ids, [7, 3]);
     }
 }
 
 #[test]
-fn who_is_not_held_as_a_member_has_to_join_first() {
-    for mut world in World::both(2) {
+fn non_member_is_refused_with_join_first() {
+    for mut world in AdmissionNetwork::both(2) {
         world.dial_member(1, 0);
-        assert_eq!(world.dial_failures(1), [Code::JoinFirst]);
-        assert_refused(&world, 0, 1, Code::JoinFirst);
+        assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
+        assert_refused(&world, 0, 1, RefusalCode::JoinFirst);
         // Another generation is not a member either.
-        world.hold(0, 1);
-        world.identify(1, 2);
+        world.add_member(0, 1);
+        world.set_generation(1, 2);
         world.dial_member(1, 0);
-        assert_eq!(world.dial_failures(1), [Code::JoinFirst; 2]);
+        assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst; 2]);
     }
 }
 
 #[test]
-fn somebody_else_at_a_members_address_is_not_that_member() {
-    for mut world in World::both(3) {
-        world.hold(2, 0);
+fn dialer_refuses_wrong_member_at_address() {
+    for mut world in AdmissionNetwork::both(3) {
+        world.add_member(2, 0);
         world.diverted.insert(world.nodes[1].addr, 2);
         world.dial_member(0, 1);
-        assert_eq!(world.dial_failures(0), [Code::WrongMember]);
-        assert_refused(&world, 0, 2, Code::WrongMember);
+        assert_eq!(world.dial_failures(0), [RefusalCode::WrongMember]);
+        assert_refused(&world, 0, 2, RefusalCode::WrongMember);
     }
 }
 
 #[test]
-fn a_hop_that_terminates_tls_is_found_out() {
-    let mut world = World::tls(2);
-    world.is_relayed = true;
+fn tls_terminating_proxy_is_detected() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.has_tls_proxy = true;
     world.join(1, 0);
-    assert_refused(&world, 0, 1, Code::ConnectionNotBound);
+    assert_refused(&world, 0, 1, RefusalCode::ConnectionNotBound);
 }
 
 #[test]
-fn an_introduction_for_another_certificate_than_the_one_tls_has_seen_is_refused() {
-    let mut world = World::tls(2);
-    world.leaf_seen = Some([9; 32]);
+fn identity_must_match_tls_certificate() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.leaf_override = Some([9; 32]);
     world.join(1, 0);
-    assert_refused(&world, 1, 0, Code::ConnectionNotBound);
+    assert_refused(&world, 1, 0, RefusalCode::ConnectionNotBound);
 }
 
 #[test]
-fn a_shown_introduction_proves_nothing_without_its_gossip_key() {
-    let mut thief = options(2, true);
-    thief.id = options(1, true).id;
-    let mut world = World::new(vec![options(0, true), options(1, true), thief]);
+fn stolen_identity_without_private_key_is_refused() {
+    let mut impostor = options(2, true);
+    impostor.id = options(1, true).id;
+    let mut world = AdmissionNetwork::new(vec![options(0, true), options(1, true), impostor]);
     let stolen = world.nodes[1]
         .admission
-        .shared
+        .state
         .local
-        .introduction(&LinkSecurity::Plain)
+        .signed_identity(&LinkSecurity::Plain)
         .cloned();
     let identity = world.nodes[2]
         .admission
-        .shared
+        .state
         .local
         .identity_mut()
         .as_mut()
         .unwrap();
     identity.credentials = Some(GossipCredentials {
-        gossip: GossipKeyPair::from_seed(&[0xbb; 32]),
-        introduction: stolen.unwrap(),
+        key_pair: GossipKeyPair::from_seed(&[0xbb; 32]),
+        signed_identity: stolen.unwrap(),
     });
     world.join(2, 0);
-    assert_refused(&world, 0, 2, Code::ConnectionNotBound);
+    assert_refused(&world, 0, 2, RefusalCode::ConnectionNotBound);
 }
 
 #[test]
-fn the_code_of_a_refused_introduction_reaches_both_ends() {
+fn untrusted_identity_is_reported_at_both_ends() {
     for (distrustful, other) in [(0, 1), (1, 0)] {
-        let mut world = World::tls(2);
+        let mut world = AdmissionNetwork::tls(2);
         world.nodes[other].trust = Some(another_trust());
-        world.identify(other, 2);
+        world.set_generation(other, 2);
         // The other node would accept any certificate.
-        world.nodes[other].takes_anything = true;
+        world.nodes[other].trusts_default_cert = true;
         world.join(1, 0);
-        assert_refused(&world, distrustful, other, Code::UnknownIssuer);
+        assert_refused(&world, distrustful, other, RefusalCode::UnknownIssuer);
         assert!(matches!(
             world.outcomes(1)[..],
             [JoinOutcome::Refused {
-                code: Code::UnknownIssuer,
+                code: RefusalCode::UnknownIssuer,
                 is_permanent: true,
                 ..
             }]
@@ -161,49 +157,49 @@ fn the_code_of_a_refused_introduction_reaches_both_ends() {
 }
 
 #[test]
-fn an_introduction_must_say_what_the_hello_says() {
-    type Spoil = fn(&mut IntroductionFields);
-    let cases: [(&str, Spoil, Code); 5] = [
+fn identity_claims_must_match_hello() {
+    type Mutation = fn(&mut IdentityClaims);
+    let cases: [(&str, Mutation, RefusalCode); 5] = [
         (
             "id",
             |fields| fields.id = MemberId::new("x").unwrap(),
-            Code::ProtocolViolation,
+            RefusalCode::ProtocolViolation,
         ),
         (
             "generation",
             |fields| fields.generation = Generation::new(77),
-            Code::ProtocolViolation,
+            RefusalCode::ProtocolViolation,
         ),
         (
             "cluster",
             |fields| fields.cluster = "other".to_owned(),
-            Code::ProtocolViolation,
+            RefusalCode::ProtocolViolation,
         ),
         (
             "cluster id",
             |fields| fields.cluster_id = Some("x".to_owned()),
-            Code::ProtocolViolation,
+            RefusalCode::ProtocolViolation,
         ),
         (
             "certificate",
             |fields| fields.leaf = [0; 32],
-            Code::CertificateRejected,
+            RefusalCode::CertificateRejected,
         ),
     ];
-    for (what, spoil, code) in cases {
-        let mut world = World::tls(2);
+    for (what, mutate, code) in cases {
+        let mut world = AdmissionNetwork::tls(2);
         let trust = world.nodes[1].trust.clone().unwrap();
         let identity = world.nodes[1]
             .admission
-            .shared
+            .state
             .local
             .identity_mut()
             .as_mut()
             .unwrap();
         let credentials = identity.credentials.as_mut().unwrap();
-        let mut fields = IntroductionFields::decode(&credentials.introduction.fields).unwrap();
-        spoil(&mut fields);
-        credentials.introduction = sign(&trust, fields);
+        let mut fields = IdentityClaims::decode(&credentials.signed_identity.claims).unwrap();
+        mutate(&mut fields);
+        credentials.signed_identity = sign(&trust, fields);
         world.join(1, 0);
         assert_eq!(world.refusals(0, true), [(code, None)], "{what}");
         assert_eq!(world.refusals(1, false), [(code, None)], "{what}");
@@ -211,83 +207,86 @@ fn an_introduction_must_say_what_the_hello_says() {
 }
 
 #[test]
-fn another_introduction_than_the_one_announced_is_a_violation() {
-    let mut world = World::tls(2);
-    world.meddle = Some(Box::new(|_, frame| {
-        if let Frame::Introduction(Introduction { scheme, .. }) = frame {
+fn identity_must_match_announced_hash() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| {
+        if let Frame::Identity(SignedIdentity { scheme, .. }) = frame {
             *scheme ^= 1;
         }
         true
     }));
     world.join(1, 0);
-    assert_refused(&world, 0, 1, Code::ProtocolViolation);
+    assert_refused(&world, 0, 1, RefusalCode::ProtocolViolation);
 }
 
 #[test]
-fn an_introduction_is_fetched_once() {
-    let mut world = World::tls(2);
+fn cached_identity_is_not_requested_again() {
+    let mut world = AdmissionNetwork::tls(2);
     world.join(1, 0);
-    let asked = |world: &World| {
+    let request_count = |world: &AdmissionNetwork| {
         world
             .frames
             .iter()
-            .filter(|(_, frame)| *frame == Frame::WantIntroduction)
+            .filter(|(_, frame)| *frame == Frame::WantIdentity)
             .count()
     };
-    assert_eq!(asked(&world), 2);
-    world.hold(0, 1);
+    assert_eq!(request_count(&world), 2);
+    world.add_member(0, 1);
     world.dial_member(1, 0);
-    assert_eq!(asked(&world), 2);
-    world.nodes[0].admission.forget_introductions();
+    assert_eq!(request_count(&world), 2);
+    world.nodes[0].admission.clear_identities();
     world.dial_member(1, 0);
-    assert_eq!(asked(&world), 3);
+    assert_eq!(request_count(&world), 3);
     assert!(world.dial_failures(1).is_empty());
 }
 
 #[test]
-fn a_verified_introduction_counts_until_its_certificate_expires() {
-    let mut world = World::tls(2);
-    world.hold(0, 1);
+fn cached_identity_expires_with_certificate() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.add_member(0, 1);
     world.dial_member(1, 0);
     // The certificates from rcgen are valid until the year 4096.
     world.now = Timestamp::from_secs(70_000_000_000);
     world.dial_member(1, 0);
     assert_eq!(
         world.dial_failures(1),
-        [Code::UnknownIssuer],
+        [RefusalCode::UnknownIssuer],
         "verified again, and refused by then"
     );
 }
 
 /// If two nodes differ in one setting, the refusal has the code for it, no matter which node dials.
 #[test]
-fn every_difference_has_its_code_on_both_sides() {
-    type Differ = fn(&mut AdmissionOptions);
-    let cases: [(Differ, Code); 3] = [
+fn config_mismatch_is_reported_at_both_ends() {
+    type ChangeOptions = fn(&mut AdmissionOptions);
+    let cases: [(ChangeOptions, RefusalCode); 3] = [
         (
             |it| it.cluster = "other".to_owned(),
-            Code::ClusterNameMismatch,
+            RefusalCode::ClusterNameMismatch,
         ),
         (
             |it| it.cluster_id = Some("green".to_owned()),
-            Code::ClusterIdMismatch,
+            RefusalCode::ClusterIdMismatch,
         ),
-        (|it| it.id = options(0, false).id, Code::MemberIdInUse),
+        (
+            |it| it.id = options(0, false).id,
+            RefusalCode::MemberIdInUse,
+        ),
     ];
-    for (differ, code) in cases {
+    for (change, code) in cases {
         for tls in [false, true] {
             let mut contact = options(0, tls);
             contact.cluster_id = Some("blue".to_owned());
             let mut joiner = options(1, tls);
-            differ(&mut joiner);
-            let mut world = World::new(vec![contact, joiner]);
+            change(&mut joiner);
+            let mut world = AdmissionNetwork::new(vec![contact, joiner]);
             world.join(1, 0);
             assert_refused(&world, 0, 1, code);
-            let [here, there] = [0, 1].map(|n| world.refused_names(n));
+            let [here, there] = [0, 1].map(|n| world.refusal_correlations(n));
             assert!(here[0].is_some() && here == there, "{here:?}, {there:?}");
             let permanent = matches!(
                 world.outcomes(1)[..],
-                [JoinOutcome::Refused { code: told, is_permanent: true, .. }] if told == code
+                [JoinOutcome::Refused { code: received, is_permanent: true, .. }] if received == code
             );
             assert!(permanent, "{code}");
         }
@@ -295,11 +294,11 @@ fn every_difference_has_its_code_on_both_sides() {
 }
 
 #[test]
-fn a_cluster_id_binds_only_where_both_have_one() {
+fn joiner_without_cluster_id_is_accepted() {
     for tls in [false, true] {
         let mut contact = options(0, tls);
         contact.cluster_id = Some("blue".to_owned());
-        let mut world = World::new(vec![contact, options(1, tls)]);
+        let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
         world.join(1, 0);
         assert!(world.joined(1));
     }
@@ -307,48 +306,43 @@ fn a_cluster_id_binds_only_where_both_have_one() {
 
 /// The cases are in the order in which a node checks a hello.
 #[test]
-fn every_hello_that_does_not_fit_has_its_code() {
-    type Spoil = fn(&mut Hello);
-    let cases: [(&str, Spoil, Code); 5] = [
+fn invalid_hello_gets_specific_refusal_code() {
+    type Mutation = fn(&mut Hello);
+    let cases: [(&str, Mutation, RefusalCode); 5] = [
         (
             "the other mode",
             |it| it.tls = !it.tls,
-            Code::SecurityMismatch,
+            RefusalCode::SecurityMismatch,
         ),
         (
             "other protocols",
             |it| (it.protocols.min, it.protocols.max) = (8, 9),
-            Code::ProtocolMismatch,
+            RefusalCode::ProtocolMismatch,
         ),
         (
             "an introduction too many or too few",
-            |it| {
-                it.introduction = it
-                    .introduction
-                    .is_none()
-                    .then_some(IntroductionHash([1; 32]))
-            },
-            Code::ProtocolViolation,
+            |it| it.identity = it.identity.is_none().then_some(IdentityHash([1; 32])),
+            RefusalCode::ProtocolViolation,
         ),
         (
             "another purpose",
-            |it| it.purpose = Purpose::Member,
-            Code::ProtocolViolation,
+            |it| it.purpose = LinkPurpose::Member,
+            RefusalCode::ProtocolViolation,
         ),
         (
             "our own id",
             |it| it.id = options(usize::from(it.id.as_str() == "0"), false).id,
-            Code::MemberIdInUse,
+            RefusalCode::MemberIdInUse,
         ),
     ];
-    for (what, spoil, code) in cases {
-        for mut world in World::both(2) {
+    for (what, mutate, code) in cases {
+        for mut world in AdmissionNetwork::both(2) {
             // The hello of the dialer arrives unchanged, and the hello of the listener is changed.
-            world.meddle = Some(Box::new(move |from, frame| {
+            world.interceptor = Some(Box::new(move |from, frame| {
                 if let (0, Frame::Hello { hello, .. }) = (from, frame) {
-                    let mut said = Hello::decode(hello).unwrap();
-                    spoil(&mut said);
-                    *hello = said.encode();
+                    let mut decoded = Hello::decode(hello).unwrap();
+                    mutate(&mut decoded);
+                    *hello = decoded.encode();
                 }
                 true
             }));
@@ -357,28 +351,28 @@ fn every_hello_that_does_not_fit_has_its_code() {
             assert_eq!(world.refusals(0, false), [(code, None)], "{what}");
         }
     }
-    for mut world in World::both(2) {
-        world.meddle = Some(Box::new(|_, frame| {
+    for mut world in AdmissionNetwork::both(2) {
+        world.interceptor = Some(Box::new(|_, frame| {
             if let Frame::Hello { hello, .. } = frame {
                 hello.push(0);
             }
             true
         }));
         world.join(1, 0);
-        assert_refused(&world, 0, 1, Code::ProtocolViolation);
+        assert_refused(&world, 0, 1, RefusalCode::ProtocolViolation);
     }
 }
 
 #[test]
-fn tls_and_plaintext_nodes_do_not_meet() {
-    let mut world = World::new(vec![options(0, false), options(1, true)]);
+fn tls_and_plaintext_nodes_refuse_each_other() {
+    let mut world = AdmissionNetwork::new(vec![options(0, false), options(1, true)]);
     world.join(1, 0);
     world.join(0, 1);
     for n in 0..2 {
         assert!(matches!(
             world.outcomes(n)[..],
             [JoinOutcome::Refused {
-                code: Code::SecurityMismatch,
+                code: RefusalCode::SecurityMismatch,
                 is_permanent: true,
                 ..
             }]
@@ -388,13 +382,16 @@ fn tls_and_plaintext_nodes_do_not_meet() {
 }
 
 #[test]
-fn a_silent_caller_is_cut_off_at_the_deadline() {
-    for mut world in World::both(1) {
-        let link = world.stranger(0, ip(1));
-        world.pass(Duration::from_secs(9));
+fn silent_dialer_hits_handshake_timeout() {
+    for mut world in AdmissionNetwork::both(1) {
+        let link = world.open_unauthenticated(0, ip(1));
+        world.advance(Duration::from_secs(9));
         assert!(world.frames.is_empty());
-        world.pass(Duration::from_secs(1));
-        assert_eq!(world.refusals(0, true), [(Code::HandshakeTimeout, None)]);
+        world.advance(Duration::from_secs(1));
+        assert_eq!(
+            world.refusals(0, true),
+            [(RefusalCode::HandshakeTimeout, None)]
+        );
         assert_eq!(world.sent(0), ["Refused"]);
         world.inject(0, link, Frame::Ready);
         assert!(
@@ -407,18 +404,22 @@ fn a_silent_caller_is_cut_off_at_the_deadline() {
 
 /// If any frame of a join is lost, both ends still end the join exactly once, and nothing is left.
 #[test]
-fn no_lost_frame_leaves_anything_behind() {
+fn lost_join_frame_leaks_no_state() {
     for tls in [false, true] {
         for lost in 0..20 {
-            let mut world = if tls { World::tls(2) } else { World::plain(2) };
+            let mut world = if tls {
+                AdmissionNetwork::tls(2)
+            } else {
+                AdmissionNetwork::plain(2)
+            };
             let count = Rc::new(Cell::new(0));
             let counted = Rc::clone(&count);
-            world.meddle = Some(Box::new(move |_, _| {
+            world.interceptor = Some(Box::new(move |_, _| {
                 counted.set(counted.get() + 1);
                 counted.get() != lost + 1
             }));
             world.join(1, 0);
-            world.pass(Duration::from_secs(60));
+            world.advance(Duration::from_secs(60));
             assert_eq!(
                 world.outcomes(1).len(),
                 1,
@@ -431,10 +432,10 @@ fn no_lost_frame_leaves_anything_behind() {
 }
 
 #[test]
-fn a_caller_may_say_nothing_but_hello_at_first() {
-    for mut world in World::both(2) {
-        for frame in one_of_each() {
-            let link = world.stranger(0, ip(1));
+fn first_frame_must_be_hello() {
+    for mut world in AdmissionNetwork::both(2) {
+        for frame in example_frames() {
+            let link = world.open_unauthenticated(0, ip(1));
             let name = frame.name();
             world.inject(0, link, frame);
             match name {
@@ -442,7 +443,7 @@ fn a_caller_may_say_nothing_but_hello_at_first() {
                 _ => {
                     let error = FrameError {
                         frame: name,
-                        code: Code::ProtocolViolation,
+                        code: RefusalCode::ProtocolViolation,
                     };
                     assert_eq!(world.nodes[0].errors.pop(), Some(error));
                 }
@@ -460,19 +461,23 @@ fn a_caller_may_say_nothing_but_hello_at_first() {
 }
 
 #[test]
-fn frames_of_the_handshake_are_out_of_place_afterwards() {
-    for mut world in World::both(2) {
-        world.hold(0, 1);
-        for frame in one_of_each() {
+fn handshake_frames_are_rejected_after_handshake() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
+        for frame in example_frames() {
             let link = world.dial_member(1, 0);
             let name = frame.name();
-            let is_over = name.starts_with("Join")
+            let is_handshake_frame = name.starts_with("Join")
                 || matches!(
                     name,
                     "Hello" | "Introduction" | "Ready" | "WantIntroduction"
                 );
             world.inject(1, link, frame);
-            assert_eq!(world.nodes[1].errors.pop().is_some(), is_over, "{name}");
+            assert_eq!(
+                world.nodes[1].errors.pop().is_some(),
+                is_handshake_frame,
+                "{name}"
+            );
         }
         let ours = world.nodes[1].inbox.iter().map(|(_, frame)| frame.name());
         assert!(ours.eq(["Body", "Bye", "Keys", "Page", "Probe", "Same", "Want"]));
@@ -480,28 +485,26 @@ fn frames_of_the_handshake_are_out_of_place_afterwards() {
 }
 
 #[test]
-fn an_introduction_is_shown_once_and_only_after_a_hello() {
-    let mut world = World::tls(2);
-    world.meddle = Some(Box::new(|_, frame| {
-        !matches!(frame, Frame::Introduction(_))
-    }));
+fn second_identity_request_is_refused() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| !matches!(frame, Frame::Identity(_))));
     world.join(1, 0);
     assert_eq!(world.sent(1), ["Hello", "Introduction"]);
-    world.inject(1, LinkId::dialed(0), Frame::WantIntroduction);
+    world.inject(1, LinkId::dialed(0), Frame::WantIdentity);
     assert_eq!(world.nodes[1].errors.len(), 1);
     assert_eq!(world.sent(1), ["Hello", "Introduction", "Refused"]);
 }
 
 /// Nodes that start at the same time dial each other while their introductions are being signed.
 #[test]
-fn a_peer_that_comes_before_there_is_an_identity_waits_for_it_and_is_not_refused() {
-    for mut world in World::both(2) {
-        world.nodes[0].admission.shared.local.identity_mut().take();
+fn early_peer_waits_for_local_identity() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[0].admission.state.local.identity_mut().take();
         world.join(0, 1);
         assert!(matches!(world.outcomes(0)[..], [JoinOutcome::Busy { .. }]));
         world.join(1, 0);
         assert_eq!(world.outcomes(1), []);
-        world.identify(0, 1);
+        world.set_generation(0, 1);
         assert_eq!(world.outcomes(1), [JoinOutcome::Joined]);
         for n in 0..2 {
             assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
@@ -511,16 +514,16 @@ fn a_peer_that_comes_before_there_is_an_identity_waits_for_it_and_is_not_refused
 }
 
 #[test]
-fn a_connection_is_closed_with_a_reason_or_with_goodbye() {
-    for mut world in World::both(2) {
-        world.hold(0, 1);
+fn close_sends_refusal_or_bye() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
         let link = world.dial_member(1, 0);
         let now = world.now;
         world.nodes[1]
             .admission
-            .close(now, link, Some(Code::Overflow));
+            .close(now, link, Some(RefusalCode::Overflow));
         world.run();
-        assert_eq!(world.refusals(0, false), [(Code::Overflow, None)]);
+        assert_eq!(world.refusals(0, false), [(RefusalCode::Overflow, None)]);
         let link = world.dial_member(1, 0);
         world.nodes[1].admission.close(now, link, None);
         world.run();
@@ -533,21 +536,21 @@ fn a_connection_is_closed_with_a_reason_or_with_goodbye() {
 }
 
 #[test]
-fn a_dial_that_is_given_up_is_taken_back() {
-    for mut world in World::both(2) {
+fn dial_timeout_closes_link() {
+    for mut world in AdmissionNetwork::both(2) {
         world.black_holes.insert(world.nodes[1].addr);
         let link = world.dial_member(0, 1);
-        world.pass(Duration::from_secs(20));
-        assert_eq!(world.dial_failures(0), [Code::Unreachable]);
+        world.advance(Duration::from_secs(20));
+        assert_eq!(world.dial_failures(0), [RefusalCode::Unreachable]);
         assert!(world.closed.contains(&(0, link)));
         world.assert_idle(0);
     }
 }
 
-fn one_of_each() -> Vec<Frame> {
+fn example_frames() -> Vec<Frame> {
     let join = JoinId([0; 16]);
-    let introduction = Introduction {
-        fields: vec![1],
+    let signed_identity = SignedIdentity {
+        claims: vec![1],
         chain: vec![vec![2]],
         scheme: 3,
         signature: vec![4],
@@ -559,12 +562,12 @@ fn one_of_each() -> Vec<Frame> {
             hello: vec![],
             proof: vec![],
         },
-        Frame::Introduction(introduction),
+        Frame::Identity(signed_identity),
         Frame::JoinAccept {
             join,
             ring: WireKeyring::default(),
             token: None,
-            lineage: Lineage([1; 16]),
+            origin: ClusterOrigin([1; 16]),
         },
         Frame::JoinDone {
             join,
@@ -572,7 +575,7 @@ fn one_of_each() -> Vec<Frame> {
         },
         Frame::JoinRefused {
             join,
-            code: Code::Busy,
+            code: RefusalCode::Busy,
             cause: None,
             address: None,
         },
@@ -598,24 +601,24 @@ fn one_of_each() -> Vec<Frame> {
         Frame::Probe { probe: 1, view: 2 },
         Frame::Ready,
         Frame::Refused {
-            code: Code::Busy,
+            code: RefusalCode::Busy,
             after_ms: 0,
         },
         Frame::Same,
         Frame::Want(vec![]),
-        Frame::WantIntroduction,
+        Frame::WantIdentity,
     ]
 }
 
 #[test]
-fn a_handshake_that_shows_the_former_certificate_goes_with_the_former_introduction() {
-    let mut world = World::tls(2);
+fn previous_certificate_uses_previous_identity() {
+    let mut world = AdmissionNetwork::tls(2);
     world.join(1, 0);
     world.renew_before_tls(0);
     let id = world.id(1);
-    world.nodes[0].held.insert((id, Generation::new(1)));
-    let before = world.proven(1).len();
+    world.nodes[0].members.insert((id, Generation::new(1)));
+    let before = world.authenticated(1).len();
     world.dial_member(1, 0);
-    assert_eq!(world.proven(1).len(), before + 1);
+    assert_eq!(world.authenticated(1).len(), before + 1);
     assert!(world.refusals(1, true).is_empty() && world.refusals(0, true).is_empty());
 }

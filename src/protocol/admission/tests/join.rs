@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use super::super::*;
-use super::world::{World, options, seed};
+use super::world::{AdmissionNetwork, options, seed};
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::frame::{WireKey, WireKeyring};
 
-fn refused(code: Code, cause: Option<Code>) -> impl Fn(&JoinOutcome) -> bool {
+fn refused(code: RefusalCode, cause: Option<RefusalCode>) -> impl Fn(&JoinOutcome) -> bool {
     move |outcome| matches!(outcome, JoinOutcome::Refused { code: c, cause: d, .. } if (*c, *d) == (code, cause))
 }
 
 #[test]
-fn a_joiner_is_met_where_it_says_it_is_and_let_in() {
-    for mut world in World::both(2) {
+fn join_succeeds_after_dial_back() {
+    for mut world in AdmissionNetwork::both(2) {
         let tls = world.nodes[0].trust.is_some();
         world.join(1, 0);
         assert!(world.joined(1));
@@ -32,7 +32,7 @@ fn a_joiner_is_met_where_it_says_it_is_and_let_in() {
         let keys: Vec<_> = world.nodes[1].events.iter().find_map(keys).unwrap();
         assert_eq!(!keys.is_empty(), tls, "keys travel over TLS only");
         for n in 0..2 {
-            assert_eq!(world.proven(n).len(), 1);
+            assert_eq!(world.authenticated(n).len(), 1);
             assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
             world.assert_idle(n);
         }
@@ -40,8 +40,8 @@ fn a_joiner_is_met_where_it_says_it_is_and_let_in() {
 }
 
 #[test]
-fn the_frames_of_a_join_are_these() {
-    let mut world = World::tls(2);
+fn join_sends_expected_frame_sequence() {
+    let mut world = AdmissionNetwork::tls(2);
     world.join(1, 0);
     let names: Vec<_> = world
         .frames
@@ -71,8 +71,8 @@ fn the_frames_of_a_join_are_these() {
 }
 
 #[test]
-fn two_nodes_that_join_each_other_at_once_both_succeed() {
-    for mut world in World::both(2) {
+fn simultaneous_mutual_joins_succeed() {
+    for mut world in AdmissionNetwork::both(2) {
         world.start_join(0, 1);
         world.start_join(1, 0);
         world.run();
@@ -85,8 +85,8 @@ fn two_nodes_that_join_each_other_at_once_both_succeed() {
 }
 
 #[test]
-fn a_node_joins_through_several_contacts_at_once() {
-    for mut world in World::both(4) {
+fn node_joins_through_several_contacts_concurrently() {
+    for mut world in AdmissionNetwork::both(4) {
         (1..4).for_each(|contact| world.start_join(0, contact));
         world.run();
         assert_eq!(world.outcomes(0), [JoinOutcome::Joined; 3]);
@@ -95,8 +95,8 @@ fn a_node_joins_through_several_contacts_at_once() {
 }
 
 #[test]
-fn a_node_that_dials_itself_is_told_so_and_nobody_else() {
-    for mut world in World::both(1) {
+fn self_dial_is_detected_without_refusal() {
+    for mut world in AdmissionNetwork::both(1) {
         world.join(0, 0);
         assert_eq!(world.outcomes(0), [JoinOutcome::OwnAddress]);
         assert!(world.refusals(0, true).is_empty() && world.refusals(0, false).is_empty());
@@ -105,106 +105,116 @@ fn a_node_that_dials_itself_is_told_so_and_nobody_else() {
 }
 
 #[test]
-fn another_node_under_the_contacts_own_id_is_refused() {
+fn joiner_with_id_of_contact_is_refused() {
     for tls in [false, true] {
         let mut twin = options(1, tls);
         twin.id = options(0, tls).id;
-        let mut world = World::new(vec![options(0, tls), twin]);
+        let mut world = AdmissionNetwork::new(vec![options(0, tls), twin]);
         world.join(1, 0);
-        assert!(refused(Code::MemberIdInUse, None)(&world.outcomes(1)[0]));
-        assert_eq!(world.refusals(0, true), [(Code::MemberIdInUse, None)]);
+        assert!(refused(RefusalCode::MemberIdInUse, None)(
+            &world.outcomes(1)[0]
+        ));
+        assert_eq!(
+            world.refusals(0, true),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
     }
 }
 
 #[test]
-fn nobody_listens_where_the_joiner_says_it_is() {
-    for mut world in World::both(2) {
+fn unreachable_advertised_address_fails_join() {
+    for mut world in AdmissionNetwork::both(2) {
         let advertised = world.nodes[1].addr;
         world.nodes[1].addr.set_port(9);
         world.join(1, 0);
         let outcome = JoinOutcome::Refused {
-            code: Code::DialBackFailed,
-            cause: Some(Code::Unreachable),
+            code: RefusalCode::DialBackFailed,
+            cause: Some(RefusalCode::Unreachable),
             dialed_back: Some(advertised),
             is_permanent: false,
         };
         assert_eq!(world.outcomes(1), [outcome]);
-        let facts = [(Code::DialBackFailed, Some(Code::Unreachable))];
+        let expected = [(RefusalCode::DialBackFailed, Some(RefusalCode::Unreachable))];
         assert_eq!(
             (world.refusals(0, true), world.refusals(1, false)),
-            (facts.to_vec(), facts.to_vec())
+            (expected.to_vec(), expected.to_vec())
         );
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
 #[test]
-fn a_stand_in_at_the_advertised_address_is_found_out() {
-    for mut world in World::both(3) {
+fn other_node_at_advertised_address_fails_join() {
+    for mut world in AdmissionNetwork::both(3) {
         world.diverted.insert(world.nodes[1].addr, 2);
         world.join(1, 0);
         // Another node does not know this join.
-        assert!(refused(Code::DialBackFailed, Some(Code::NotPending))(
-            &world.outcomes(1)[0]
-        ));
+        assert!(refused(
+            RefusalCode::DialBackFailed,
+            Some(RefusalCode::NotPending)
+        )(&world.outcomes(1)[0]));
         assert!(world.committed(0).is_empty());
         (0..3).for_each(|n| world.assert_idle(n));
     }
 }
 
 #[test]
-fn a_stand_in_that_answers_the_dial_back_is_refused_by_the_contact() {
-    for mut world in World::both(3) {
+fn impostor_accepting_dial_back_is_refused() {
+    for mut world in AdmissionNetwork::both(3) {
         // Node 2 has the same seed, so it uses the same join id and nonce. Its request is lost, so
         // it waits for a dial-back and gets the one for another node.
         world.diverted.insert(world.nodes[1].addr, 2);
-        world.nodes[2].admission.shared.secrets = Secrets::new(seed(1));
-        world.meddle = Some(Box::new(|from, frame| {
+        world.nodes[2].admission.state.secrets = SecretGenerator::new(seed(1));
+        world.interceptor = Some(Box::new(|from, frame| {
             from != 2 || !matches!(frame, Frame::JoinRequest { .. })
         }));
         world.join(2, 0);
         world.join(1, 0);
-        assert!(refused(Code::DialBackFailed, Some(Code::WrongMember))(
-            &world.outcomes(1)[0]
-        ));
+        assert!(refused(
+            RefusalCode::DialBackFailed,
+            Some(RefusalCode::WrongMember)
+        )(&world.outcomes(1)[0]));
         assert!(world.committed(0).is_empty());
     }
 }
 
 #[test]
-fn nobody_is_dialed_back_at_the_contacts_own_address() {
+fn joiner_advertising_contact_address_is_refused() {
     for tls in [false, true] {
         let mut impostor = options(1, tls);
         impostor.advertised = options(0, tls).advertised;
-        let mut world = World::new(vec![options(0, tls), impostor]);
+        let mut world = AdmissionNetwork::new(vec![options(0, tls), impostor]);
         world.join(1, 0);
-        assert!(refused(Code::DialBackFailed, Some(Code::OwnAddress))(
-            &world.outcomes(1)[0]
-        ));
+        assert!(refused(
+            RefusalCode::DialBackFailed,
+            Some(RefusalCode::OwnAddress)
+        )(&world.outcomes(1)[0]));
     }
 }
 
 #[test]
-fn same_host_dials_back_only_to_where_the_joiner_comes_from() {
+fn same_host_policy_refuses_other_advertised_host() {
     for tls in [false, true] {
-        for (dial_back, is_let_in) in [
-            (DialBack::SameHost, false),
-            (DialBack::Any, true),
-            (DialBack::Off, true),
+        for (dial_back, is_admitted) in [
+            (DialBackPolicy::SameHost, false),
+            (DialBackPolicy::Any, true),
+            (DialBackPolicy::Off, true),
         ] {
             let mut contact = options(0, tls);
             contact.dial_back = dial_back;
-            let mut world = World::new(vec![contact, options(1, tls)]);
+            let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
             // The node advertises one address, but its connection comes from another.
             let advertised = world.nodes[1].addr;
             world.nodes[1].addr.set_ip(super::world::ip(7));
             world.diverted.insert(advertised, 1);
             world.join(1, 0);
-            assert_eq!(world.joined(1), is_let_in, "{dial_back:?}");
+            assert_eq!(world.joined(1), is_admitted, "{dial_back:?}");
             let dialed_back = world.nodes[0].admission.links.dialed() > 0;
-            assert_eq!(dialed_back, dial_back != DialBack::Off);
-            if !is_let_in {
-                assert!(refused(Code::DialBackFailed, None)(&world.outcomes(1)[0]));
+            assert_eq!(dialed_back, dial_back != DialBackPolicy::Off);
+            if !is_admitted {
+                assert!(refused(RefusalCode::DialBackFailed, None)(
+                    &world.outcomes(1)[0]
+                ));
             }
         }
     }
@@ -213,36 +223,38 @@ fn same_host_dials_back_only_to_where_the_joiner_comes_from() {
 /// The connection comes from a proxy, or from a sidecar on the host of the contact point. The
 /// joining node is on another host.
 #[test]
-fn a_joiner_behind_a_proxy_is_not_told_to_advertise_another_address() {
+fn joiner_behind_proxy_gets_address_mismatch() {
     for proxy in [
         super::world::ip(7),
         std::net::Ipv4Addr::new(127, 0, 0, 6).into(),
     ] {
         let mut contact = options(0, false);
-        contact.dial_back = DialBack::SameHost;
-        let mut world = World::new(vec![contact, options(1, false)]);
+        contact.dial_back = DialBackPolicy::SameHost;
+        let mut world = AdmissionNetwork::new(vec![contact, options(1, false)]);
         let advertised = world.nodes[1].addr;
         world.nodes[1].addr.set_ip(proxy);
         world.diverted.insert(world.nodes[1].addr, 0);
         world.diverted.insert(advertised, 1);
         world.join(1, 0);
-        assert!(refused(Code::AddressMismatch, None)(&world.outcomes(1)[0]));
+        assert!(refused(RefusalCode::AddressMismatch, None)(
+            &world.outcomes(1)[0]
+        ));
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
 #[test]
-fn a_low_generation_is_sent_back_three_times_at_most() {
-    for mut world in World::both(2) {
+fn generation_retries_are_limited_to_three() {
+    for mut world in AdmissionNetwork::both(2) {
         for generation in 2..=4 {
             world.nodes[0].verdict = JoinVerdict::Retry(Generation::new(generation));
             world.join(1, 0);
             let min = Generation::new(generation);
             assert_eq!(world.outcomes(1).last(), Some(&JoinOutcome::Retry { min }));
-            world.identify(1, generation);
+            world.set_generation(1, generation);
         }
         world.join(1, 0);
-        assert!(refused(Code::TooManyRetries, None)(
+        assert!(refused(RefusalCode::TooManyRetries, None)(
             world.outcomes(1).last().unwrap()
         ));
         // The count has started again.
@@ -251,19 +263,19 @@ fn a_low_generation_is_sent_back_three_times_at_most() {
             world.outcomes(1).last(),
             Some(JoinOutcome::Retry { .. })
         ));
-        world.nodes[0].verdict = JoinVerdict::GoOn;
+        world.nodes[0].verdict = JoinVerdict::Proceed;
         world.join(1, 0);
         assert_eq!(world.outcomes(1).last(), Some(&JoinOutcome::Joined));
     }
 }
 
 #[test]
-fn a_new_life_begins_all_joins_again_and_closes_the_connections_of_the_former() {
-    for mut world in World::both(3) {
+fn new_generation_restarts_joins_and_closes_links() {
+    for mut world in AdmissionNetwork::both(3) {
         world.join(0, 1);
         world.nodes[2].accepts = false;
         world.join(0, 2);
-        world.identify(0, 9);
+        world.set_generation(0, 9);
         let min = Generation::new(9);
         assert_eq!(
             world.outcomes(0),
@@ -280,54 +292,68 @@ fn a_new_life_begins_all_joins_again_and_closes_the_connections_of_the_former() 
 }
 
 #[test]
-fn the_parent_refuses_a_join() {
-    for mut world in World::both(2) {
-        world.nodes[0].verdict = JoinVerdict::Refuse(Code::MemberIdInUse);
+fn refuse_verdict_reaches_joiner() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[0].verdict = JoinVerdict::Refuse(RefusalCode::MemberIdInUse);
         world.join(1, 0);
-        assert!(refused(Code::MemberIdInUse, None)(&world.outcomes(1)[0]));
-        assert_eq!(world.refusals(0, true), [(Code::MemberIdInUse, None)]);
+        assert!(refused(RefusalCode::MemberIdInUse, None)(
+            &world.outcomes(1)[0]
+        ));
+        assert_eq!(
+            world.refusals(0, true),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
     }
 }
 
 /// The parent decides before the dialer sends `Ready`, so the contact point has received only its
 /// hello.
 #[test]
-fn the_parent_refuses_a_contact() {
-    for mut world in World::both(2) {
-        world.nodes[1].verdict_on_listeners = Err(Code::MemberIdInUse);
+fn joiner_refuses_contact_before_ready() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[1].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);
         world.join(1, 0);
         let is_busy = |outcome: &JoinOutcome| matches!(outcome, JoinOutcome::Busy { .. });
         assert!(is_busy(&world.outcomes(1)[0]), "it may do later");
-        assert_eq!(world.refusals(1, true), [(Code::MemberIdInUse, None)]);
-        assert_eq!(world.refusals(0, false), [(Code::MemberIdInUse, None)]);
+        assert_eq!(
+            world.refusals(1, true),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
+        assert_eq!(
+            world.refusals(0, false),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
         assert_eq!(world.sent(1).last(), Some(&"Refused"));
         assert!(!world.sent(1).contains(&"Ready"));
         for n in 0..2 {
-            assert!(world.proven(n).is_empty());
+            assert!(world.authenticated(n).is_empty());
             world.assert_idle(n);
         }
     }
 }
 
 #[test]
-fn the_parent_finds_a_contact_wanting_when_its_view_has_come() {
-    for mut world in World::both(2) {
+fn joiner_refuses_contact_after_receiving_view() {
+    for mut world in AdmissionNetwork::both(2) {
         world.nodes[1].finishes = false;
         world.join(1, 0);
         let link = world.nodes[1].inbox[0].0;
         let (now, joiner) = (world.now, &mut world.nodes[1].admission);
-        joiner.refuse_listener(now, link, Code::MemberIdInUse);
+        joiner.refuse_listener(now, link, RefusalCode::MemberIdInUse);
         world.run();
         assert!(matches!(world.outcomes(1)[..], [JoinOutcome::Busy { .. }]));
-        assert_eq!(world.refusals(0, false), [(Code::MemberIdInUse, None)]);
+        assert_eq!(
+            world.refusals(0, false),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
         assert!(world.committed(0).is_empty());
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
 #[test]
-fn the_parent_declines_a_joiner_that_was_met() {
-    for mut world in World::both(2) {
+fn declined_joiner_gets_retry_delay() {
+    for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].accepts = false;
         world.join(1, 0);
         let accept = |event: &AdmissionAction| match event {
@@ -339,35 +365,38 @@ fn the_parent_declines_a_joiner_that_was_met() {
         let (now, contact) = (world.now, &mut world.nodes[0].admission);
         contact.decline(now, join, after);
         world.run();
-        let code = Code::IdNotFreeYet;
+        let code = RefusalCode::IdNotFreeYet;
         assert_eq!(world.outcomes(1), [JoinOutcome::Busy { code, after }]);
         assert!(world.nodes[1].inbox.is_empty());
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
-fn ask(addr: SocketAddr) -> JoinVerdict {
-    JoinVerdict::AskOldAddress(OldAddress {
+fn check_old_address(addr: SocketAddr) -> JoinVerdict {
+    JoinVerdict::CheckOldAddress(OldAddressCheck {
         addr,
-        within: ASK_TIMEOUT,
-        pause: None,
+        timeout: OLD_ADDRESS_TIMEOUT,
+        retry_delay: None,
     })
 }
 
 #[test]
-fn an_older_life_that_answers_at_its_address_keeps_its_id() {
+fn previous_generation_keeps_id_while_reachable() {
     for tls in [false, true] {
         // Node 2 is a newer generation with the id of node 1, at another address.
         let mut newcomer = options(2, tls);
         newcomer.id = options(1, tls).id;
-        let setup = || World::new(vec![options(0, tls), options(1, tls), newcomer.clone()]);
+        let setup =
+            || AdmissionNetwork::new(vec![options(0, tls), options(1, tls), newcomer.clone()]);
         let old = options(1, tls).advertised;
 
         let mut world = setup();
-        world.identify(2, 5);
-        world.nodes[0].verdict = ask(old);
+        world.set_generation(2, 5);
+        world.nodes[0].verdict = check_old_address(old);
         world.join(2, 0);
-        assert!(refused(Code::MemberIdInUse, None)(&world.outcomes(2)[0]));
+        assert!(refused(RefusalCode::MemberIdInUse, None)(
+            &world.outcomes(2)[0]
+        ));
         assert!(
             world.nodes[1].events.is_empty(),
             "the older life notices nothing"
@@ -375,58 +404,58 @@ fn an_older_life_that_answers_at_its_address_keeps_its_id() {
         (0..3).for_each(|n| world.assert_idle(n));
 
         let mut world = setup();
-        world.identify(2, 5);
-        world.nodes[0].verdict = ask(old);
+        world.set_generation(2, 5);
+        world.nodes[0].verdict = check_old_address(old);
         world.kill(1);
         world.join(2, 0);
         assert!(world.joined(2), "nobody is there");
 
         let mut world = setup();
-        world.identify(2, 5);
-        world.nodes[0].verdict = ask(old);
+        world.set_generation(2, 5);
+        world.nodes[0].verdict = check_old_address(old);
         world.black_holes.insert(old);
         world.join(2, 0);
         assert!(world.outcomes(2).is_empty());
-        world.pass(ASK_TIMEOUT);
+        world.advance(OLD_ADDRESS_TIMEOUT);
         assert!(world.joined(2), "nobody has answered in time");
 
         let mut world = setup();
-        world.identify(2, 5);
-        world.nodes[0].verdict = ask(options(3, tls).advertised);
+        world.set_generation(2, 5);
+        world.nodes[0].verdict = check_old_address(options(3, tls).advertised);
         world.add(options(3, tls));
         world.join(2, 0);
         assert!(world.joined(2), "somebody else lives there now");
 
         let mut world = setup();
-        world.identify(2, 5);
-        world.nodes[0].verdict = ask(old);
-        world.nodes[0].verdict_on_listeners = Err(Code::MemberIdInUse);
+        world.set_generation(2, 5);
+        world.nodes[0].verdict = check_old_address(old);
+        world.nodes[0].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);
         world.join(2, 0);
         assert!(world.joined(2), "an impostor lives there now");
     }
 }
 
 #[test]
-fn no_contact_can_use_up_the_generations_of_a_joiner() {
-    for mut world in World::both(2) {
+fn joiner_rejects_excessive_generation_demand() {
+    for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].verdict = JoinVerdict::Retry(Generation::new(1 << 52));
         world.join(1, 0);
-        assert!(refused(Code::ProtocolViolation, None)(
+        assert!(refused(RefusalCode::ProtocolViolation, None)(
             &world.outcomes(1)[0]
         ));
     }
 }
 
 #[test]
-fn a_contact_that_dies_before_its_view_has_passed_leaves_nothing_behind() {
+fn contact_crash_during_join_leaks_no_state() {
     for (accepts, finishes) in [(false, true), (true, false)] {
-        for mut world in World::both(2) {
+        for mut world in AdmissionNetwork::both(2) {
             world.nodes[0].accepts = accepts;
             world.nodes[1].finishes = finishes;
             world.join(1, 0);
             world.kill(0);
             world.run();
-            let code = Code::Unreachable;
+            let code = RefusalCode::Unreachable;
             assert_eq!(world.outcomes(1), [JoinOutcome::Unreachable { code }]);
             world.assert_idle(1);
         }
@@ -434,8 +463,8 @@ fn a_contact_that_dies_before_its_view_has_passed_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_contact_that_dies_after_its_view_has_passed_has_let_the_joiner_in() {
-    for mut world in World::both(2) {
+fn join_survives_contact_crash_after_view_transfer() {
+    for mut world in AdmissionNetwork::both(2) {
         world.start_join(1, 0);
         while !world.joined(1) {
             assert!(world.step());
@@ -449,9 +478,9 @@ fn a_contact_that_dies_after_its_view_has_passed_has_let_the_joiner_in() {
 }
 
 #[test]
-fn a_joiner_that_dies_is_forgotten() {
+fn joiner_crash_removes_pending_join() {
     for accepts in [false, true] {
-        for mut world in World::both(2) {
+        for mut world in AdmissionNetwork::both(2) {
             world.nodes[0].accepts = accepts;
             world.nodes[1].finishes = false;
             world.join(1, 0);
@@ -464,11 +493,11 @@ fn a_joiner_that_dies_is_forgotten() {
 }
 
 #[test]
-fn a_joiner_that_never_finishes_is_forgotten_after_the_deadline() {
-    for mut world in World::both(2) {
+fn unfinished_join_times_out() {
+    for mut world in AdmissionNetwork::both(2) {
         world.nodes[1].finishes = false;
         world.join(1, 0);
-        world.pass(PENDING_TIMEOUT);
+        world.advance(PENDING_JOIN_TIMEOUT);
         assert!(world.committed(0).is_empty());
         assert!(matches!(
             world.outcomes(1)[..],
@@ -479,9 +508,9 @@ fn a_joiner_that_never_finishes_is_forgotten_after_the_deadline() {
 }
 
 #[test]
-fn a_contact_that_never_answers_is_given_up() {
-    for mut world in World::both(2) {
-        world.meddle = Some(Box::new(|from, frame| {
+fn join_through_silent_contact_times_out() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.interceptor = Some(Box::new(|from, frame| {
             from == 1
                 || !matches!(
                     frame,
@@ -493,7 +522,7 @@ fn a_contact_that_never_answers_is_given_up() {
         }));
         world.nodes[0].accepts = false;
         world.join(1, 0);
-        world.pass(ANSWER_TIMEOUT);
+        world.advance(JOIN_REPLY_TIMEOUT);
         assert!(matches!(
             world.outcomes(1)[..],
             [JoinOutcome::Unreachable { .. }]
@@ -503,8 +532,8 @@ fn a_contact_that_never_answers_is_given_up() {
 }
 
 #[test]
-fn a_leaving_contact_refuses_newcomers_and_those_who_wait() {
-    for mut world in World::both(3) {
+fn leaving_contact_refuses_new_and_pending_joins() {
+    for mut world in AdmissionNetwork::both(3) {
         world.nodes[0].accepts = false;
         world.join(1, 0);
         let now = world.now;
@@ -512,31 +541,33 @@ fn a_leaving_contact_refuses_newcomers_and_those_who_wait() {
         world.run();
         world.join(2, 0);
         for joiner in [1, 2] {
-            assert!(refused(Code::Leaving, None)(&world.outcomes(joiner)[0]));
+            assert!(refused(RefusalCode::Leaving, None)(
+                &world.outcomes(joiner)[0]
+            ));
         }
         world.assert_idle(0);
     }
 }
 
 #[test]
-fn a_joiner_that_leaves_before_it_is_dialled_back_is_not_told_that_its_address_is_wrong() {
-    for mut world in World::both(2) {
+fn joiner_leaving_before_dial_back_gets_leaving_code() {
+    for mut world in AdmissionNetwork::both(2) {
         let mut nowhere = world.nodes[0].addr;
         nowhere.set_port(1);
         world.black_holes.insert(nowhere);
-        world.nodes[0].verdict = ask(nowhere);
+        world.nodes[0].verdict = check_old_address(nowhere);
         world.join(1, 0);
         let now = world.now;
         world.nodes[1].admission.set_leaving(now);
-        world.pass(ASK_TIMEOUT);
-        assert!(refused(Code::Leaving, None)(&world.outcomes(1)[0]));
-        assert_eq!(world.refusals(0, true), [(Code::Leaving, None)]);
+        world.advance(OLD_ADDRESS_TIMEOUT);
+        assert!(refused(RefusalCode::Leaving, None)(&world.outcomes(1)[0]));
+        assert_eq!(world.refusals(0, true), [(RefusalCode::Leaving, None)]);
     }
 }
 
 #[test]
-fn keys_never_travel_without_tls() {
-    let mut world = World::plain(2);
+fn gossip_keys_require_tls() {
+    let mut world = AdmissionNetwork::plain(2);
     world.nodes[1].finishes = false;
     world.join(1, 0);
     let Some(AdmissionAction::Accepted(AcceptedJoin { join, link, .. })) = world.nodes[1]
@@ -566,32 +597,33 @@ fn keys_never_travel_without_tls() {
         _ => true,
     }));
     // A node does not accept them either.
-    let mut world = World::plain(2);
-    world.meddle = Some(Box::new(move |_, frame| {
+    let mut world = AdmissionNetwork::plain(2);
+    world.interceptor = Some(Box::new(move |_, frame| {
         if let Frame::JoinAccept { ring, .. } = frame {
             ring.keys.push(key.clone());
         }
         true
     }));
     world.join(1, 0);
-    assert!(refused(Code::ProtocolViolation, None)(
+    assert!(refused(RefusalCode::ProtocolViolation, None)(
         &world.outcomes(1)[0]
     ));
     let _ = link;
 }
 
 #[test]
-fn a_joiner_that_is_busy_elsewhere_does_not_hold_up_the_others() {
-    let mut world = World::tls(3);
+fn stalled_dial_back_does_not_block_other_joins() {
+    let mut world = AdmissionNetwork::tls(3);
     world.black_holes.insert(world.nodes[1].addr);
     world.join(1, 0);
     world.join(2, 0);
     assert!(world.joined(2));
-    world.pass(DIAL_BACK_TIMEOUT);
-    assert!(refused(Code::DialBackFailed, Some(Code::Unreachable))(
-        &world.outcomes(1)[0]
-    ));
-    world.pass(Duration::from_secs(1));
+    world.advance(DIAL_BACK_TIMEOUT);
+    assert!(refused(
+        RefusalCode::DialBackFailed,
+        Some(RefusalCode::Unreachable)
+    )(&world.outcomes(1)[0]));
+    world.advance(Duration::from_secs(1));
     world.assert_idle(0);
 }
 
@@ -599,30 +631,30 @@ fn a_joiner_that_is_busy_elsewhere_does_not_hold_up_the_others() {
 /// same join id, and nobody answers at its address.
 #[test]
 fn stale_dial_back_validates_no_address() {
-    let mut world = World::tls(2);
+    let mut world = AdmissionNetwork::tls(2);
     let nowhere = SocketAddr::new(world.nodes[0].addr.ip(), 1);
     world.black_holes.insert(nowhere);
-    let within = PENDING_TIMEOUT - Duration::from_secs(1);
-    world.nodes[0].verdict = JoinVerdict::AskOldAddress(OldAddress {
+    let timeout = PENDING_JOIN_TIMEOUT - Duration::from_secs(1);
+    world.nodes[0].verdict = JoinVerdict::CheckOldAddress(OldAddressCheck {
         addr: nowhere,
-        within,
-        pause: None,
+        timeout,
+        retry_delay: None,
     });
     world.join(1, 0);
-    world.meddle = Some(Box::new(|from, frame| {
+    world.interceptor = Some(Box::new(|from, frame| {
         from != 1 || !matches!(frame, Frame::Hello { .. })
     }));
-    world.pass(within);
+    world.advance(timeout);
     let (from, delayed) = world.frames.last().cloned().unwrap();
     assert!(from == 1 && matches!(delayed, Frame::Hello { .. }));
     let dial_back = LinkId::dialed(1);
-    world.meddle = None;
-    world.pass(Duration::from_secs(1));
+    world.interceptor = None;
+    world.advance(Duration::from_secs(1));
     assert_eq!(world.outcomes(1).len(), 1, "the first join has ended");
 
-    world.nodes[0].verdict = JoinVerdict::GoOn;
+    world.nodes[0].verdict = JoinVerdict::Proceed;
     world.black_holes.insert(world.nodes[1].addr);
-    world.nodes[1].admission.shared.secrets = Secrets::new(seed(1));
+    world.nodes[1].admission.state.secrets = SecretGenerator::new(seed(1));
     world.join(1, 0);
     world.inject(0, dial_back, delayed);
     assert!(world.committed(0).is_empty());

@@ -2,12 +2,12 @@
 
 use super::super::*;
 use super::connection::assert_refused;
-use super::world::World;
+use super::world::AdmissionNetwork;
 
 #[test]
-fn a_connection_for_messages_is_handed_over_once_both_ends_are_proven() {
-    for mut world in World::both(2) {
-        world.hold(0, 1);
+fn message_connection_is_handed_over_after_handshake() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
         let link = world.dial_for_messages(1, 0);
         let [(dialed, listener)] = &world.handed_over(1)[..] else {
             panic!("handed over once");
@@ -17,17 +17,17 @@ fn a_connection_for_messages_is_handed_over_once_both_ends_are_proven() {
         };
         assert_eq!((*dialed, &listener.id), (link, &world.id(0)));
         assert_eq!(dialer.id, world.id(1));
-        assert_eq!(dialer.introduction, world.introduction(1));
+        assert_eq!(dialer.identity, world.identity_hash(1));
         assert_eq!(world.sent(1).last(), Some(&"Ready"), "its first bytes");
         let accepted = *accepted;
         // Admission ignores frames on this connection now, and sends no frame when it ends.
-        let said = world.frames.len();
+        let sent_count = world.frames.len();
         world.inject(0, accepted, Frame::Same);
         world.inject(1, link, Frame::Bye);
         assert!(world.nodes.iter().all(|node| node.inbox.is_empty()));
         world.nodes[1].admission.close(world.now, link, None);
         world.run();
-        assert_eq!(world.frames.len(), said);
+        assert_eq!(world.frames.len(), sent_count);
         assert_eq!(world.closed, [(1, link)]);
         (0..2).for_each(|n| world.assert_idle(n));
         assert!(world.nodes[0].admission.links.ids().is_empty());
@@ -35,41 +35,48 @@ fn a_connection_for_messages_is_handed_over_once_both_ends_are_proven() {
 }
 
 #[test]
-fn no_frame_of_membership_passes_on_a_connection_for_messages() {
-    let mut world = World::tls(2);
-    world.hold(0, 1);
+fn message_connection_carries_no_membership_frames() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.add_member(0, 1);
     world.dial_for_messages(1, 0);
-    let alien = |(_, frame): &(usize, Frame)| {
+    let is_membership_frame = |(_, frame): &(usize, Frame)| {
         !matches!(
             frame,
-            Frame::Hello { .. } | Frame::Introduction(_) | Frame::Ready | Frame::WantIntroduction
+            Frame::Hello { .. } | Frame::Identity(_) | Frame::Ready | Frame::WantIdentity
         )
     };
-    assert!(!world.frames.iter().any(alien), "{:?}", world.frames);
+    assert!(
+        !world.frames.iter().any(is_membership_frame),
+        "{:?}",
+        world.frames
+    );
 }
 
 #[test]
-fn who_is_not_proven_or_not_held_gets_no_connection_for_messages() {
-    let mut world = World::tls(2);
-    world.hold(0, 1);
-    world.is_relayed = true;
+fn message_connection_requires_authenticated_member() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.add_member(0, 1);
+    world.has_tls_proxy = true;
     world.dial_for_messages(1, 0);
-    assert_eq!(world.dial_failures(1), [Code::ConnectionNotBound]);
-    assert_refused(&world, 0, 1, Code::ConnectionNotBound);
-    for mut world in World::both(3) {
+    assert_eq!(world.dial_failures(1), [RefusalCode::ConnectionNotBound]);
+    assert_refused(&world, 0, 1, RefusalCode::ConnectionNotBound);
+    for mut world in AdmissionNetwork::both(3) {
         world.dial_for_messages(1, 0);
-        assert_eq!(world.dial_failures(1), [Code::JoinFirst]);
-        world.hold(2, 0);
+        assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
+        world.add_member(2, 0);
         world.diverted.insert(world.nodes[1].addr, 2);
         world.dial_for_messages(0, 1);
-        assert_eq!(world.dial_failures(0), [Code::WrongMember]);
+        assert_eq!(world.dial_failures(0), [RefusalCode::WrongMember]);
         assert!((0..3).all(|n| world.handed_over(n).is_empty()));
         // The parent can refuse the peer that has answered.
         world.diverted.clear();
-        world.hold(0, 1);
-        world.nodes[1].verdict_on_listeners = Err(Code::MemberIdInUse);
+        world.add_member(0, 1);
+        world.nodes[1].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);
         world.dial_for_messages(1, 0);
-        assert_eq!(world.dial_failures(1).last(), Some(&Code::MemberIdInUse));
+        assert_eq!(
+            world.dial_failures(1).last(),
+            Some(&RefusalCode::MemberIdInUse)
+        );
         assert!((0..3).all(|n| world.handed_over(n).is_empty()));
     }
 }

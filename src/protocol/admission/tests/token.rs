@@ -1,12 +1,12 @@
 //! Tests of the join token. Both ends of a join prove that they have it, but never send it.
 
 use super::super::*;
-use super::world::{World, options};
+use super::world::{AdmissionNetwork, options};
 use crate::seal::JoinToken;
 
 const TOKEN: &str = "correct horse battery staple";
 
-fn world(tls: bool, tokens: [Option<&str>; 2]) -> World {
+fn world(tls: bool, tokens: [Option<&str>; 2]) -> AdmissionNetwork {
     let options = tokens
         .iter()
         .enumerate()
@@ -14,11 +14,11 @@ fn world(tls: bool, tokens: [Option<&str>; 2]) -> World {
             token: token.map(|token| JoinToken::new(token).unwrap()),
             ..options(n, tls)
         });
-    World::new(options.collect())
+    AdmissionNetwork::new(options.collect())
 }
 
 /// Returns the proofs of the joining node and of the contact point.
-fn proofs(world: &World) -> Vec<[u8; 32]> {
+fn proofs(world: &AdmissionNetwork) -> Vec<[u8; 32]> {
     let proof = |(_, frame): &(usize, Frame)| match frame {
         Frame::JoinRequest { token, .. } | Frame::JoinAccept { token, .. } => *token,
         _ => None,
@@ -27,7 +27,7 @@ fn proofs(world: &World) -> Vec<[u8; 32]> {
 }
 
 #[test]
-fn who_lets_whom_in() {
+fn join_requires_matching_tokens() {
     let other = "incorrect horse battery staple";
     let refused_by_contact = |code| (Some(code), true);
     let rows = [
@@ -35,10 +35,16 @@ fn who_lets_whom_in() {
         ([Some(TOKEN), Some(TOKEN)], (None, false)),
         (
             [Some(TOKEN), Some(other)],
-            refused_by_contact(Code::TokenMismatch),
+            refused_by_contact(RefusalCode::TokenMismatch),
         ),
-        ([Some(TOKEN), None], refused_by_contact(Code::TokenRequired)),
-        ([None, Some(TOKEN)], (Some(Code::TokenRequired), false)),
+        (
+            [Some(TOKEN), None],
+            refused_by_contact(RefusalCode::TokenRequired),
+        ),
+        (
+            [None, Some(TOKEN)],
+            (Some(RefusalCode::TokenRequired), false),
+        ),
     ];
     for tls in [false, true] {
         for (tokens, (code, by_contact)) in rows {
@@ -53,7 +59,7 @@ fn who_lets_whom_in() {
             if let Some(code) = code {
                 let outcome = &world.outcomes(1)[0];
                 assert!(
-                    matches!(outcome, JoinOutcome::Refused { code: said, is_permanent: true, .. } if *said == code),
+                    matches!(outcome, JoinOutcome::Refused { code: received, is_permanent: true, .. } if *received == code),
                     "{case}: {outcome:?}"
                 );
                 assert!(world.committed(0).is_empty(), "{case}");
@@ -64,7 +70,7 @@ fn who_lets_whom_in() {
 }
 
 #[test]
-fn the_token_never_crosses_the_wire_with_or_without_tls() {
+fn join_token_is_never_sent() {
     for tls in [false, true] {
         let mut world = world(tls, [Some(TOKEN); 2]);
         world.join(1, 0);
@@ -78,7 +84,7 @@ fn the_token_never_crosses_the_wire_with_or_without_tls() {
 }
 
 #[test]
-fn each_end_and_each_connection_has_a_proof_of_its_own() {
+fn token_proof_is_unique_per_side_and_connection() {
     for tls in [false, true] {
         let mut world = world(tls, [Some(TOKEN); 2]);
         world.join(1, 0);
@@ -92,7 +98,7 @@ fn each_end_and_each_connection_has_a_proof_of_its_own() {
 }
 
 #[test]
-fn a_proof_is_not_good_for_another_connection_or_the_other_end() {
+fn replayed_token_proof_is_refused() {
     for tls in [false, true] {
         let mut recorded = world(tls, [Some(TOKEN); 2]);
         recorded.join(1, 0);
@@ -101,7 +107,7 @@ fn a_proof_is_not_good_for_another_connection_or_the_other_end() {
         };
         // A node without the token sends a recorded proof. This is the joining node's proof on a
         // later connection, or the contact point's own proof.
-        for (played, is_request) in [(joiners, true), (contacts, false)] {
+        for (replayed, is_request) in [(joiners, true), (contacts, false)] {
             let tokens = [Some(TOKEN), None];
             let mut world = world(
                 tls,
@@ -114,10 +120,10 @@ fn a_proof_is_not_good_for_another_connection_or_the_other_end() {
             // This connection makes sure that the next one has another nonce and another exporter
             // value than the recorded one.
             world.dial_member(1, 0);
-            world.meddle = Some(Box::new(move |_, frame| {
+            world.interceptor = Some(Box::new(move |_, frame| {
                 match frame {
-                    Frame::JoinRequest { token, .. } if is_request => *token = Some(played),
-                    Frame::JoinAccept { token, .. } if !is_request => *token = Some(played),
+                    Frame::JoinRequest { token, .. } if is_request => *token = Some(replayed),
+                    Frame::JoinAccept { token, .. } if !is_request => *token = Some(replayed),
                     _ => {}
                 }
                 true
@@ -126,13 +132,13 @@ fn a_proof_is_not_good_for_another_connection_or_the_other_end() {
             let refuser = usize::from(!is_request);
             assert_eq!(
                 world.refusals(refuser, true).last(),
-                Some(&(Code::TokenMismatch, None))
+                Some(&(RefusalCode::TokenMismatch, None))
             );
         }
         // Here, the joining node gets its own proof back.
         let mut world = world(tls, [None, Some(TOKEN)]);
         let mut seen = None;
-        world.meddle = Some(Box::new(move |_, frame| {
+        world.interceptor = Some(Box::new(move |_, frame| {
             match frame {
                 Frame::JoinRequest { token, .. } => seen = *token,
                 Frame::JoinAccept { token, .. } => *token = seen,
@@ -141,6 +147,9 @@ fn a_proof_is_not_good_for_another_connection_or_the_other_end() {
             true
         }));
         world.join(1, 0);
-        assert_eq!(world.refusals(1, true), [(Code::TokenMismatch, None)]);
+        assert_eq!(
+            world.refusals(1, true),
+            [(RefusalCode::TokenMismatch, None)]
+        );
     }
 }

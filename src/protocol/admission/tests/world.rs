@@ -1,5 +1,5 @@
-//! [`World`] runs several [`Admission`]s in memory and virtual time. Frames arrive at once. Only
-//! [`World::pass`] moves the clock.
+//! [`AdmissionNetwork`] runs several [`Admission`]s in memory and virtual time. Frames arrive at once. Only
+//! [`AdmissionNetwork::advance`] moves the clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -11,23 +11,23 @@ use rustls::pki_types::CertificateDer;
 use super::super::*;
 use crate::seal::Seed;
 use phalanx_gossip::member::{
-    Generation, Incarnation, Lineage, MemberRecord, MetadataStamp, Participation, ProtocolRange,
-    Role as MemberRole,
+    ClusterOrigin, Generation, Incarnation, Lifecycle, MemberRecord, MetadataVersion,
+    ProtocolRange, Role as MemberRole,
 };
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PageEntry, WireKey, WireKeyring};
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields, IntroductionHash, Side};
+use phalanx_gossip::wire::hello::{IdentityClaims, IdentityHash, Side, SignedIdentity};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
-use phalanx_trust::{Claim, Signature, Trust, TrustPem};
+use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 pub(super) const KEY: [u8; 32] = [0x5e; 32];
 const START: Timestamp = Timestamp::from_secs(1_700_000_000);
 
 /// Changes a frame on its way. If it returns false, this frame and all later ones are lost.
-pub(super) type Meddle = Box<dyn FnMut(usize, &mut Frame) -> bool>;
+pub(super) type FrameInterceptor = Box<dyn FnMut(usize, &mut Frame) -> bool>;
 
-pub(super) struct World {
+pub(super) struct AdmissionNetwork {
     pub(super) now: Timestamp,
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<AdmissionNode>,
     /// Every frame that was sent, with its sender.
     pub(super) frames: Vec<(usize, Frame)>,
     /// Dials to these addresses get no answer.
@@ -35,35 +35,35 @@ pub(super) struct World {
     /// Connections to these addresses go to another node.
     pub(super) diverted: BTreeMap<SocketAddr, usize>,
     /// True if something between the two ends terminates TLS.
-    pub(super) is_relayed: bool,
+    pub(super) has_tls_proxy: bool,
     /// The certificate that dialers see instead of the listener's.
-    pub(super) leaf_seen: Option<[u8; 32]>,
+    pub(super) leaf_override: Option<[u8; 32]>,
     /// Every connection that a node has closed.
     pub(super) closed: Vec<(usize, LinkId)>,
-    pub(super) meddle: Option<Meddle>,
-    queue: VecDeque<(usize, LinkId, Input)>,
-    wires: BTreeMap<(usize, LinkId), Wire>,
+    pub(super) interceptor: Option<FrameInterceptor>,
+    queue: VecDeque<(usize, LinkId, QueuedEvent)>,
+    endpoints: BTreeMap<(usize, LinkId), LinkEndpoint>,
     connections: u8,
 }
 
-pub(super) struct Node {
+pub(super) struct AdmissionNode {
     pub(super) admission: Admission,
     pub(super) addr: SocketAddr,
-    pub(super) trust: Option<Trust>,
+    pub(super) trust: Option<TlsContext>,
     /// The actions that the test must handle.
     pub(super) events: Vec<AdmissionAction>,
     /// The frames for the parent.
     pub(super) inbox: Vec<(LinkId, Frame)>,
-    pub(super) held: BTreeSet<(MemberId, Generation)>,
+    pub(super) members: BTreeSet<(MemberId, Generation)>,
     pub(super) verdict: JoinVerdict,
-    pub(super) verdict_on_listeners: Result<(), Code>,
+    pub(super) verdict_on_listeners: Result<(), RefusalCode>,
     pub(super) errors: Vec<FrameError>,
     pub(super) is_down: bool,
     /// True if it verifies introductions with the trusted certificates of the other nodes.
-    pub(super) takes_anything: bool,
+    pub(super) trusts_default_cert: bool,
     /// True if it stores verifications instead of answering them.
-    pub(super) is_slow: bool,
-    pub(super) verifications: Vec<(VerificationId, Introduction)>,
+    pub(super) defers_verification: bool,
+    pub(super) verifications: Vec<(VerificationId, SignedIdentity)>,
     /// True if it sends its view when a node joins through it.
     pub(super) accepts: bool,
     /// True if it sends `JoinDone` after the last page.
@@ -72,22 +72,22 @@ pub(super) struct Node {
     joins: BTreeMap<LinkId, JoinId>,
 }
 
-enum Input {
-    Closed(Code),
-    Failed(Code),
+enum QueuedEvent {
+    Closed(RefusalCode),
+    Failed(RefusalCode),
     Frame(Frame),
     Opened(OpenedLink),
 }
 
 #[derive(Clone, Copy)]
-struct Wire {
-    far: (usize, LinkId),
+struct LinkEndpoint {
+    remote: (usize, LinkId),
     is_ready: bool,
     /// True if no further frames arrive.
     is_stalled: bool,
 }
 
-impl World {
+impl AdmissionNetwork {
     pub(super) fn plain(nodes: usize) -> Self {
         Self::new((0..nodes).map(|n| options(n, false)).collect())
     }
@@ -108,12 +108,12 @@ impl World {
             frames: Vec::new(),
             black_holes: BTreeSet::new(),
             diverted: BTreeMap::new(),
-            is_relayed: false,
-            leaf_seen: None,
+            has_tls_proxy: false,
+            leaf_override: None,
             closed: Vec::new(),
-            meddle: None,
+            interceptor: None,
             queue: VecDeque::new(),
-            wires: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
             connections: 0,
         };
         for options in options {
@@ -124,32 +124,32 @@ impl World {
 
     pub(super) fn add(&mut self, options: AdmissionOptions) -> usize {
         let n = self.nodes.len();
-        let secrets = Secrets::new(seed(n));
-        self.nodes.push(Node {
+        let secrets = SecretGenerator::new(seed(n));
+        self.nodes.push(AdmissionNode {
             addr: options.advertised,
             trust: options.tls.then(|| trust().clone()),
             admission: Admission::new(options, secrets),
             events: Vec::new(),
             inbox: Vec::new(),
-            held: BTreeSet::new(),
-            verdict: JoinVerdict::GoOn,
+            members: BTreeSet::new(),
+            verdict: JoinVerdict::Proceed,
             verdict_on_listeners: Ok(()),
             errors: Vec::new(),
             is_down: false,
-            takes_anything: false,
-            is_slow: false,
+            trusts_default_cert: false,
+            defers_verification: false,
             verifications: Vec::new(),
             accepts: true,
             finishes: true,
             accepted: 0,
             joins: BTreeMap::new(),
         });
-        self.identify(n, 1);
+        self.set_generation(n, 1);
         n
     }
 
     /// Starts a new generation of a node.
-    pub(super) fn identify(&mut self, n: usize, generation: u64) {
+    pub(super) fn set_generation(&mut self, n: usize, generation: u64) {
         let identity = self.identity(n, Generation::new(generation));
         self.nodes[n].admission.set_identity(self.now, identity);
         self.run();
@@ -158,48 +158,50 @@ impl World {
     /// Gives a node a new introduction for another certificate, in the same generation. TLS still
     /// uses the former certificate.
     pub(super) fn renew_before_tls(&mut self, n: usize) {
-        let former = self.nodes[n].trust.replace(another_trust());
-        self.identify(n, 1);
-        self.nodes[n].trust = former;
+        let previous = self.nodes[n].trust.replace(another_trust());
+        self.set_generation(n, 1);
+        self.nodes[n].trust = previous;
     }
 
-    fn identity(&mut self, n: usize, generation: Generation) -> Identity {
+    fn identity(&mut self, n: usize, generation: Generation) -> NodeIdentity {
         let node = &mut self.nodes[n];
-        let options = node.admission.shared.local.options();
+        let options = node.admission.state.local.options();
         let credentials = node.trust.as_ref().map(|trust| {
-            let mut secrets = Secrets::new(seed(n));
+            let mut secrets = SecretGenerator::new(seed(n));
             let pairs = (0..generation.get()).map(|_| secrets.gossip_key_pair());
-            let gossip = pairs.last().expect("generations start at 1");
-            let fields = IntroductionFields {
+            let key_pair = pairs.last().expect("generations start at 1");
+            let claims = IdentityClaims {
                 cluster: options.cluster.clone(),
                 cluster_id: options.cluster_id.clone(),
                 id: options.id.clone(),
                 generation,
                 serial: 0,
-                gossip_key: gossip.public(),
-                agreement_key: gossip.agreement(),
+                gossip_key: key_pair.public(),
+                agreement_key: key_pair.agreement(),
                 advertised: options.advertised.to_string(),
                 leaf: *trust.leaf_sha256().as_bytes(),
                 quic: None,
             };
             GossipCredentials {
-                introduction: sign(trust, fields),
-                gossip,
+                signed_identity: sign(trust, claims),
+                key_pair,
             }
         });
         let record = MemberRecord {
             id: options.id.clone(),
             generation,
             incarnation: Incarnation::FIRST,
-            participation: Participation::Active,
+            lifecycle: Lifecycle::Active,
             addr: options.advertised,
             udp: true,
             role: MemberRole::Broker,
             protocols: ProtocolRange::CURRENT,
-            metadata: MetadataStamp::default(),
-            introduction: credentials.as_ref().map(|it| it.introduction.hash().tag()),
+            metadata: MetadataVersion::default(),
+            identity: credentials
+                .as_ref()
+                .map(|it| it.signed_identity.hash().digest()),
         };
-        Identity {
+        NodeIdentity {
             generation,
             record: sign_record(&record, credentials.as_ref(), &options.cluster),
             credentials,
@@ -212,17 +214,17 @@ impl World {
         self.run();
     }
 
-    pub(super) fn rehearse(&mut self, joiner: usize, contact: usize) {
+    pub(super) fn dry_run(&mut self, joiner: usize, contact: usize) {
         let addr = self.nodes[contact].addr;
-        self.nodes[joiner].admission.rehearse(self.now, addr);
+        self.nodes[joiner].admission.dry_run(self.now, addr);
         self.run();
     }
 
-    /// Starts a join like [`World::join`], but processes nothing yet.
+    /// Starts a join like [`AdmissionNetwork::join`], but processes nothing yet.
     pub(super) fn start_join(&mut self, joiner: usize, contact: usize) {
         let addr = self.nodes[contact].addr;
         self.nodes[joiner].admission.join(self.now, addr);
-        self.drain(joiner);
+        self.process_actions(joiner);
     }
 
     pub(super) fn dial_member(&mut self, from: usize, to: usize) -> LinkId {
@@ -243,7 +245,7 @@ impl World {
     /// Processes all inputs that are due now.
     pub(super) fn run(&mut self) {
         for n in 0..self.nodes.len() {
-            self.drain(n);
+            self.process_actions(n);
         }
         while self.step() {}
     }
@@ -259,28 +261,30 @@ impl World {
             return true;
         }
         match input {
-            Input::Closed(code) => node
-                .admission
-                .handle_link(now, link, LinkChange::Closed(code)),
-            Input::Failed(code) => node
-                .admission
-                .handle_link(now, link, LinkChange::Failed(code)),
-            Input::Opened(opened) => {
+            QueuedEvent::Closed(code) => {
+                node.admission
+                    .handle_link(now, link, LinkChange::Closed(code))
+            }
+            QueuedEvent::Failed(code) => {
+                node.admission
+                    .handle_link(now, link, LinkChange::Failed(code))
+            }
+            QueuedEvent::Opened(opened) => {
                 node.admission
                     .handle_link(now, link, LinkChange::Opened(opened))
             }
-            Input::Frame(frame) => match node.admission.handle_frame(now, link, frame) {
-                Ok(Some(frame)) => self.hand_up(n, link, frame),
+            QueuedEvent::Frame(frame) => match node.admission.handle_frame(now, link, frame) {
+                Ok(Some(frame)) => self.deliver_to_parent(n, link, frame),
                 Ok(None) => {}
                 Err(error) => node.errors.push(error),
             },
         }
-        self.drain(n);
+        self.process_actions(n);
         true
     }
 
     /// Lets time pass, and calls timers when they are due.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
             self.run();
@@ -300,17 +304,17 @@ impl World {
     /// Kills a node and breaks its connections.
     pub(super) fn kill(&mut self, n: usize) {
         self.nodes[n].is_down = true;
-        let ends = self.wires.iter().filter(|((node, _), _)| *node == n);
-        let far_ends: Vec<_> = ends.map(|(_, wire)| wire.far).collect();
-        for end in far_ends {
-            self.cut(end);
+        let ends = self.endpoints.iter().filter(|((node, _), _)| *node == n);
+        let remote_ends: Vec<_> = ends.map(|(_, endpoint)| endpoint.remote).collect();
+        for end in remote_ends {
+            self.disconnect(end);
         }
     }
 
-    /// Opens a connection that belongs to no node. [`World::frames`] has the frames that are sent
+    /// Opens a connection that belongs to no node. [`AdmissionNetwork::frames`] has the frames that are sent
     /// on it.
-    pub(super) fn stranger(&mut self, to: usize, source: IpAddr) -> LinkId {
-        let link = self.name_accepted(to);
+    pub(super) fn open_unauthenticated(&mut self, to: usize, source: IpAddr) -> LinkId {
+        let link = self.next_accepted_link(to);
         let peer = SocketAddr::new(source, 40_000);
         let channel = match self.nodes[to].trust {
             Some(_) => LinkSecurity::Tls {
@@ -326,52 +330,59 @@ impl World {
             channel,
             correlation: None,
         };
-        self.queue.push_back((to, link, Input::Opened(opened)));
+        self.queue
+            .push_back((to, link, QueuedEvent::Opened(opened)));
         self.run();
         link
     }
 
     /// Lets a node receive a frame that no node has sent.
     pub(super) fn inject(&mut self, to: usize, link: LinkId, frame: Frame) {
-        self.queue.push_back((to, link, Input::Frame(frame)));
+        self.queue.push_back((to, link, QueuedEvent::Frame(frame)));
         self.run();
     }
 
-    fn drain(&mut self, n: usize) {
+    fn process_actions(&mut self, n: usize) {
         while let Some(action) = self.nodes[n].admission.poll() {
-            self.act(n, action);
+            self.perform(n, action);
         }
     }
 
-    fn act(&mut self, n: usize, action: AdmissionAction) {
+    fn perform(&mut self, n: usize, action: AdmissionAction) {
         let now = self.now;
         match action {
             AdmissionAction::Open { link, addr, .. } => self.open(n, link, addr),
             AdmissionAction::Send(link, frame) => self.send(n, link, frame),
             AdmissionAction::Close(link) => {
                 self.closed.push((n, link));
-                if let Some(wire) = self.wires.remove(&(n, link)) {
-                    self.cut(wire.far);
+                if let Some(endpoint) = self.endpoints.remove(&(n, link)) {
+                    self.disconnect(endpoint.remote);
                 }
             }
-            AdmissionAction::Verify { id, introduction } if self.nodes[n].is_slow => {
-                self.nodes[n].verifications.push((id, introduction));
+            AdmissionAction::Verify {
+                id,
+                signed_identity,
+            } if self.nodes[n].defers_verification => {
+                self.nodes[n].verifications.push((id, signed_identity));
             }
-            AdmissionAction::Verify { id, introduction } => self.verify(n, id, &introduction),
-            AdmissionAction::JudgeListener { link, .. } => {
+            AdmissionAction::Verify {
+                id,
+                signed_identity,
+            } => self.verify(n, id, &signed_identity),
+            AdmissionAction::AuthorizeListener { link, .. } => {
                 let node = &mut self.nodes[n];
                 let verdict = node.verdict_on_listeners;
-                node.admission.answer_listener(now, link, verdict);
+                node.admission.handle_listener_verdict(now, link, verdict);
             }
-            AdmissionAction::JudgeMember { link, ref peer, .. } => {
+            AdmissionAction::AuthorizeMember { link, ref peer, .. } => {
                 let node = &mut self.nodes[n];
-                let is_held = node.held.contains(&(peer.id.clone(), peer.generation));
-                let verdict = if is_held {
+                let is_member = node.members.contains(&(peer.id.clone(), peer.generation));
+                let verdict = if is_member {
                     Ok(())
                 } else {
-                    Err(Code::JoinFirst)
+                    Err(RefusalCode::JoinFirst)
                 };
-                node.admission.answer_member(now, link, verdict);
+                node.admission.handle_member_verdict(now, link, verdict);
                 node.events.push(action);
             }
             // The new owner of the connection sends this frame first.
@@ -383,9 +394,9 @@ impl World {
                 }
                 self.nodes[n].events.push(action);
             }
-            AdmissionAction::JudgeJoin { join, .. } => {
+            AdmissionAction::AuthorizeJoin { join, .. } => {
                 let node = &mut self.nodes[n];
-                node.admission.answer_join(now, join, node.verdict);
+                node.admission.handle_join_verdict(now, join, node.verdict);
                 node.events.push(action);
             }
             AdmissionAction::Accept { join, .. } => {
@@ -411,7 +422,7 @@ impl World {
             Frame::Page {
                 entries: vec![PageEntry {
                     record: self.record(n),
-                    verdict: None,
+                    accusation: None,
                 }],
                 last: true,
             },
@@ -422,14 +433,14 @@ impl World {
                 secret: KEY,
             }],
         };
-        let cluster = (ring, Lineage([1; 16]));
+        let cluster = (ring, ClusterOrigin([1; 16]));
         self.nodes[n]
             .admission
             .accept(self.now, join, cluster, pages);
-        self.drain(n);
+        self.process_actions(n);
     }
 
-    fn hand_up(&mut self, n: usize, link: LinkId, frame: Frame) {
+    fn deliver_to_parent(&mut self, n: usize, link: LinkId, frame: Frame) {
         let node = &mut self.nodes[n];
         let is_last = matches!(frame, Frame::Page { last: true, .. });
         node.inbox.push((link, frame));
@@ -453,26 +464,28 @@ impl World {
         let Some(to) = target.filter(|to| !self.nodes[*to].is_down) else {
             return self
                 .queue
-                .push_back((n, link, Input::Failed(Code::Unreachable)));
+                .push_back((n, link, QueuedEvent::Failed(RefusalCode::Unreachable)));
         };
         if self.nodes[n].trust.is_some() != self.nodes[to].trust.is_some() {
-            return self
-                .queue
-                .push_back((n, link, Input::Failed(Code::SecurityMismatch)));
+            return self.queue.push_back((
+                n,
+                link,
+                QueuedEvent::Failed(RefusalCode::SecurityMismatch),
+            ));
         }
-        let far = self.name_accepted(to);
-        self.wires.insert(
+        let remote = self.next_accepted_link(to);
+        self.endpoints.insert(
             (n, link),
-            Wire {
-                far: (to, far),
+            LinkEndpoint {
+                remote: (to, remote),
                 is_ready: false,
                 is_stalled: false,
             },
         );
-        self.wires.insert(
-            (to, far),
-            Wire {
-                far: (n, link),
+        self.endpoints.insert(
+            (to, remote),
+            LinkEndpoint {
+                remote: (n, link),
                 is_ready: false,
                 is_stalled: false,
             },
@@ -486,9 +499,9 @@ impl World {
         let channel = |side| match leaf {
             None => LinkSecurity::Plain,
             Some(leaf) => LinkSecurity::Tls {
-                exporter: [self.connections + u8::from(self.is_relayed && side == Side::Dialer);
+                exporter: [self.connections + u8::from(self.has_tls_proxy && side == Side::Dialer);
                     32],
-                peer_leaf: (side == Side::Dialer).then_some(self.leaf_seen.unwrap_or(leaf)),
+                peer_leaf: (side == Side::Dialer).then_some(self.leaf_override.unwrap_or(leaf)),
                 our_leaf: (side == Side::Listener).then_some(leaf),
             },
         };
@@ -506,95 +519,102 @@ impl World {
             channel: channel(side),
             correlation: None,
         };
-        self.queue.push_back((to, far, Input::Opened(accepted)));
-        self.queue.push_back((n, link, Input::Opened(dialed)));
+        self.queue
+            .push_back((to, remote, QueuedEvent::Opened(accepted)));
+        self.queue.push_back((n, link, QueuedEvent::Opened(dialed)));
     }
 
     fn send(&mut self, n: usize, link: LinkId, mut frame: Frame) {
         self.frames.push((n, frame.clone()));
-        let Some(wire) = self.wires.get_mut(&(n, link)) else {
+        let Some(endpoint) = self.endpoints.get_mut(&(n, link)) else {
             assert!(!is_secret(&frame), "{} to a stranger", frame.name());
             return;
         };
-        let far = wire.far;
-        let is_ready = matches!(frame, Frame::Ready) || wire.is_ready;
+        let remote = endpoint.remote;
+        let is_ready = matches!(frame, Frame::Ready) || endpoint.is_ready;
         assert!(
             is_ready || !is_secret(&frame),
             "{} before both ends are proven",
             frame.name()
         );
         // With TCP, nothing can arrive after a lost frame.
-        wire.is_stalled |= self
-            .meddle
+        endpoint.is_stalled |= self
+            .interceptor
             .as_mut()
-            .is_some_and(|meddle| !meddle(n, &mut frame));
-        let is_stalled = wire.is_stalled;
-        for end in [(n, link), far] {
-            if let Some(wire) = self.wires.get_mut(&end) {
-                wire.is_ready = is_ready;
+            .is_some_and(|intercept| !intercept(n, &mut frame));
+        let is_stalled = endpoint.is_stalled;
+        for end in [(n, link), remote] {
+            if let Some(endpoint) = self.endpoints.get_mut(&end) {
+                endpoint.is_ready = is_ready;
             }
         }
         if !is_stalled {
-            let frame = over_the_wire(&frame);
-            self.queue.push_back((far.0, far.1, Input::Frame(frame)));
+            let frame = round_trip(&frame);
+            self.queue
+                .push_back((remote.0, remote.1, QueuedEvent::Frame(frame)));
         }
     }
 
-    pub(super) fn verify(&mut self, n: usize, id: VerificationId, introduction: &Introduction) {
-        let chain: Vec<_> = introduction
+    pub(super) fn verify(
+        &mut self,
+        n: usize,
+        id: VerificationId,
+        signed_identity: &SignedIdentity,
+    ) {
+        let chain: Vec<_> = signed_identity
             .chain
             .iter()
             .map(|der| CertificateDer::from(der.as_slice()))
             .collect();
-        let signature = Signature {
-            scheme: introduction.scheme,
-            bytes: introduction.signature.clone(),
+        let signature = IdentitySignature {
+            scheme: signed_identity.scheme,
+            bytes: signed_identity.signature.clone(),
         };
         let own = self.nodes[n].trust.as_ref().unwrap();
-        let trust = if self.nodes[n].takes_anything {
+        let trust = if self.nodes[n].trusts_default_cert {
             trust()
         } else {
             own
         };
-        let outcome = trust.verify_introduction(
-            &introduction.fields,
+        let outcome = trust.verify_identity(
+            &signed_identity.claims,
             &chain,
             &signature,
-            &Claim::default(),
+            &PeerClaims::default(),
             self.now,
         );
-        let outcome = outcome.map_err(|_| Code::UnknownIssuer);
+        let outcome = outcome.map_err(|_| RefusalCode::UnknownIssuer);
         self.nodes[n]
             .admission
             .handle_verified(self.now, id, outcome);
-        self.drain(n);
+        self.process_actions(n);
     }
 
     /// Tells the other end that a connection is closed. Everything sent before arrives first.
-    fn cut(&mut self, (n, link): (usize, LinkId)) {
-        if let Some(wire) = self.wires.remove(&(n, link)) {
-            self.wires.remove(&wire.far);
+    fn disconnect(&mut self, (n, link): (usize, LinkId)) {
+        if let Some(endpoint) = self.endpoints.remove(&(n, link)) {
+            self.endpoints.remove(&endpoint.remote);
         }
         self.queue
-            .push_back((n, link, Input::Closed(Code::Unreachable)));
+            .push_back((n, link, QueuedEvent::Closed(RefusalCode::Unreachable)));
     }
 
-    fn name_accepted(&mut self, to: usize) -> LinkId {
+    fn next_accepted_link(&mut self, to: usize) -> LinkId {
         self.nodes[to].accepted += 1;
         LinkId::accepted(self.nodes[to].accepted)
     }
 }
 
 // Views.
-impl World {
+impl AdmissionNetwork {
     pub(super) fn id(&self, n: usize) -> MemberId {
-        self.nodes[n].admission.shared.local.options().id.clone()
+        self.nodes[n].admission.state.local.options().id.clone()
     }
 
     pub(super) fn record(&self, n: usize) -> Vec<u8> {
         self.nodes[n]
             .admission
-            .shared
+            .state
             .local
             .identity()
             .unwrap()
@@ -602,26 +622,26 @@ impl World {
             .clone()
     }
 
-    pub(super) fn introduction(&self, n: usize) -> Option<IntroductionHash> {
+    pub(super) fn identity_hash(&self, n: usize) -> Option<IdentityHash> {
         self.nodes[n]
             .admission
-            .shared
+            .state
             .local
-            .introduction(&LinkSecurity::Plain)
-            .map(Introduction::hash)
+            .signed_identity(&LinkSecurity::Plain)
+            .map(SignedIdentity::hash)
     }
 
     /// Adds `other` to the members that `n` knows.
-    pub(super) fn hold(&mut self, n: usize, other: usize) {
+    pub(super) fn add_member(&mut self, n: usize, other: usize) {
         let generation = self.nodes[other]
             .admission
-            .shared
+            .state
             .local
             .identity()
             .unwrap()
             .generation;
         let id = self.id(other);
-        self.nodes[n].held.insert((id, generation));
+        self.nodes[n].members.insert((id, generation));
     }
 
     pub(super) fn outcomes(&self, n: usize) -> Vec<JoinOutcome> {
@@ -634,7 +654,11 @@ impl World {
 
     /// Returns the codes and causes of refusals. If `by_us` is true, these are refusals by this
     /// node, otherwise refusals of it.
-    pub(super) fn refusals(&self, n: usize, by_us: bool) -> Vec<(Code, Option<Code>)> {
+    pub(super) fn refusals(
+        &self,
+        n: usize,
+        by_us: bool,
+    ) -> Vec<(RefusalCode, Option<RefusalCode>)> {
         let refusal = |event: &AdmissionAction| match event {
             AdmissionAction::Refused(refusal) if refusal.by_us == by_us => {
                 Some((refusal.code, refusal.cause))
@@ -645,7 +669,7 @@ impl World {
     }
 
     /// Returns the ids in the logs for the connections of its refusals.
-    pub(super) fn refused_names(&self, n: usize) -> Vec<Option<CorrelationId>> {
+    pub(super) fn refusal_correlations(&self, n: usize) -> Vec<Option<CorrelationId>> {
         let name = |event: &AdmissionAction| match event {
             AdmissionAction::Refused(refusal) => Some(refusal.correlation),
             _ => None,
@@ -653,7 +677,7 @@ impl World {
         self.nodes[n].events.iter().filter_map(name).collect()
     }
 
-    pub(super) fn dial_failures(&self, n: usize) -> Vec<Code> {
+    pub(super) fn dial_failures(&self, n: usize) -> Vec<RefusalCode> {
         let failure = |event: &AdmissionAction| match event {
             AdmissionAction::DialFailed { code, .. } => Some(*code),
             _ => None,
@@ -661,15 +685,19 @@ impl World {
         self.nodes[n].events.iter().filter_map(failure).collect()
     }
 
-    pub(super) fn proven(&self, n: usize) -> Vec<(LinkId, Purpose)> {
-        let proven = |event: &AdmissionAction| match event {
-            AdmissionAction::Proven { link, purpose, .. } => Some((link.id(), *purpose)),
+    pub(super) fn authenticated(&self, n: usize) -> Vec<(LinkId, LinkPurpose)> {
+        let authenticated = |event: &AdmissionAction| match event {
+            AdmissionAction::Authenticated { link, purpose, .. } => Some((link.id(), *purpose)),
             _ => None,
         };
-        self.nodes[n].events.iter().filter_map(proven).collect()
+        self.nodes[n]
+            .events
+            .iter()
+            .filter_map(authenticated)
+            .collect()
     }
 
-    pub(super) fn handed_over(&self, n: usize) -> Vec<(LinkId, Peer)> {
+    pub(super) fn handed_over(&self, n: usize) -> Vec<(LinkId, PeerInfo)> {
         let handed_over = |event: &AdmissionAction| match event {
             AdmissionAction::HandOver { link, peer, .. } => Some((link.id(), peer.clone())),
             _ => None,
@@ -721,7 +749,7 @@ pub(super) fn options(n: usize, tls: bool) -> AdmissionOptions {
         advertised: SocketAddr::from((Ipv4Addr::new(10, 0, high, low), 26_502)),
         tls,
         handshake_timeout: Duration::from_secs(10),
-        dial_back: DialBack::Any,
+        dial_back: DialBackPolicy::Any,
         token: None,
     }
 }
@@ -738,28 +766,28 @@ pub(super) fn ip(last: u8) -> IpAddr {
 }
 
 /// Returns a self-signed certificate that all nodes use.
-pub(super) fn trust() -> &'static Trust {
-    static TRUST: OnceLock<Trust> = OnceLock::new();
+pub(super) fn trust() -> &'static TlsContext {
+    static TRUST: OnceLock<TlsContext> = OnceLock::new();
     TRUST.get_or_init(another_trust)
 }
 
 /// Returns another self-signed certificate.
-pub(super) fn another_trust() -> Trust {
-    let made = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    let pem = TrustPem {
+pub(super) fn another_trust() -> TlsContext {
+    let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+    let (certificate, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let pem = TlsPem {
         certificate_chain: certificate.as_bytes(),
         private_key: key.as_bytes(),
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, START).unwrap().0
+    TlsContext::from_pem(&pem, START).unwrap().0
 }
 
-pub(super) fn sign(trust: &Trust, fields: IntroductionFields) -> Introduction {
-    let fields = fields.encode();
-    let Signature { scheme, bytes } = trust.sign_introduction(&fields).unwrap();
-    Introduction {
-        fields,
+pub(super) fn sign(trust: &TlsContext, claims: IdentityClaims) -> SignedIdentity {
+    let claims = claims.encode();
+    let IdentitySignature { scheme, bytes } = trust.sign_identity(&claims).unwrap();
+    SignedIdentity {
+        claims,
         chain: trust.chain().iter().map(|der| der.to_vec()).collect(),
         scheme,
         signature: bytes,
@@ -768,12 +796,12 @@ pub(super) fn sign(trust: &Trust, fields: IntroductionFields) -> Introduction {
 
 fn sign_record(record: &MemberRecord, by: Option<&GossipCredentials>, cluster: &str) -> Vec<u8> {
     let statement = record_statement(cluster, &record_body(record));
-    let signature = by.map(|by| by.gossip.sign(&statement));
+    let signature = by.map(|by| by.key_pair.sign(&statement));
     encode_record(record, signature.as_ref().map_or(&[], |it| it))
 }
 
 /// Encodes and decodes a frame, as if it had been sent.
-fn over_the_wire(frame: &Frame) -> Frame {
+fn round_trip(frame: &Frame) -> Frame {
     let bytes = frame.encode().unwrap();
     let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>().unwrap();
     Frame::decode(FrameHeader::decode(header).unwrap(), payload).unwrap()

@@ -1,11 +1,11 @@
-//! [`Dials`] has the members that are being dialled, and the jobs that wait for each connection.
+//! [`PendingDials`] has the members that are being dialled, and the jobs that wait for each connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::work::Job;
-use crate::admission::{Allowance, LinkId};
-use crate::membership::context::Context;
+use super::work::PeerJob;
+use crate::admission::{AmplificationLimit, LinkId};
+use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
 
 /// The most jobs that wait for one connection. Further ones are dropped, like lost datagrams.
@@ -13,39 +13,40 @@ const JOBS_MAX: usize = 16;
 
 /// The running dials to members.
 #[derive(Debug, Default)]
-pub(in crate::membership) struct Dials {
+pub(in crate::membership) struct PendingDials {
     /// The dials for jobs, at most one for each member.
-    for_jobs: BTreeMap<MemberId, Dial>,
+    for_jobs: BTreeMap<MemberId, JobDial>,
     for_messages: BTreeMap<LinkId, MemberId>,
     /// The members at whose address a node with the same id and another key has answered.
-    displaced: BTreeSet<MemberId>,
+    address_reused: BTreeSet<MemberId>,
     /// The dials that are left for addresses at which this node has never reached a member.
-    unproven: Allowance<SocketAddr>,
+    unvalidated_limit: AmplificationLimit<SocketAddr>,
 }
 
 #[derive(Debug)]
-struct Dial {
+struct JobDial {
     link: LinkId,
-    jobs: Vec<Job>,
+    jobs: Vec<PeerJob>,
 }
 
-impl Dials {
+impl PendingDials {
     /// Returns the address of a member if this node may dial it now. Dials to a member that was
     /// never reached are limited, because another member may have invented it.
-    pub(in crate::membership) fn address(
+    pub(in crate::membership) fn reserve_dial(
         &mut self,
-        context: &Context<'_>,
+        context: &MembershipContext<'_>,
         id: &MemberId,
     ) -> Option<SocketAddr> {
         let member = context.swim.member(id.as_str())?;
         let addr = member.record().addr;
-        let may_dial = member.is_reached() || self.unproven.take(context.now, addr);
+        let may_dial =
+            member.is_validated() || self.unvalidated_limit.try_acquire(context.now, addr);
         may_dial.then_some(addr)
     }
 
     /// Records a dial to a member, and the jobs that wait for the connection.
-    pub(super) fn start(&mut self, id: &MemberId, link: LinkId, jobs: Vec<Job>) {
-        self.for_jobs.insert(id.clone(), Dial { link, jobs });
+    pub(super) fn start(&mut self, id: &MemberId, link: LinkId, jobs: Vec<PeerJob>) {
+        self.for_jobs.insert(id.clone(), JobDial { link, jobs });
     }
 
     /// Returns whether a member is being dialled for another purpose than messages.
@@ -54,29 +55,29 @@ impl Dials {
     }
 
     /// Lets a job wait for a running dial. Returns the job if there is no dial.
-    pub(super) fn enqueue(&mut self, id: &MemberId, job: Job) -> Result<(), Job> {
+    pub(super) fn enqueue(&mut self, id: &MemberId, job: PeerJob) -> Result<(), PeerJob> {
         let Some(dial) = self.for_jobs.get_mut(id) else {
             return Err(job);
         };
         // Requests are never dropped, because a fetcher waits for them. There is at most one of
         // each kind.
-        let has_room =
-            dial.jobs.len() < JOBS_MAX || matches!(job, Job::Introductions | Job::Metadata);
-        if has_room && !dial.jobs.contains(&job) {
+        let has_capacity =
+            dial.jobs.len() < JOBS_MAX || matches!(job, PeerJob::Identities | PeerJob::Metadata);
+        if has_capacity && !dial.jobs.contains(&job) {
             dial.jobs.push(job);
         }
         Ok(())
     }
 
     /// Records that there is a connection to a member. Returns the jobs that have waited for it.
-    pub(super) fn succeed(&mut self, id: &MemberId) -> Vec<Job> {
-        self.displaced.remove(id);
+    pub(super) fn succeed(&mut self, id: &MemberId) -> Vec<PeerJob> {
+        self.address_reused.remove(id);
         let dial = self.for_jobs.remove(id);
         dial.map(|dial| dial.jobs).unwrap_or_default()
     }
 
     /// Ends a failed dial for jobs. Returns the member and the jobs.
-    pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<Job>)> {
+    pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<PeerJob>)> {
         let mut dials = self.for_jobs.iter();
         let id = dials.find(|(_, dial)| dial.link == link)?.0.clone();
         let dial = self.for_jobs.remove(&id).expect("just found");
@@ -105,18 +106,18 @@ impl Dials {
     }
 
     /// Records that a node with this member's id and another key has answered at its address.
-    pub(in crate::membership) fn displace(&mut self, id: MemberId) {
-        self.displaced.insert(id);
+    pub(in crate::membership) fn mark_address_reused(&mut self, id: MemberId) {
+        self.address_reused.insert(id);
     }
 
     /// Returns whether a node with another key answered the last connection to this member.
-    pub(in crate::membership) fn is_displaced(&self, id: &MemberId) -> bool {
-        self.displaced.contains(id)
+    pub(in crate::membership) fn is_address_reused(&self, id: &MemberId) -> bool {
+        self.address_reused.contains(id)
     }
 
     /// Removes a member.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
-        self.displaced.remove(id);
+        self.address_reused.remove(id);
     }
 }
 
@@ -125,12 +126,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_waiting_for_a_failed_dial_are_given_back() {
+    fn failed_dial_returns_queued_jobs() {
         let id = MemberId::new("a").unwrap();
-        let mut dials = Dials::default();
-        dials.start(&id, LinkId::dialed(0), vec![Job::Probe(1)]);
+        let mut dials = PendingDials::default();
+        dials.start(&id, LinkId::dialed(0), vec![PeerJob::Probe(1)]);
         for probe in 2..100 {
-            dials.enqueue(&id, Job::Probe(probe)).unwrap();
+            dials.enqueue(&id, PeerJob::Probe(probe)).unwrap();
         }
         let (failed, jobs) = dials.fail(LinkId::dialed(0)).unwrap();
         assert_eq!((failed, jobs.len()), (id, JOBS_MAX));

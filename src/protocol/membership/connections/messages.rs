@@ -8,20 +8,20 @@
 //!                                                                └─> Close
 //! ```
 //!
-//! [`Connections`] still has an entry for it, and closes it when the other end is no longer a live
+//! [`PeerConnections`] still has an entry for it, and closes it when the other end is no longer a live
 //! member. This happens when the member dies, leaves or starts a new generation, when this node
 //! stops trusting it, or when its certificate expires (`docs/PROTOCOL.md`, "Message connections").
 
-use super::{Connections, Context, Purpose};
-use crate::admission::{LinkId, Peer};
+use super::{LinkUse, MembershipContext, PeerConnections};
+use crate::admission::{LinkId, PeerInfo};
 use crate::membership::output::Output;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::Side;
 #[cfg(doc)]
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The most connections for messages with one member. Further ones are refused with [`Code::Busy`].
+/// The most connections for messages with one member. Further ones are refused with [`RefusalCode::Busy`].
 /// There can be several, because both ends may dial at the same time, and each may open a new
 /// connection before it closes the old one.
 pub const MESSAGE_LINKS_MAX: usize = 8;
@@ -37,17 +37,17 @@ pub enum ConnectError {
     NotRunning,
     /// No node has ever answered at its address, and it was dialled several times.
     #[error("nothing has answered at this member's address so far")]
-    NeverReached,
+    AddressNotValidated,
     /// There are [`MESSAGE_LINKS_MAX`] connections with it already.
     #[error("there are already {MESSAGE_LINKS_MAX} connections with this member")]
     TooMany,
 }
 
-impl Connections {
+impl PeerConnections {
     /// Dials a live member for messages.
     pub(in crate::membership) fn connect(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         id: &MemberId,
     ) -> Result<LinkId, ConnectError> {
         if !context.is_live(id) {
@@ -56,8 +56,8 @@ impl Connections {
         if self.messages_len(id) >= MESSAGE_LINKS_MAX {
             return Err(ConnectError::TooMany);
         }
-        let addr = self.dials.address(context, id);
-        let addr = addr.ok_or(ConnectError::NeverReached)?;
+        let addr = self.dials.reserve_dial(context, id);
+        let addr = addr.ok_or(ConnectError::AddressNotValidated)?;
         let link = context.admission.dial_for_messages(context.now, id, addr);
         self.dials.start_for_messages(id, link);
         Ok(link)
@@ -66,13 +66,13 @@ impl Connections {
     /// Hands a connection over to the driver, because both ends are proven.
     pub(in crate::membership) fn hand_over(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
-        peer: Peer,
+        peer: PeerInfo,
         side: Side,
         first: Option<Frame>,
     ) {
-        self.open(link, &peer.id, peer.generation, Purpose::Messages);
+        self.open(link, &peer.id, peer.generation, LinkUse::Messages);
         context.emit(Output::HandOver {
             link,
             peer,
@@ -85,20 +85,20 @@ impl Connections {
     /// dialled.
     pub(in crate::membership) fn messages_len(&self, id: &MemberId) -> usize {
         let open = self.with_member(id);
-        let open = open.filter(|(_, open)| open.purpose == Purpose::Messages);
+        let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
         self.dials.for_messages_len(id) + open.count()
     }
 
     /// Closes the connections for messages with generations of a member before this one.
-    pub(in crate::membership) fn close_former_messages(
+    pub(in crate::membership) fn close_outdated_message_links(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         id: &MemberId,
         generation: Generation,
     ) {
         let open = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose == Purpose::Messages && open.generation < generation);
+            .filter(|(_, open)| open.purpose == LinkUse::Messages && open.generation < generation);
         let links: Vec<_> = open.map(|(link, _)| link).collect();
         for link in links {
             self.close(context, link, None);

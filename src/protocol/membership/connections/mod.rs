@@ -1,4 +1,4 @@
-//! [`Connections`] has all proven connections of this node.
+//! [`PeerConnections`] has all proven connections of this node.
 //!
 //! | module | owns |
 //! |---|---|
@@ -10,7 +10,7 @@
 //!
 //! Admission opens connections and proves their other ends. After that, each connection has an
 //! entry here, with the peer, the purpose and the unfinished work. When a connection closes, its
-//! entry is removed, and [`Connections::next_unfinished`] returns its unfinished work. `Membership`
+//! entry is removed, and [`PeerConnections::next_unfinished`] returns its unfinished work. `Membership`
 //! gives each kind of work back to the part that has begun it.
 //!
 //! | purpose | dialled by | content |
@@ -31,58 +31,61 @@ mod work;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::context::Context;
+use super::context::MembershipContext;
 use super::output::{Event, Output};
 use crate::admission::LinkId;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{LinkEnd, Swim, Voice};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::swim::{KeyGroup, LinkEnd, Swim};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
 #[cfg(test)]
 pub(super) use push_pull::DIGEST_ENTRIES_MAX;
-pub use push_pull::ExchangeStats;
-pub(super) use push_pull::{DigestStep, answer_push_pull, paged, pages, send_pages};
-pub use refusals::{FailedHandshake, Refusal};
-pub(super) use work::{Answers, Content, Job, Join, JoinStage, Request, Tag, Work};
+pub use push_pull::SyncStats;
+pub(super) use push_pull::{DigestStep, pages, paginate, reply_to_sync, send_pages};
+pub use refusals::{FailedHandshake, RefusalStats};
+pub(super) use work::{
+    ConnectionWork, ContentDigest, ContentKind, FetchRequest, JoinProgress, JoinStage,
+    PageCorrections, PeerJob,
+};
 
-use dials::Dials;
-use refusals::Refusals;
+use dials::PendingDials;
+use refusals::RefusalCounters;
 
 /// The most connections with members. If there are more, this node closes one of the voice with the
 /// most connections. Among these, it closes the one that was not used for the longest time.
 const LINKS_MAX: usize = 128;
 /// The number of voices with which this node keeps a connection only to notice the end of their
 /// processes.
-const KEPT_MAX: usize = 64;
+const MONITORED_GROUPS_MAX: usize = 64;
 
 /// The proven connections of this node.
 #[derive(Debug, Default)]
-pub struct Connections {
-    open: BTreeMap<LinkId, Connection>,
+pub struct PeerConnections {
+    open: BTreeMap<LinkId, PeerLink>,
     /// The unfinished work of each connection. Only few connections have any, so it is fast to
     /// search all of it at every input.
-    work: BTreeMap<LinkId, Vec<Work>>,
-    pub(super) dials: Dials,
-    unfinished: VecDeque<Unfinished>,
-    exchanges: ExchangeStats,
-    refusals: Refusals,
+    work: BTreeMap<LinkId, Vec<ConnectionWork>>,
+    pub(super) dials: PendingDials,
+    unfinished: VecDeque<UnfinishedWork>,
+    sync_stats: SyncStats,
+    refusals: RefusalCounters,
 }
 
 #[derive(Debug)]
-struct Connection {
+struct PeerLink {
     peer: MemberId,
     generation: Generation,
-    purpose: Purpose,
+    purpose: LinkUse,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum LinkUse {
     Join,
     Member {
         /// When a job last used it.
-        used: Timestamp,
+        last_used: Timestamp,
     },
     Messages,
 }
@@ -96,65 +99,65 @@ pub(super) enum FailedDial {
 
 /// The work and the jobs that remain after the end of a connection or a failed dial.
 #[derive(Debug)]
-pub(super) struct Unfinished {
+pub(super) struct UnfinishedWork {
     pub(super) peer: MemberId,
     /// The reason why there is no connection.
-    pub(super) code: Code,
+    pub(super) code: RefusalCode,
     /// The member's generation and the way in which the connection ended, if it ended without a
     /// goodbye. The way is `None` for connections for messages. If there is another connection with
     /// the member, the loss of one is no news.
     pub(super) lost: Option<(Generation, Option<LinkEnd>)>,
     /// The unfinished work of the connection.
-    pub(super) work: Vec<Work>,
+    pub(super) work: Vec<ConnectionWork>,
     /// The jobs that waited for a connection.
-    pub(super) jobs: Vec<Job>,
+    pub(super) jobs: Vec<PeerJob>,
 }
 
 // Views.
-impl Connections {
+impl PeerConnections {
     /// Returns the proven connections with members that carry frames.
     pub fn members(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
-        let open = self.open.iter().filter(|(_, open)| open.is_shared());
+        let open = self.open.iter().filter(|(_, open)| open.is_member_link());
         open.map(|(link, open)| (*link, &open.peer))
     }
 
     /// Returns the connections for messages that were handed over to the driver and have not ended.
     pub fn messages(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let open = self.open.iter();
-        let open = open.filter(|(_, open)| open.purpose == Purpose::Messages);
+        let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
         open.map(|(link, open)| (*link, &open.peer))
     }
 
     /// Returns the refusals by this node and of this node, by code.
     #[must_use]
-    pub fn refusals(&self) -> Vec<Refusal> {
+    pub fn refusals(&self) -> Vec<RefusalStats> {
         self.refusals.list()
     }
 
-    pub(super) const fn exchanges(&self) -> ExchangeStats {
-        self.exchanges
+    pub(super) const fn sync_stats(&self) -> SyncStats {
+        self.sync_stats
     }
 
     /// Returns the member at the other end of a connection, if the connection carries frames.
     pub(super) fn peer(&self, link: LinkId) -> Option<(&MemberId, Generation)> {
         let open = self.open.get(&link)?;
-        let carries_frames = open.is_shared() || self.join_on(link).is_some();
+        let carries_frames = open.is_member_link() || self.join_on(link).is_some();
         carries_frames.then_some((&open.peer, open.generation))
     }
 
-    fn with_member(&self, id: &MemberId) -> impl Iterator<Item = (LinkId, &Connection)> {
+    fn with_member(&self, id: &MemberId) -> impl Iterator<Item = (LinkId, &PeerLink)> {
         let open = self.open.iter().filter(move |(_, open)| open.peer == *id);
         open.map(|(link, open)| (*link, open))
     }
 }
 
 // Opening and closing.
-impl Connections {
+impl PeerConnections {
     /// Adds a connection on which a contact point has accepted this node.
-    pub(super) fn open_join(&mut self, link: LinkId, join: Join) {
+    pub(super) fn open_join(&mut self, link: LinkId, join: JoinProgress) {
         let (peer, generation) = (join.contact.id.clone(), join.contact.generation);
-        self.open(link, &peer, generation, Purpose::Join);
-        self.begin(link, Work::Join(Box::new(join)));
+        self.open(link, &peer, generation, LinkUse::Join);
+        self.begin(link, ConnectionWork::Join(Box::new(join)));
     }
 
     /// Adds a connection with a member. Returns the jobs that waited for it.
@@ -164,39 +167,39 @@ impl Connections {
         link: LinkId,
         id: &MemberId,
         generation: Generation,
-    ) -> Vec<Job> {
-        self.open(link, id, generation, Purpose::Member { used: now });
+    ) -> Vec<PeerJob> {
+        self.open(link, id, generation, LinkUse::Member { last_used: now });
         self.dials.succeed(id)
     }
 
     /// Returns a connection to close if there are too many.
-    pub(super) fn surplus(&self, swim: &Swim) -> Option<LinkId> {
+    pub(super) fn eviction_candidate(&self, swim: &Swim) -> Option<LinkId> {
         if self.members().count() <= LINKS_MAX {
             return None;
         }
-        let voices = self.voices(swim);
-        let used = self.open.iter().filter_map(|(link, open)| {
-            let Purpose::Member { used } = open.purpose else {
+        let groups = self.count_by_key_group(swim);
+        let last_used = self.open.iter().filter_map(|(link, open)| {
+            let LinkUse::Member { last_used } = open.purpose else {
                 return None;
             };
-            let of_voice = voices.get(&swim.voice(open.peer.as_str()));
-            Some((Reverse(of_voice), used, *link))
+            let group_size = groups.get(&swim.key_group(open.peer.as_str()));
+            Some((Reverse(group_size), last_used, *link))
         });
-        used.min().map(|(.., link)| link)
+        last_used.min().map(|(.., link)| link)
     }
 
     /// Counts the connections with members by voice.
-    fn voices(&self, swim: &Swim) -> BTreeMap<Option<Voice>, usize> {
-        let mut voices = BTreeMap::new();
+    fn count_by_key_group(&self, swim: &Swim) -> BTreeMap<Option<KeyGroup>, usize> {
+        let mut groups = BTreeMap::new();
         for (_, peer) in self.members() {
-            *voices.entry(swim.voice(peer.as_str())).or_default() += 1;
+            *groups.entry(swim.key_group(peer.as_str())).or_default() += 1;
         }
-        voices
+        groups
     }
 
-    fn open(&mut self, link: LinkId, id: &MemberId, generation: Generation, purpose: Purpose) {
+    fn open(&mut self, link: LinkId, id: &MemberId, generation: Generation, purpose: LinkUse) {
         // A connection for a join becomes one between members, and keeps its work.
-        let open = self.open.entry(link).or_insert_with(|| Connection {
+        let open = self.open.entry(link).or_insert_with(|| PeerLink {
             peer: id.clone(),
             generation,
             purpose,
@@ -205,7 +208,12 @@ impl Connections {
     }
 
     /// Closes a connection. If there is a code, the peer is refused. Otherwise, it gets a goodbye.
-    pub(super) fn close(&mut self, context: &mut Context<'_>, link: LinkId, code: Option<Code>) {
+    pub(super) fn close(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        code: Option<RefusalCode>,
+    ) {
         self.remove(link, None);
         context.admission.close(context.now, link, code);
     }
@@ -214,13 +222,13 @@ impl Connections {
     /// ended. Connections with a later generation stay.
     pub(super) fn close_all(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         id: &MemberId,
         generation: Generation,
     ) {
         let open = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose != Purpose::Join && open.generation <= generation);
+            .filter(|(_, open)| open.purpose != LinkUse::Join && open.generation <= generation);
         let links: Vec<_> = open.map(|(link, _)| link).collect();
         for link in links {
             self.close(context, link, None);
@@ -232,37 +240,37 @@ impl Connections {
         let Some(connection) = self.open.remove(&link) else {
             return;
         };
-        let Connection {
+        let PeerLink {
             peer,
             generation,
             purpose,
         } = connection;
-        let is_news = match purpose {
-            Purpose::Join => false,
-            Purpose::Member { .. } => end == Some(LinkEnd::Closed) || !self.is_connected(&peer),
-            Purpose::Messages => true,
+        let should_report = match purpose {
+            LinkUse::Join => false,
+            LinkUse::Member { .. } => end == Some(LinkEnd::Closed) || !self.is_connected(&peer),
+            LinkUse::Messages => true,
         };
-        let known = end.filter(|_| purpose != Purpose::Messages);
-        self.unfinished.push_back(Unfinished {
+        let known = end.filter(|_| purpose != LinkUse::Messages);
+        self.unfinished.push_back(UnfinishedWork {
             peer,
             // This node has closed the connection itself, for example because the member is dead.
             code: match end {
-                None => Code::HandshakeTimeout,
-                Some(_) => Code::Unreachable,
+                None => RefusalCode::HandshakeTimeout,
+                Some(_) => RefusalCode::Unreachable,
             },
-            lost: (is_news && end.is_some()).then_some((generation, known)),
+            lost: (should_report && end.is_some()).then_some((generation, known)),
             work: self.work.remove(&link).unwrap_or_default(),
             jobs: Vec::new(),
         });
     }
 
     /// Ends a failed dial to a member. Returns its purpose.
-    pub(super) fn fail_dial(&mut self, link: LinkId, code: Code) -> Option<FailedDial> {
+    pub(super) fn fail_dial(&mut self, link: LinkId, code: RefusalCode) -> Option<FailedDial> {
         if self.dials.finish_for_messages(link) {
             return Some(FailedDial::Messages);
         }
         let (peer, jobs) = self.dials.fail(link)?;
-        self.unfinished.push_back(Unfinished {
+        self.unfinished.push_back(UnfinishedWork {
             peer,
             code,
             lost: None,
@@ -272,27 +280,27 @@ impl Connections {
         Some(FailedDial::Jobs)
     }
 
-    /// Returns whether [`Connections::next_unfinished`] would return something.
+    /// Returns whether [`PeerConnections::next_unfinished`] would return something.
     pub(super) fn has_unfinished(&self) -> bool {
         !self.unfinished.is_empty()
     }
 
     /// Returns the unfinished work of the next closed connection or failed dial. The caller gives
     /// each kind of work back to its part.
-    pub(super) fn next_unfinished(&mut self) -> Option<Unfinished> {
+    pub(super) fn next_unfinished(&mut self) -> Option<UnfinishedWork> {
         self.unfinished.pop_front()
     }
 
-    /// Counts a refusal. Unless it is an ordinary one, reports it with the output that `tell`
+    /// Counts a refusal. Unless it is an ordinary one, reports it with the output that `to_output`
     /// creates.
     pub(super) fn record_refusal(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         refused: FailedHandshake,
         id: Option<MemberId>,
-        tell: Option<fn(Event) -> Output>,
+        to_output: Option<fn(Event) -> Output>,
     ) {
-        let tell = tell.filter(|_| !refused.is_ordinary());
+        let to_output = to_output.filter(|_| !refused.is_routine());
         let FailedHandshake {
             peer,
             code,
@@ -300,8 +308,8 @@ impl Connections {
             correlation,
         } = refused;
         self.refusals.record(context.now, code, peer, correlation);
-        if let Some(tell) = tell {
-            context.emit(tell(Event::Refused {
+        if let Some(to_output) = to_output {
+            context.emit(to_output(Event::Refused {
                 peer,
                 id,
                 code,
@@ -313,30 +321,30 @@ impl Connections {
 }
 
 // Dialling.
-impl Connections {
+impl PeerConnections {
     /// Returns a connection to a member for a job. If there is none, dials the member, and the job
     /// waits.
-    pub(super) fn reach(
+    pub(super) fn with_connection(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         id: &MemberId,
-        job: Job,
-    ) -> Option<(LinkId, Job)> {
+        job: PeerJob,
+    ) -> Option<(LinkId, PeerJob)> {
         let member = context.swim.member(id.as_str())?;
         // Only a connection that this node dials proves that the member is at its address.
-        let is_proof = !member.is_reached() && matches!(job, Job::Probe(_));
-        if let Some(link) = self.to(context.now, id, is_proof) {
+        let needs_dialed = !member.is_validated() && matches!(job, PeerJob::Probe(_));
+        if let Some(link) = self.find_link(context.now, id, needs_dialed) {
             return Some((link, job));
         }
         if let Err(job) = self.dials.enqueue(id, job) {
-            match self.dials.address(context, id) {
+            match self.dials.reserve_dial(context, id) {
                 Some(addr) => {
                     let link = context.admission.dial_member(context.now, id, addr);
                     self.dials.start(id, link, vec![job]);
                 }
-                None => self.unfinished.push_back(Unfinished {
+                None => self.unfinished.push_back(UnfinishedWork {
                     peer: id.clone(),
-                    code: Code::Unreachable,
+                    code: RefusalCode::Unreachable,
                     lost: None,
                     work: Vec::new(),
                     jobs: vec![job],
@@ -348,12 +356,12 @@ impl Connections {
 
     /// Opens a connection with a member if there is none and there is room. It carries nothing.
     /// When it ends, the process of the member has probably ended.
-    pub(super) fn keep(&mut self, context: &mut Context<'_>, id: &MemberId) {
-        let is_there = self.is_connected(id) || self.dials.is_dialed(id);
-        if is_there || self.voices(context.swim).len() >= KEPT_MAX {
+    pub(super) fn ensure_monitored(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
+        let is_connected = self.is_connected(id) || self.dials.is_dialed(id);
+        if is_connected || self.count_by_key_group(context.swim).len() >= MONITORED_GROUPS_MAX {
             return;
         }
-        if let Some(addr) = self.dials.address(context, id) {
+        if let Some(addr) = self.dials.reserve_dial(context, id) {
             let link = context.admission.dial_member(context.now, id, addr);
             self.dials.start(id, link, Vec::new());
         }
@@ -361,13 +369,13 @@ impl Connections {
 
     /// Dials a member that is connected, but whose address is not validated. An answer over the
     /// existing connection proves nothing, because the member may have opened it from anywhere.
-    pub(super) fn validate_address(&mut self, context: &mut Context<'_>, id: &MemberId) {
+    pub(super) fn validate_address(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         let member = context.swim.member(id.as_str());
-        let is_needed = member.is_some_and(|it| it.state().is_live() && !it.is_reached());
+        let is_needed = member.is_some_and(|it| it.state().is_live() && !it.is_validated());
         if !is_needed || !self.is_connected(id) || self.dials.is_dialed(id) {
             return;
         }
-        if let Some(addr) = self.dials.address(context, id) {
+        if let Some(addr) = self.dials.reserve_dial(context, id) {
             let link = context.admission.dial_member(context.now, id, addr);
             self.dials.start(id, link, Vec::new());
         }
@@ -375,14 +383,14 @@ impl Connections {
 
     /// Returns whether there is a proven connection with a member that carries frames.
     pub(super) fn is_connected(&self, id: &MemberId) -> bool {
-        self.with_member(id).any(|(_, open)| open.is_shared())
+        self.with_member(id).any(|(_, open)| open.is_member_link())
     }
 
-    fn to(&mut self, now: Timestamp, id: &MemberId, is_proof: bool) -> Option<LinkId> {
+    fn find_link(&mut self, now: Timestamp, id: &MemberId, needs_dialed: bool) -> Option<LinkId> {
         let mut open = self.open.iter_mut().filter(|(_, open)| open.peer == *id);
         open.find_map(|(link, open)| match &mut open.purpose {
-            Purpose::Member { used } if link.is_dialed() || !is_proof => {
-                *used = now;
+            LinkUse::Member { last_used } if link.is_dialed() || !needs_dialed => {
+                *last_used = now;
                 Some(*link)
             }
             _ => None,
@@ -391,36 +399,36 @@ impl Connections {
 }
 
 // Work.
-impl Connections {
+impl PeerConnections {
     /// Records that work has begun on a connection.
-    pub(super) fn begin(&mut self, link: LinkId, work: Work) {
+    pub(super) fn begin(&mut self, link: LinkId, work: ConnectionWork) {
         if self.open.contains_key(&link) {
             self.work.entry(link).or_default().push(work);
         }
     }
 
-    /// Removes and returns the first work on a connection for which `is_over` returns true.
+    /// Removes and returns the first work on a connection for which `is_match` returns true.
     pub(super) fn finish(
         &mut self,
         link: LinkId,
-        is_over: impl FnMut(&Work) -> bool,
-    ) -> Option<Work> {
+        is_match: impl FnMut(&ConnectionWork) -> bool,
+    ) -> Option<ConnectionWork> {
         let work = self.work.get_mut(&link)?;
-        let at = work.iter().position(is_over)?;
-        let over = work.remove(at);
+        let at = work.iter().position(is_match)?;
+        let finished = work.remove(at);
         if work.is_empty() {
             self.work.remove(&link);
         }
-        Some(over)
+        Some(finished)
     }
 
-    fn work_on(&mut self, link: LinkId) -> impl Iterator<Item = &mut Work> {
+    fn work_on(&mut self, link: LinkId) -> impl Iterator<Item = &mut ConnectionWork> {
         self.work.get_mut(&link).into_iter().flatten()
     }
 
     /// Returns the connections with work whose deadline has passed.
     pub(super) fn overdue(&self, now: Timestamp) -> Vec<LinkId> {
-        let is_overdue = |work: &Work| work.deadline().is_some_and(|at| at <= now);
+        let is_overdue = |work: &ConnectionWork| work.deadline().is_some_and(|at| at <= now);
         let overdue = self
             .work
             .iter()
@@ -431,54 +439,66 @@ impl Connections {
     /// Returns the next deadline of all work.
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         let work = self.work.values().flatten();
-        work.filter_map(Work::deadline).min()
+        work.filter_map(ConnectionWork::deadline).min()
     }
 
     /// Returns the running request for this kind of content on a connection.
-    pub(super) fn request(&mut self, link: LinkId, content: Content) -> Option<&mut Request> {
+    pub(super) fn request(
+        &mut self,
+        link: LinkId,
+        content: ContentKind,
+    ) -> Option<&mut FetchRequest> {
         self.work_on(link).find_map(|work| match work {
-            Work::Request(request) if request.content == content => Some(request),
+            ConnectionWork::Fetch(request) if request.kind == content => Some(request),
             _ => None,
         })
     }
 
     /// Ends the request for this kind of content on a connection. Returns the contents that have
     /// not arrived.
-    pub(super) fn finish_request(&mut self, link: LinkId, content: Content) -> BTreeSet<Tag> {
-        let is_it = |work: &Work| matches!(work, Work::Request(it) if it.content == content);
-        match self.finish(link, is_it) {
-            Some(Work::Request(request)) => request.tags,
+    pub(super) fn finish_request(
+        &mut self,
+        link: LinkId,
+        content: ContentKind,
+    ) -> BTreeSet<ContentDigest> {
+        let is_match =
+            |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
+        match self.finish(link, is_match) {
+            Some(ConnectionWork::Fetch(request)) => request.digests,
             _ => BTreeSet::new(),
         }
     }
 
     /// Returns the connections with a request for this kind of content, and the members at the
     /// other ends.
-    pub(super) fn requests(&self, content: Content) -> impl Iterator<Item = (LinkId, &MemberId)> {
-        let is_it = move |work: &Work| matches!(work, Work::Request(it) if it.content == content);
-        let asked = self
+    pub(super) fn requests(
+        &self,
+        content: ContentKind,
+    ) -> impl Iterator<Item = (LinkId, &MemberId)> {
+        let is_match = move |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
+        let requests = self
             .work
             .iter()
-            .filter(move |(_, work)| work.iter().any(is_it));
-        asked.map(|(link, _)| (*link, &self.open[link].peer))
+            .filter(move |(_, work)| work.iter().any(is_match));
+        requests.map(|(link, _)| (*link, &self.open[link].peer))
     }
 }
 
 // Joins of this node.
-impl Connections {
+impl PeerConnections {
     /// Returns the running join on a connection.
-    pub(super) fn join(&mut self, link: LinkId) -> Option<&mut Join> {
+    pub(super) fn join(&mut self, link: LinkId) -> Option<&mut JoinProgress> {
         self.work_on(link).find_map(|work| match work {
-            Work::Join(join) => Some(&mut **join),
+            ConnectionWork::Join(join) => Some(&mut **join),
             _ => None,
         })
     }
 
     /// Returns all running joins.
-    pub(super) fn joins(&mut self) -> impl Iterator<Item = &mut Join> {
+    pub(super) fn joins(&mut self) -> impl Iterator<Item = &mut JoinProgress> {
         let work = self.work.values_mut().flatten();
         work.filter_map(|work| match work {
-            Work::Join(join) => Some(&mut **join),
+            ConnectionWork::Join(join) => Some(&mut **join),
             _ => None,
         })
     }
@@ -486,31 +506,31 @@ impl Connections {
     /// Returns the connections of running joins on which the last page of the contact point has
     /// arrived.
     pub(super) fn received_joins(&self) -> impl Iterator<Item = LinkId> {
-        let is_received = |join: &Join| join.stage == JoinStage::Received;
+        let is_received = |join: &JoinProgress| join.stage == JoinStage::Received;
         let links = self.work.keys().copied();
         links.filter(move |link| self.join_on(*link).is_some_and(is_received))
     }
 
-    fn join_on(&self, link: LinkId) -> Option<&Join> {
+    fn join_on(&self, link: LinkId) -> Option<&JoinProgress> {
         self.work.get(&link)?.iter().find_map(|work| match work {
-            Work::Join(join) => Some(&**join),
+            ConnectionWork::Join(join) => Some(&**join),
             _ => None,
         })
     }
 
     /// Ends the join on a connection, and returns it.
-    pub(super) fn finish_join(&mut self, link: LinkId) -> Option<Join> {
-        match self.finish(link, |work| matches!(work, Work::Join(_)))? {
-            Work::Join(join) => Some(*join),
+    pub(super) fn finish_join(&mut self, link: LinkId) -> Option<JoinProgress> {
+        match self.finish(link, |work| matches!(work, ConnectionWork::Join(_)))? {
+            ConnectionWork::Join(join) => Some(*join),
             _ => None,
         }
     }
 }
 
-impl Connection {
+impl PeerLink {
     /// Returns whether both ends can use it for all frames between members.
-    const fn is_shared(&self) -> bool {
-        matches!(self.purpose, Purpose::Member { .. })
+    const fn is_member_link(&self) -> bool {
+        matches!(self.purpose, LinkUse::Member { .. })
     }
 }
 

@@ -1,5 +1,5 @@
 //! Syncs. Two members compare their views over a connection, and each sends the entries that the
-//! other lacks. The member that starts a sync keeps a [`PushPull`]. The one that answers keeps no
+//! other lacks. The member that starts a sync keeps a [`SyncRound`]. The one that answers keeps no
 //! state.
 //!
 //! ```text
@@ -15,8 +15,8 @@
 //! Each end merges every page when it arrives, also without a sync. If its own view supersedes an
 //! entry, it answers with its own entry. Versions only increase, so this exchange of answers ends.
 
-use super::work::{Answers, JoinStage, Work};
-use super::{Connections, Context};
+use super::work::{ConnectionWork, JoinStage, PageCorrections};
+use super::{MembershipContext, PeerConnections};
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{MEMBERS_MAX, SyncOutcome, UNTRUSTED_MAX};
@@ -34,7 +34,7 @@ const DIGEST_BUDGET: usize = 8 * DIGEST_ENTRIES_MAX;
 /// Counters of the syncs that this node has started, since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExchangeStats {
+pub struct SyncStats {
     /// Syncs that were completed.
     pub completed: u64,
     /// Syncs that ended early, made no progress or found no connection.
@@ -43,13 +43,13 @@ pub struct ExchangeStats {
 
 /// A sync that this node has started.
 #[derive(Debug)]
-pub(in crate::membership) struct PushPull {
+pub(in crate::membership) struct SyncRound {
     deadline: Timestamp,
-    stage: Stage,
+    stage: SyncStage,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum SyncStage {
     /// The digest from the other end is arriving. These are the entries so far.
     Digest(Vec<DigestEntry>),
     Pages,
@@ -63,14 +63,14 @@ pub(in crate::membership) enum DigestStep {
     /// More digest frames will follow.
     More,
     /// This node has not asked for a digest, or the digest exceeds a limit.
-    Unasked,
+    Unexpected,
 }
 
-impl PushPull {
+impl SyncRound {
     pub(super) const fn new(deadline: Timestamp) -> Self {
         Self {
             deadline,
-            stage: Stage::Digest(Vec::new()),
+            stage: SyncStage::Digest(Vec::new()),
         }
     }
 
@@ -85,53 +85,49 @@ impl PushPull {
         last: bool,
         deadline: Timestamp,
     ) -> DigestStep {
-        let Stage::Digest(held) = &mut self.stage else {
-            return DigestStep::Unasked;
+        let SyncStage::Digest(received) = &mut self.stage else {
+            return DigestStep::Unexpected;
         };
-        if held.len() + entries.len() > DIGEST_ENTRIES_MAX {
-            return DigestStep::Unasked;
+        if received.len() + entries.len() > DIGEST_ENTRIES_MAX {
+            return DigestStep::Unexpected;
         }
-        held.extend(entries);
+        received.extend(entries);
         self.deadline = deadline;
         if !last {
             return DigestStep::More;
         }
-        let complete = std::mem::take(held);
-        self.stage = Stage::Pages;
+        let complete = std::mem::take(received);
+        self.stage = SyncStage::Pages;
         DigestStep::Complete(complete)
     }
 
     /// Records that a page has arrived. Returns whether it ends the sync.
     pub(super) const fn receive_page(&mut self, last: bool, deadline: Timestamp) -> bool {
-        let is_due = matches!(self.stage, Stage::Pages);
-        if is_due {
+        let is_expected = matches!(self.stage, SyncStage::Pages);
+        if is_expected {
             self.deadline = deadline;
         }
-        is_due && last
+        is_expected && last
     }
 }
 
 // Syncs.
-impl Connections {
+impl PeerConnections {
     /// Starts a sync on a connection. Returns false if one with this member already runs.
-    pub(in crate::membership) fn start_push_pull(
-        &mut self,
-        link: LinkId,
-        deadline: Timestamp,
-    ) -> bool {
+    pub(in crate::membership) fn start_sync(&mut self, link: LinkId, deadline: Timestamp) -> bool {
         let Some(open) = self.open.get(&link) else {
             return false;
         };
-        let is_push_pull = |work: &Work| matches!(work, Work::PushPull(_));
-        let pushing = self
+        let is_sync = |work: &ConnectionWork| matches!(work, ConnectionWork::Sync(_));
+        let syncing = self
             .work
             .iter()
-            .filter(|(_, work)| work.iter().any(is_push_pull));
-        let mut peers = pushing.map(|(link, _)| &self.open[link].peer);
+            .filter(|(_, work)| work.iter().any(is_sync));
+        let mut peers = syncing.map(|(link, _)| &self.open[link].peer);
         if peers.any(|peer| *peer == open.peer) {
             return false;
         }
-        self.begin(link, Work::PushPull(PushPull::new(deadline)));
+        self.begin(link, ConnectionWork::Sync(SyncRound::new(deadline)));
         true
     }
 
@@ -144,18 +140,18 @@ impl Connections {
         deadline: Timestamp,
     ) -> DigestStep {
         if !last && self.stored_digest_entries() + entries.len() > DIGEST_BUDGET {
-            return DigestStep::Unasked;
+            return DigestStep::Unexpected;
         }
-        match self.push_pull(link) {
-            Some(push_pull) => push_pull.receive_digest(entries, last, deadline),
-            None => DigestStep::Unasked,
+        match self.sync_round(link) {
+            Some(round) => round.receive_digest(entries, last, deadline),
+            None => DigestStep::Unexpected,
         }
     }
 
     fn stored_digest_entries(&self) -> usize {
-        let stored = |work: &Work| match work {
-            Work::PushPull(PushPull {
-                stage: Stage::Digest(entries),
+        let stored = |work: &ConnectionWork| match work {
+            ConnectionWork::Sync(SyncRound {
+                stage: SyncStage::Digest(entries),
                 ..
             }) => entries.len(),
             _ => 0,
@@ -177,60 +173,60 @@ impl Connections {
             }
             return false;
         }
-        let push_pull = self.push_pull(link);
-        push_pull.is_some_and(|push_pull| push_pull.receive_page(last, deadline))
+        let round = self.sync_round(link);
+        round.is_some_and(|round| round.receive_page(last, deadline))
     }
 
     /// Ends the sync on a connection, if there is one.
-    pub(in crate::membership) fn finish_push_pull(
+    pub(in crate::membership) fn finish_sync(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
         outcome: SyncOutcome,
     ) {
-        let is_push_pull = |work: &Work| matches!(work, Work::PushPull(_));
-        if self.finish(link, is_push_pull).is_some()
+        let is_sync = |work: &ConnectionWork| matches!(work, ConnectionWork::Sync(_));
+        if self.finish(link, is_sync).is_some()
             && let Some(with) = self.open.get(&link).map(|open| open.peer.clone())
         {
-            self.record_push_pull(context, &with, outcome);
+            self.record_sync(context, &with, outcome);
         }
     }
 
     /// Counts a sync that has ended or could not begin, and reports it to failure detection.
-    pub(in crate::membership) fn record_push_pull(
+    pub(in crate::membership) fn record_sync(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         with: &MemberId,
         outcome: SyncOutcome,
     ) {
         match outcome {
-            SyncOutcome::Done => self.exchanges.completed += 1,
-            SyncOutcome::Failed => self.exchanges.failed += 1,
+            SyncOutcome::Done => self.sync_stats.completed += 1,
+            SyncOutcome::Failed => self.sync_stats.failed += 1,
         }
         context.swim.handle_sync_end(context.now, with, outcome);
     }
 
     /// Returns the running sync that this node has started on a connection.
-    pub(in crate::membership) fn push_pull(&mut self, link: LinkId) -> Option<&mut PushPull> {
+    pub(in crate::membership) fn sync_round(&mut self, link: LinkId) -> Option<&mut SyncRound> {
         self.work_on(link).find_map(|work| match work {
-            Work::PushPull(push_pull) => Some(push_pull),
+            ConnectionWork::Sync(round) => Some(round),
             _ => None,
         })
     }
 
     /// Sends the entries that supersede those of a page. If this node is joining through the other
     /// end, they are sent later, after this node's own view.
-    pub(in crate::membership) fn answer_page(
+    pub(in crate::membership) fn reply_to_page(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         link: LinkId,
-        answers: Vec<PageEntry>,
+        corrections: Vec<PageEntry>,
     ) {
         if let Some(join) = self.join(link) {
-            join.answers.extend(answers);
-        } else if self.peer(link).is_some() && !answers.is_empty() {
-            let mut unique = Answers::default();
-            unique.extend(answers);
+            join.corrections.extend(corrections);
+        } else if self.peer(link).is_some() && !corrections.is_empty() {
+            let mut unique = PageCorrections::default();
+            unique.extend(corrections);
             send_pages(context, link, unique.into_entries());
         }
     }
@@ -238,7 +234,7 @@ impl Connections {
 
 /// Sends entries of this node's view in pages.
 pub(in crate::membership) fn send_pages(
-    context: &mut Context<'_>,
+    context: &mut MembershipContext<'_>,
     link: LinkId,
     entries: Vec<PageEntry>,
 ) {
@@ -248,7 +244,11 @@ pub(in crate::membership) fn send_pages(
 }
 
 /// Answers the first frame of a sync. If the views differ, the answer is this node's digest.
-pub(in crate::membership) fn answer_push_pull(context: &mut Context<'_>, link: LinkId, view: u64) {
+pub(in crate::membership) fn reply_to_sync(
+    context: &mut MembershipContext<'_>,
+    link: LinkId,
+    view: u64,
+) {
     if view == context.swim.view().hash() {
         return context.send(link, Frame::Same);
     }
@@ -262,18 +262,18 @@ pub(in crate::membership) fn pages(entries: Vec<PageEntry>) -> Vec<Frame> {
     /// An upper limit for the length of an entry without its record.
     const ENTRY_OVERHEAD: usize = 12;
     let len = |entry: &PageEntry| entry.record.len() + ENTRY_OVERHEAD;
-    paged(entries, len, |entries, last| Frame::Page { entries, last })
+    paginate(entries, len, |entries, last| Frame::Page { entries, last })
 }
 
 fn digests(entries: Vec<DigestEntry>) -> Vec<Frame> {
     const ENTRY_LEN_MAX: usize = 9 + 9 + 5;
     let frame = |entries, last| Frame::Digest { entries, last };
-    paged(entries, |_| ENTRY_LEN_MAX, frame)
+    paginate(entries, |_| ENTRY_LEN_MAX, frame)
 }
 
 /// Distributes entries over frames of at most [`PAGE_LEN_MAX`] bytes. There is always a last frame,
 /// so that the other end knows when it has all of them.
-pub(in crate::membership) fn paged<T>(
+pub(in crate::membership) fn paginate<T>(
     entries: Vec<T>,
     len_of: impl Fn(&T) -> usize,
     frame: impl Fn(Vec<T>, bool) -> Frame,
@@ -305,34 +305,35 @@ mod tests {
             generation: 0,
             incarnation: 0,
         };
-        let mut connections = Connections::default();
+        let mut connections = PeerConnections::default();
         let mut receive = |n, last| {
             let link = LinkId::accepted(n);
             let id = MemberId::new(&n.to_string()).unwrap();
             connections.open_member(now, link, &id, Default::default());
-            connections.start_push_pull(link, now);
+            connections.start_sync(link, now);
             connections.receive_digest(link, vec![entry; DIGEST_ENTRIES_MAX], last, now)
         };
         assert!((0..8).all(|n| receive(n, false) == DigestStep::More));
-        assert!(matches!(receive(8, false), DigestStep::Unasked));
+        assert!(matches!(receive(8, false), DigestStep::Unexpected));
         assert!(matches!(receive(9, true), DigestStep::Complete(_)));
     }
 
     #[test]
-    fn pages_and_digests_are_cut_and_the_last_says_so() {
+    fn pagination_splits_entries_and_marks_last_frame() {
         let entry = PageEntry {
             record: vec![7; 1_000],
-            verdict: None,
+            accusation: None,
         };
-        let cut = pages(vec![entry; 600]);
-        assert_eq!(cut.len(), 3);
-        let lasts: Vec<_> = cut
+        let frames = pages(vec![entry; 600]);
+        assert_eq!(frames.len(), 3);
+        let lasts: Vec<_> = frames
             .iter()
             .map(|page| matches!(page, Frame::Page { last: true, .. }))
             .collect();
         assert_eq!(lasts, [false, false, true]);
         assert!(
-            cut.iter()
+            frames
+                .iter()
                 .all(|page| page.encode().unwrap().len() <= PAGE_LEN_MAX + 64)
         );
         assert_eq!(
@@ -347,10 +348,10 @@ mod tests {
             generation: u64::MAX,
             incarnation: u32::MAX,
         };
-        let cut = digests(vec![entry; 20_000]);
+        let frames = digests(vec![entry; 20_000]);
         assert!(
-            cut.len() == 2
-                && cut
+            frames.len() == 2
+                && frames
                     .iter()
                     .all(|frame| frame.encode().unwrap().len() <= PAGE_LEN_MAX + 64)
         );

@@ -1,19 +1,19 @@
-//! [`Refusals`] counts refusals by reason, and stores the last one of each. There is no list of all
+//! [`RefusalCounters`] counts refusals by reason, and stores the last one of each. There is no list of all
 //! refusals, because any node can cause as many as it wants.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// All refusals by this node or by others with the same code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Refusal {
+pub struct RefusalStats {
     /// The reason.
-    pub code: Code,
+    pub code: RefusalCode,
     /// The number since the start.
     pub count: u64,
     /// The peer of the last one.
@@ -30,7 +30,7 @@ pub struct FailedHandshake {
     /// The peer's address.
     pub peer: SocketAddr,
     /// The reason.
-    pub code: Code,
+    pub code: RefusalCode,
     /// True if this node refused, false if the peer did.
     pub by_us: bool,
     /// The id of the connection in the logs of both nodes, if it is known.
@@ -41,27 +41,27 @@ impl FailedHandshake {
     /// Returns whether the refusal is a normal part of the protocol, so that it need not be
     /// reported. One node has closed a connection regularly, is leaving, or does not know the other
     /// yet, which then joins.
-    pub(super) const fn is_ordinary(&self) -> bool {
+    pub(super) const fn is_routine(&self) -> bool {
         matches!(
             self.code,
-            Code::ConnectionClosed | Code::JoinFirst | Code::Leaving
+            RefusalCode::ConnectionClosed | RefusalCode::JoinFirst | RefusalCode::Leaving
         )
     }
 }
 
 /// Refusals by code.
 #[derive(Debug, Default)]
-pub(super) struct Refusals(BTreeMap<Code, Refusal>);
+pub(super) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
 
-impl Refusals {
+impl RefusalCounters {
     pub(super) fn record(
         &mut self,
         now: Timestamp,
-        code: Code,
+        code: RefusalCode,
         peer: SocketAddr,
         correlation: Option<CorrelationId>,
     ) {
-        let fresh = Refusal {
+        let fresh = RefusalStats {
             code,
             count: 0,
             last_peer: peer,
@@ -69,14 +69,14 @@ impl Refusals {
             last_correlation: correlation,
         };
         let refusal = self.0.entry(code).or_insert(fresh);
-        *refusal = Refusal {
+        *refusal = RefusalStats {
             count: refusal.count.saturating_add(1),
             ..fresh
         };
     }
 
     /// Returns one entry for each code that has occurred, in the order of the codes.
-    pub(super) fn list(&self) -> Vec<Refusal> {
+    pub(super) fn list(&self) -> Vec<RefusalStats> {
         self.0.values().copied().collect()
     }
 }

@@ -12,41 +12,50 @@ fn id(text: &str) -> MemberId {
 }
 
 #[test]
-fn jobs_wait_for_the_dial_and_come_back_with_it() {
-    let mut connections = Connections::default();
+fn successful_dial_returns_queued_jobs() {
+    let mut connections = PeerConnections::default();
     let (now, a) = (Timestamp::ZERO, id("a"));
-    let job = connections.dials.enqueue(&a, Job::Probe(1)).unwrap_err();
+    let job = connections
+        .dials
+        .enqueue(&a, PeerJob::Probe(1))
+        .unwrap_err();
     connections.dials.start(&a, LinkId::dialed(0), vec![job]);
-    connections.dials.enqueue(&a, Job::PushPull).unwrap();
-    connections.dials.enqueue(&a, Job::PushPull).unwrap();
+    connections.dials.enqueue(&a, PeerJob::Sync).unwrap();
+    connections.dials.enqueue(&a, PeerJob::Sync).unwrap();
     let jobs = connections.open_member(now, LinkId::dialed(0), &a, GENERATION);
-    assert_eq!(jobs, [Job::Probe(1), Job::PushPull]);
-    assert_eq!(connections.to(now, &a, false), Some(LinkId::dialed(0)));
+    assert_eq!(jobs, [PeerJob::Probe(1), PeerJob::Sync]);
+    assert_eq!(
+        connections.find_link(now, &a, false),
+        Some(LinkId::dialed(0))
+    );
     connections.remove(LinkId::dialed(0), Some(LinkEnd::Lost));
     let closed = connections.next_unfinished().unwrap();
     let lost = Some((GENERATION, Some(LinkEnd::Lost)));
     assert_eq!((closed.peer, closed.lost), (a.clone(), lost));
-    assert_eq!(connections.to(now, &a, false), None);
+    assert_eq!(connections.find_link(now, &a, false), None);
 }
 
 #[test]
-fn the_connection_idle_longest_makes_room() {
+fn least_recently_used_connection_is_evicted() {
     let node = node(None);
-    let mut connections = Connections::default();
+    let mut connections = PeerConnections::default();
     for n in 0..LINKS_MAX as u64 {
         let (now, link) = (Timestamp::from_secs(n), LinkId::accepted(n));
         connections.open_member(now, link, &id(&n.to_string()), GENERATION);
-        assert_eq!(connections.surplus(node.swim()), None);
+        assert_eq!(connections.eviction_candidate(node.swim()), None);
     }
-    connections.to(Timestamp::from_secs(1_000), &id("0"), false);
+    connections.find_link(Timestamp::from_secs(1_000), &id("0"), false);
     let now = Timestamp::from_secs(1_001);
     connections.open_member(now, LinkId::accepted(999), &id("x"), GENERATION);
-    assert_eq!(connections.surplus(node.swim()), Some(LinkId::accepted(1)));
+    assert_eq!(
+        connections.eviction_candidate(node.swim()),
+        Some(LinkId::accepted(1))
+    );
 }
 
 /// Returns two connections with the same member.
-fn twice_connected() -> (Connections, [LinkId; 2]) {
-    let mut connections = Connections::default();
+fn twice_connected() -> (PeerConnections, [LinkId; 2]) {
+    let mut connections = PeerConnections::default();
     let links = [LinkId::dialed(0), LinkId::accepted(0)];
     for link in links {
         connections.open_member(Timestamp::ZERO, link, &id("a"), GENERATION);
@@ -55,39 +64,39 @@ fn twice_connected() -> (Connections, [LinkId; 2]) {
 }
 
 #[test]
-fn there_is_one_push_pull_for_each_peer_and_it_ends_with_the_last_page() {
+fn peer_has_one_sync_until_last_page() {
     let (mut connections, [one, two]) = twice_connected();
-    assert!(connections.start_push_pull(one, LATER));
-    assert!(!connections.start_push_pull(one, LATER) && !connections.start_push_pull(two, LATER));
+    assert!(connections.start_sync(one, LATER));
+    assert!(!connections.start_sync(one, LATER) && !connections.start_sync(two, LATER));
     let entry = DigestEntry {
         id: 1,
         generation: 2,
         incarnation: 3,
     };
     let mut digest = |link, last| connections.receive_digest(link, vec![entry], last, LATER);
-    assert_eq!(digest(two, true), DigestStep::Unasked);
+    assert_eq!(digest(two, true), DigestStep::Unexpected);
     assert_eq!(digest(one, false), DigestStep::More);
     assert!(!connections.receive_page(one, true, LATER));
     let mut digest = |link, last| connections.receive_digest(link, vec![entry], last, LATER);
     assert_eq!(digest(one, true), DigestStep::Complete(vec![entry, entry]));
-    assert_eq!(digest(one, true), DigestStep::Unasked);
+    assert_eq!(digest(one, true), DigestStep::Unexpected);
     assert!(!connections.receive_page(one, false, LATER));
     assert!(connections.receive_page(one, true, LATER));
-    let is_push_pull = |work: &Work| matches!(work, Work::PushPull(_));
-    assert!(connections.finish(one, is_push_pull).is_some());
-    assert!(connections.start_push_pull(two, LATER));
+    let is_sync = |work: &ConnectionWork| matches!(work, ConnectionWork::Sync(_));
+    assert!(connections.finish(one, is_sync).is_some());
+    assert!(connections.start_sync(two, LATER));
 }
 
 #[test]
-fn a_push_pull_that_stands_still_is_overdue_and_left_unfinished() {
+fn stalled_sync_times_out_as_unfinished() {
     let (mut connections, [link, _]) = twice_connected();
-    assert!(connections.start_push_pull(link, LATER));
+    assert!(connections.start_sync(link, LATER));
     assert_eq!(connections.overdue(Timestamp::from_secs(14)), []);
     assert_eq!(connections.next_timeout(), Some(LATER));
     assert_eq!(connections.overdue(LATER), [link]);
     connections.remove(link, None);
     let closed = connections.next_unfinished().unwrap();
     assert_eq!((closed.peer, closed.lost), (id("a"), None));
-    assert!(matches!(closed.work[..], [Work::PushPull(_)]));
+    assert!(matches!(closed.work[..], [ConnectionWork::Sync(_)]));
     assert_eq!(connections.next_timeout(), None);
 }

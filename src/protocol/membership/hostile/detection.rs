@@ -1,28 +1,33 @@
 //! Lies that prevent others from noticing a death. Each method does one round, which a test
 //! repeats.
 
-use super::Hostile;
+use super::ByzantineNode;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Member, RELAYS_MAX};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, AccusationRef, encode_accusation};
 
-impl Hostile<'_> {
+impl ByzantineNode<'_> {
     /// Sends a member a message, followed by updates.
-    pub fn say(&mut self, to: &MemberId, message: &GossipMessage<'_>, updates: &[Vec<u8>]) {
+    pub fn send_message(
+        &mut self,
+        to: &MemberId,
+        message: &GossipMessage<'_>,
+        updates: &[Vec<u8>],
+    ) {
         let mut body = Vec::new();
         encode_message(message, &mut body);
         updates.iter().for_each(|update| body.extend(update));
         let (mut context, parts) = self.0.split();
-        let (introductions, keys) = (&mut parts.introductions, &parts.keys);
+        let (identities, keys) = (&mut parts.identities, &parts.keys);
         let local = &parts.local;
         parts
             .datagrams
-            .send(&mut context, local, introductions, keys, to, body);
+            .send(&mut context, local, identities, keys, to, body);
     }
 
     /// Accuses all members except one in the names of all others, and sends the accusations to all.
-    pub fn accuse_all_but(&mut self, spared: &MemberId, verdict: AccusationKind) {
+    pub fn accuse_all_but(&mut self, spared: &MemberId, kind: AccusationKind) {
         let mut live = self.live();
         live.retain(|member| member.id() != spared);
         for to in &live {
@@ -33,21 +38,21 @@ impl Hostile<'_> {
                         id: accused.id().as_str(),
                         generation: accused.record().generation,
                         incarnation: accused.record().incarnation,
-                        verdict,
+                        kind,
                         accuser: accuser.id().as_str(),
                     })
                 };
                 accused.map(accuse).collect::<Vec<_>>()
             };
             for accuser in live.iter().take(3) {
-                self.say(to.id(), &GossipMessage::Gossip, &of(accuser));
+                self.send_message(to.id(), &GossipMessage::Gossip, &of(accuser));
             }
         }
     }
 
     /// Makes a member refute repeatedly, and sends its newest record to the others, even if the
     /// member is dead.
-    pub fn provoke(&mut self, victim: &MemberId) {
+    pub fn force_refutation(&mut self, victim: &MemberId) {
         let Some(member) = self.0.swim.member(victim.as_str()).cloned() else {
             return;
         };
@@ -56,7 +61,7 @@ impl Hostile<'_> {
             id: victim.as_str(),
             generation: record.generation,
             incarnation: record.incarnation,
-            verdict: AccusationKind::Suspect,
+            kind: AccusationKind::Suspect,
             accuser: self.0.options.local.id.as_str(),
         });
         for to in self.live() {
@@ -64,18 +69,18 @@ impl Hostile<'_> {
                 true => accusation.clone(),
                 false => member.encoded().to_vec(),
             };
-            self.say(to.id(), &GossipMessage::Gossip, &[update]);
+            self.send_message(to.id(), &GossipMessage::Gossip, &[update]);
         }
     }
 
     /// Asks every member for more probes than it does at the same time.
-    pub fn ask_for_too_much(&mut self) {
+    pub fn flood_ping_reqs(&mut self) {
         let live = self.live();
         for to in &live {
             let others = live.iter().filter(|other| other.id() != to.id());
             let others: Vec<_> = others.map(|other| other.id().as_str()).collect();
             for (probe, target) in (1..).zip(others.iter().cycle().take(RELAYS_MAX)) {
-                self.say(to.id(), &GossipMessage::PingReq { probe, target }, &[]);
+                self.send_message(to.id(), &GossipMessage::PingReq { probe, target }, &[]);
             }
         }
     }

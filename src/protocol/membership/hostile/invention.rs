@@ -3,42 +3,47 @@
 
 use std::net::SocketAddr;
 
-use super::{Hostile, sign_introduction};
+use super::{ByzantineNode, sign_identity};
 use crate::membership::local::local_record;
 use crate::seal::{GossipKeyPair, Keyring};
 use phalanx_gossip::member::{Generation, MemberId, MemberRecord};
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, encode_header};
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{
     UpdateRef, decode_record, encode_record, record_body, record_statement,
 };
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 /// A member that does not exist, with all data that proves it.
 #[derive(Clone, Debug)]
-pub struct Invention {
+pub struct SybilMember {
     record: MemberRecord,
-    introduction: Introduction,
+    signed_identity: SignedIdentity,
     gossip: GossipKeyPair,
     /// The gossip keys at the time of its invention.
     keyring: Keyring,
     sequence: u64,
 }
 
-impl Hostile<'_> {
+impl ByzantineNode<'_> {
     /// Invents a member at `addr` with this certificate. Announce it after this node has had time
     /// to verify it.
     ///
     /// # Panics
     ///
     /// If the key of `trust` cannot sign, or the node has no TLS.
-    pub fn invent(&mut self, trust: &Trust, id: &MemberId, addr: SocketAddr) -> Invention {
+    pub fn create_sybil(
+        &mut self,
+        trust: &TlsContext,
+        id: &MemberId,
+        addr: SocketAddr,
+    ) -> SybilMember {
         let (context, _) = self.0.split();
         let gossip = context.secrets.gossip_key_pair();
         let generation = Generation::new(context.now.as_millis());
         let options = context.options;
-        let fields = IntroductionFields {
+        let claims = IdentityClaims {
             cluster: options.cluster.clone(),
             cluster_id: options.cluster_id.clone(),
             id: id.clone(),
@@ -53,16 +58,16 @@ impl Hostile<'_> {
                 .leaf,
             quic: None,
         };
-        let introduction = sign_introduction(trust, &fields);
+        let signed_identity = sign_identity(trust, &claims);
         let record = MemberRecord {
             id: id.clone(),
             addr,
-            ..local_record(options, generation, Some(introduction.hash().tag()))
+            ..local_record(options, generation, Some(signed_identity.hash().digest()))
         };
-        self.verify(introduction.clone());
-        Invention {
+        self.verify(signed_identity.clone());
+        SybilMember {
             record,
-            introduction,
+            signed_identity,
             gossip,
             keyring: self.0.parts.keys.keyring().clone(),
             sequence: 0,
@@ -71,9 +76,9 @@ impl Hostile<'_> {
 
     /// Returns whether this node has verified an invention, so that it can be announced.
     #[must_use]
-    pub fn is_verified(&self, invention: &Invention) -> bool {
-        let tag = invention.introduction.hash().tag();
-        self.0.certificates().find(&tag).is_some()
+    pub fn is_verified(&self, sybil: &SybilMember) -> bool {
+        let digest = sybil.signed_identity.hash().digest();
+        self.0.certificates().find(&digest).is_some()
     }
 
     /// Adds an invented member to the view of this node, which then tells the others about it. Each
@@ -82,8 +87,8 @@ impl Hostile<'_> {
     /// # Panics
     ///
     /// If this node has not verified the invention yet.
-    pub fn announce(&mut self, invention: &mut Invention) {
-        let Invention { record, gossip, .. } = invention;
+    pub fn announce(&mut self, sybil: &mut SybilMember) {
+        let SybilMember { record, gossip, .. } = sybil;
         record.incarnation = record.incarnation.next().expect("there are many");
         let (mut context, parts) = self.0.split();
         let statement = record_statement(&context.options.cluster, &record_body(record));
@@ -92,38 +97,38 @@ impl Hostile<'_> {
         context
             .swim
             .handle_update(context.now, &UpdateRef::Record(decoded));
-        let tag = invention.introduction.hash().tag();
-        let introduced = parts.introductions.certificates(&context).find(&tag);
-        let introduced = introduced.cloned().expect("it was verified");
-        parts.introductions.keep(&mut context, Some(introduced));
-        self.0.settle();
+        let digest = sybil.signed_identity.hash().digest();
+        let verified = parts.identities.certificates(&context).find(&digest);
+        let verified = verified.cloned().expect("it was verified");
+        parts.identities.store(&mut context, Some(verified));
+        self.0.run_to_quiescence();
     }
 
     /// Returns a datagram that an invented member would send.
-    pub fn speak_as(
+    pub fn datagram_from(
         &mut self,
-        invention: &mut Invention,
+        sybil: &mut SybilMember,
         to: &MemberId,
         message: &GossipMessage<'_>,
     ) -> Vec<u8> {
-        invention.sequence += 1;
-        let keyring = &invention.keyring;
+        sybil.sequence += 1;
+        let keyring = &sybil.keyring;
         let header = DatagramHeader {
-            group: DatagramGroup::Tagged {
+            scope: DatagramScope::Tagged {
                 key: keyring.active(),
                 newest: keyring.newest(),
             },
-            sender: invention.record.id.as_str(),
-            generation: invention.record.generation,
+            sender: sybil.record.id.as_str(),
+            generation: sybil.record.generation,
             recipient: to.as_str(),
-            sequence: invention.sequence,
+            sequence: sybil.sequence,
         };
         let mut payload = Vec::new();
         encode_header(&header, &mut payload);
         encode_message(message, &mut payload);
-        let recipient = self.0.parts.introductions.of(to);
-        let theirs = &recipient.expect("it is a member").fields().agreement_key;
-        let secret = invention.gossip.agree(theirs).expect("the key is sound");
+        let recipient = self.0.parts.identities.of(to);
+        let theirs = &recipient.expect("it is a member").claims().agreement_key;
+        let secret = sybil.gossip.agree(theirs).expect("the key is sound");
         let tag = keyring.tag(&secret, &payload);
         payload.extend_from_slice(&tag);
         payload

@@ -1,14 +1,14 @@
 //! Lies about gossip keys.
 
-use super::Hostile;
-use crate::membership::Keys;
+use super::ByzantineNode;
+use crate::membership::KeyManager;
 use crate::seal::GossipKey;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKey, WireKeyring};
 
-impl Hostile<'_> {
+impl ByzantineNode<'_> {
     /// Shows keys to a member over an existing connection. Returns whether there was one.
-    pub fn show_keys(&mut self, to: &MemberId, keys: Vec<WireKey>) -> bool {
+    pub fn send_keys(&mut self, to: &MemberId, keys: Vec<WireKey>) -> bool {
         let (mut context, parts) = self.0.split();
         let mut links = parts.connections.members();
         let link = links
@@ -23,6 +23,6 @@ impl Hostile<'_> {
 
     /// Uses only this gossip key, and gives it to all nodes that join through this one.
     pub fn use_key(&mut self, key: &WireKey) {
-        self.0.parts.keys = Keys::new(self.0.now, &self.0.options, GossipKey::from(key));
+        self.0.parts.keys = KeyManager::new(self.0.now, &self.0.options, GossipKey::from(key));
     }
 }

@@ -1,4 +1,4 @@
-//! [`Hostile`] is a member that breaks the rules, with its own valid keys. Tests of several nodes
+//! [`ByzantineNode`] is a member that breaks the rules, with its own valid keys. Tests of several nodes
 //! use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable that.
 
 mod detection;
@@ -7,21 +7,21 @@ mod keys;
 
 use phalanx_time::Timestamp;
 
-pub use invention::Invention;
+pub use invention::SybilMember;
 
-use super::connections::Job;
-use super::introductions::IdClaim;
-use super::{Certificates, Introduced, Keys, LinkId, Membership};
-use crate::admission::Peer;
-use phalanx_gossip::member::{IntroductionTag, MemberId};
+use super::connections::PeerJob;
+use super::introductions::IdAvailability;
+use super::{KeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
+use crate::admission::PeerInfo;
+use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::datagram::KeyId;
 use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
-use phalanx_trust::Trust;
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_trust::TlsContext;
 
 /// Borrows a node to make it do things that a correct node never does, or not at this time.
 #[derive(Debug)]
-pub struct Hostile<'a>(&'a mut Membership);
+pub struct ByzantineNode<'a>(&'a mut Membership);
 
 /// Signs an introduction with any content.
 ///
@@ -29,11 +29,11 @@ pub struct Hostile<'a>(&'a mut Membership);
 ///
 /// If the key of `trust` cannot sign.
 #[must_use]
-pub fn sign_introduction(trust: &Trust, fields: &IntroductionFields) -> Introduction {
-    let fields = fields.encode();
-    let signature = trust.sign_introduction(&fields).expect("the key can sign");
-    Introduction {
-        fields,
+pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdentity {
+    let claims = claims.encode();
+    let signature = trust.sign_identity(&claims).expect("the key can sign");
+    SignedIdentity {
+        claims,
         chain: trust.chain().iter().map(|der| der.to_vec()).collect(),
         scheme: signature.scheme,
         signature: signature.bytes,
@@ -42,21 +42,21 @@ pub fn sign_introduction(trust: &Trust, fields: &IntroductionFields) -> Introduc
 
 /// Returns the introduction of a node, if it is signed.
 #[must_use]
-pub fn introduction_of(node: &Membership) -> Option<&Introduction> {
-    node.parts.local.introduction()
+pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
+    node.parts.local.signed_identity()
 }
 
-impl<'a> Certificates<'a> {
+impl<'a> MemberCertificates<'a> {
     /// Returns the verified introduction of a member.
     #[must_use]
-    pub fn of(&self, id: &MemberId) -> Option<&'a Introduced> {
-        self.introductions.of(id).map(std::sync::Arc::as_ref)
+    pub fn of(&self, id: &MemberId) -> Option<&'a VerifiedIdentity> {
+        self.identities.of(id).map(std::sync::Arc::as_ref)
     }
 
     /// Returns when this node last verified the certificates of all members.
     #[must_use]
-    pub const fn judged_at(&self) -> Timestamp {
-        self.introductions.judged_at()
+    pub const fn verified_at(&self) -> Timestamp {
+        self.identities.verified_at()
     }
 
     /// Returns whether this introduction may use its id now.
@@ -65,12 +65,12 @@ impl<'a> Certificates<'a> {
     ///
     /// If this node has not verified the introduction.
     #[must_use]
-    pub fn claim_of_introduction(&self, tag: &IntroductionTag) -> IdClaim {
-        self.claim(self.find(tag).expect("it was verified here"))
+    pub fn claim_of_identity(&self, digest: &IdentityDigest) -> IdAvailability {
+        self.claim(self.find(digest).expect("it was verified here"))
     }
 }
 
-impl Keys {
+impl KeyManager {
     /// Returns the key for the tags of this node's datagrams.
     #[must_use]
     pub const fn active(&self) -> KeyId {
@@ -78,7 +78,7 @@ impl Keys {
     }
 }
 
-impl<'a> Hostile<'a> {
+impl<'a> ByzantineNode<'a> {
     /// Borrows a node.
     pub const fn new(node: &'a mut Membership, now: Timestamp) -> Self {
         node.now = now;
@@ -95,7 +95,7 @@ impl<'a> Hostile<'a> {
         let sealed = parts.datagrams.seal(
             &context,
             &parts.local,
-            &mut parts.introductions,
+            &mut parts.identities,
             &parts.keys,
             to,
             body.to_vec(),
@@ -110,55 +110,55 @@ impl<'a> Hostile<'a> {
     /// If the node has no TLS.
     #[must_use]
     pub fn sign(&self, statement: &[u8]) -> [u8; 64] {
-        let gossip = self.0.parts.local.gossip();
+        let gossip = self.0.parts.local.key_pair();
         gossip.expect("a TLS node has a key").sign(statement)
     }
 
     /// Takes an entry as if it had arrived in a page from `from`.
-    pub fn take_entry(&mut self, from: MemberId, entry: PageEntry) -> Option<Option<PageEntry>> {
+    pub fn receive_entry(&mut self, from: MemberId, entry: PageEntry) -> Option<Option<PageEntry>> {
         let (mut context, parts) = self.0.split();
-        let introductions = &mut parts.introductions;
-        let taken = introductions.receive_entry(&mut context, &parts.local, from, None, entry);
-        self.0.settle();
-        taken
+        let identities = &mut parts.identities;
+        let result = identities.receive_entry(&mut context, &parts.local, from, None, entry);
+        self.0.run_to_quiescence();
+        result
     }
 
     /// Verifies an introduction as if it had been fetched.
-    pub fn verify(&mut self, introduction: Introduction) {
-        self.0.admission.verify_fetched(introduction);
-        self.0.settle();
+    pub fn verify(&mut self, signed_identity: SignedIdentity) {
+        self.0.admission.verify_fetched(signed_identity);
+        self.0.run_to_quiescence();
     }
 
     /// Starts a sync with a member.
-    pub fn push_pull(&mut self, with: &MemberId) {
-        self.0.reach(with, Job::PushPull);
-        self.0.settle();
+    pub fn sync(&mut self, with: &MemberId) {
+        self.0.with_connection(with, PeerJob::Sync);
+        self.0.run_to_quiescence();
     }
 
     /// Sends a gossip body to a member over a connection.
     pub fn gossip(&mut self, to: &MemberId, body: Vec<u8>) {
-        self.0.reach(to, Job::Body(body));
-        self.0.settle();
+        self.0.with_connection(to, PeerJob::Body(body));
+        self.0.run_to_quiescence();
     }
 
     /// Joins through an address, as if it belonged to a contact point.
     pub fn join(&mut self, addr: std::net::SocketAddr) {
         let (mut context, parts) = self.0.split();
         parts.joining.join_contact(&mut context, addr);
-        self.0.settle();
+        self.0.run_to_quiescence();
     }
 
     /// Returns the gossip keys.
-    pub fn hand_out_keys(&mut self) -> WireKeyring {
-        self.0.parts.keys.hand_out()
+    pub fn export_keys(&mut self) -> WireKeyring {
+        self.0.parts.keys.export()
     }
 
     /// Makes a joining node a member without any check.
-    pub fn commit_joiner(&mut self, peer: &Peer, record: &[u8], ring: &WireKeyring) {
+    pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8], ring: &WireKeyring) {
         let link = LinkId::accepted(u64::from(u32::MAX));
         let (mut context, parts) = self.0.split();
-        let (joining, basis) = parts.for_joining();
-        joining.commit(&mut context, basis, link, peer, record, ring);
-        self.0.settle();
+        let (joining, deps) = parts.for_joining();
+        joining.commit(&mut context, deps, link, peer, record, ring);
+        self.0.run_to_quiescence();
     }
 }

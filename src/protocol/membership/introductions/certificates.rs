@@ -1,22 +1,22 @@
-//! [`Certificates`] answers questions about the certificates of others. For example, it tells which
+//! [`MemberCertificates`] answers questions about the certificates of others. For example, it tells which
 //! key may use an id, and whether a peer is a known member. It changes nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Introductions;
-use super::renewal::WaitingCertificate;
-use crate::admission::{Admission, Introduced, Peer};
-use crate::membership::options::Options;
-use crate::membership::output::JudgedChain;
-use phalanx_gossip::member::{IntroductionTag, MemberId, MemberRecord, MemberState};
+use super::Identities;
+use super::renewal::PendingCertificate;
+use crate::admission::{Admission, PeerInfo, VerifiedIdentity};
+use crate::membership::options::MembershipOptions;
+use crate::membership::output::ChainToVerify;
+use phalanx_gossip::member::{IdentityDigest, MemberId, MemberRecord, MemberState};
 use phalanx_gossip::swim::{Member, Swim};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The most members with one key that this node has not reached, including tombstones. Each reached
 /// member with this key allows two more.
-pub const UNREACHED_MAX: usize = 64;
+pub const UNVALIDATED_PER_KEY_MAX: usize = 64;
 
 /// The member whose certificate expires first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct UntrustedMember {
     /// Its record, which its own key has signed.
     pub record: MemberRecord,
     /// The reason why its introduction is not trusted.
-    pub code: Code,
+    pub code: RefusalCode,
 }
 
 /// The answer to whether a key may use an id.
@@ -42,7 +42,7 @@ pub struct UntrustedMember {
     not(any(test, feature = "fault-injection")),
     expect(unreachable_pub, reason = "only tests of several nodes name it")
 )]
-pub enum IdClaim {
+pub enum IdAvailability {
     /// The id is free, or it belongs to this key.
     Granted,
     /// The id will be free after this time. The member with another key has not been gone for long
@@ -54,54 +54,52 @@ pub enum IdClaim {
 
 /// Borrows the state that is necessary to answer questions about certificates.
 #[derive(Debug)]
-pub struct Certificates<'a> {
+pub struct MemberCertificates<'a> {
     pub(in crate::membership) now: Timestamp,
-    pub(in crate::membership) options: &'a Options,
+    pub(in crate::membership) options: &'a MembershipOptions,
     pub(in crate::membership) swim: &'a Swim,
     pub(in crate::membership) admission: &'a Admission,
-    pub(in crate::membership) introductions: &'a Introductions,
+    pub(in crate::membership) identities: &'a Identities,
 }
 
 // For operators.
-impl<'a> Certificates<'a> {
+impl<'a> MemberCertificates<'a> {
     /// Returns the verified introductions of the other live members, in the order of their ids.
-    pub fn live(&self) -> impl Iterator<Item = &'a Arc<Introduced>> + use<'a> {
+    pub fn live(&self) -> impl Iterator<Item = &'a Arc<VerifiedIdentity>> + use<'a> {
         let swim = self.swim;
-        self.introductions.roster.iter().filter(|introduced| {
-            let member = swim.member(introduced.fields().id.as_str());
+        self.identities.verified.iter().filter(|verified| {
+            let member = swim.member(verified.claims().id.as_str());
             member.is_some_and(|member| member.state().is_live())
         })
     }
 
     /// Returns the verified introductions of all other members, including tombstones.
-    pub fn all(&self) -> impl Iterator<Item = &'a Arc<Introduced>> + use<'a> {
-        self.introductions.roster.iter()
+    pub fn all(&self) -> impl Iterator<Item = &'a Arc<VerifiedIdentity>> + use<'a> {
+        self.identities.verified.iter()
     }
 
     /// Returns the next certificate of this node, which waits until the members would trust it.
     #[must_use]
-    pub fn waiting(&self) -> Option<&'a WaitingCertificate> {
-        self.introductions.renewal.waiting()
+    pub fn pending(&self) -> Option<&'a PendingCertificate> {
+        self.identities.renewal.pending()
     }
 
     /// Returns the other live member whose certificate expires first, or has already expired.
     #[must_use]
     pub fn soonest_expiry(&self) -> Option<SoonestExpiry> {
-        let first = self
-            .live()
-            .min_by_key(|introduced| introduced.not_after())?;
+        let first = self.live().min_by_key(|verified| verified.not_after())?;
         Some(SoonestExpiry {
-            member: first.fields().id.clone(),
+            member: first.claims().id.clone(),
             not_after: first.not_after(),
         })
     }
 
     /// Returns the certificates of the other live members, in the order of their ids.
     #[must_use]
-    pub fn presented(&self) -> Vec<JudgedChain> {
-        let chain = |introduced: &Arc<Introduced>| introduced.introduction().chain.clone();
+    pub fn presented(&self) -> Vec<ChainToVerify> {
+        let chain = |verified: &Arc<VerifiedIdentity>| verified.signed().chain.clone();
         self.live()
-            .map(|introduced| JudgedChain::new(introduced, chain(introduced)))
+            .map(|verified| ChainToVerify::new(verified, chain(verified)))
             .collect()
     }
 
@@ -109,140 +107,146 @@ impl<'a> Certificates<'a> {
     /// ids.
     #[must_use]
     pub fn untrusted(&self) -> Vec<UntrustedMember> {
-        let named = |record: &MemberRecord| {
-            let rejected = self.introductions.rejected.get(&record.introduction?);
+        let rejection = |record: &MemberRecord| {
+            let rejected = self.identities.rejected.get(&record.identity?);
             rejected.map(|(code, _)| *code)
         };
         let untrusted = self.swim.view().untrusted();
         untrusted
             .map(|record| UntrustedMember {
-                code: named(record).unwrap_or(Code::CertificateRejected),
+                code: rejection(record).unwrap_or(RefusalCode::CertificateRejected),
                 record: record.clone(),
             })
             .collect()
     }
 
     /// Returns the reason why this node has no connections with a member. Returns
-    /// [`Code::ConnectionClosed`] if connections are possible.
+    /// [`RefusalCode::ConnectionClosed`] if connections are possible.
     #[must_use]
-    pub fn standing(&self, id: &MemberId) -> Code {
-        let Some(held) = self.swim.member(id.as_str()) else {
-            return Code::JoinFirst;
+    pub fn disconnect_reason(&self, id: &MemberId) -> RefusalCode {
+        let Some(member) = self.swim.member(id.as_str()) else {
+            return RefusalCode::JoinFirst;
         };
-        let introduction = held.record().introduction;
-        let rejected = introduction.and_then(|tag| self.introductions.rejected.get(&tag));
+        let introduction = member.record().identity;
+        let rejected = introduction.and_then(|digest| self.identities.rejected.get(&digest));
         if let Some((code, _)) = rejected {
             return *code;
         }
-        let introduced = introduction.and_then(|tag| self.introductions.roster.find(&tag));
-        match held.state() {
-            MemberState::Left => Code::Leaving,
-            MemberState::Dead => Code::Unreachable,
-            _ if introduced
-                .is_some_and(|it| self.introductions.roster.has_expired(self.now, it)) =>
-            {
-                Code::CertificateExpired
+        let verified = introduction.and_then(|digest| self.identities.verified.find(&digest));
+        match member.state() {
+            MemberState::Left => RefusalCode::Leaving,
+            MemberState::Dead => RefusalCode::Unreachable,
+            _ if verified.is_some_and(|it| self.identities.verified.has_expired(self.now, it)) => {
+                RefusalCode::CertificateExpired
             }
             // The member is live.
-            _ => Code::ConnectionClosed,
+            _ => RefusalCode::ConnectionClosed,
         }
     }
 }
 
 // For other parts.
-impl<'a> Certificates<'a> {
+impl<'a> MemberCertificates<'a> {
     /// Returns the introduction with this tag, if this node has verified it.
-    pub(in crate::membership) fn find(&self, tag: &IntroductionTag) -> Option<&'a Arc<Introduced>> {
-        let held = self.introductions.roster.find(tag);
-        held.or_else(|| self.admission.introduced(self.now, tag))
+    pub(in crate::membership) fn find(
+        &self,
+        digest: &IdentityDigest,
+    ) -> Option<&'a Arc<VerifiedIdentity>> {
+        let verified = self.identities.verified.find(digest);
+        verified.or_else(|| self.admission.verified_identity(self.now, digest))
     }
 
     /// Returns whether the certificate of an introduction may use its id. An id belongs to the
     /// public key of the first certificate that was seen with it.
-    pub(in crate::membership) fn claim(&self, introduced: &Introduced) -> IdClaim {
-        let fields = introduced.fields();
-        if fields.id == self.options.local.id {
+    pub(in crate::membership) fn claim(&self, verified: &VerifiedIdentity) -> IdAvailability {
+        let claims = verified.claims();
+        if claims.id == self.options.local.id {
             let own = self.options.certificate;
-            return match own.is_some_and(|own| own.leaf == fields.leaf) {
-                true => IdClaim::Granted,
-                false => IdClaim::Refused,
+            return match own.is_some_and(|own| own.leaf == claims.leaf) {
+                true => IdAvailability::Granted,
+                false => IdAvailability::Refused,
             };
         }
-        let id = fields.id.as_str();
-        let held = self.introductions.roster.get(id);
-        let (Some(held), Some(member)) = (held, self.swim.member(id)) else {
-            return IdClaim::Granted;
+        let id = claims.id.as_str();
+        let current = self.identities.verified.get(id);
+        let (Some(current), Some(member)) = (current, self.swim.member(id)) else {
+            return IdAvailability::Granted;
         };
-        if held.fields().generation == fields.generation {
+        if current.claims().generation == claims.generation {
             // After a change of its certificate, a member keeps its gossip key pair. The former
             // certificate has confirmed this key pair, so the new one may have the id too.
-            let is_renewal = held.fields().gossip_key == fields.gossip_key
-                && held.fields().serial < fields.serial;
-            return match held.hash() == introduced.hash() || is_renewal {
-                true => IdClaim::Granted,
-                false => IdClaim::Refused,
+            let is_renewal = current.claims().gossip_key == claims.gossip_key
+                && current.claims().serial < claims.serial;
+            return match current.hash() == verified.hash() || is_renewal {
+                true => IdAvailability::Granted,
+                false => IdAvailability::Refused,
             };
         }
-        if held.key() == introduced.key() || introduced.is_id_bound() {
-            return IdClaim::Granted;
+        if current.key() == verified.key() || verified.is_id_bound() {
+            return IdAvailability::Granted;
         }
-        if fields.generation < held.fields().generation {
-            return IdClaim::Refused;
+        if claims.generation < current.claims().generation {
+            return IdAvailability::Refused;
         }
         if member.state().is_live() {
-            return IdClaim::Refused;
+            return IdAvailability::Refused;
         }
         let gone_for = self.now.saturating_since(member.since());
-        match self.options.params.id_kept_for().saturating_sub(gone_for) {
-            Duration::ZERO => IdClaim::Granted,
-            left => IdClaim::Later(left),
+        match self
+            .options
+            .params
+            .id_reservation_time()
+            .saturating_sub(gone_for)
+        {
+            Duration::ZERO => IdAvailability::Granted,
+            left => IdAvailability::Later(left),
         }
     }
 
     /// Returns whether the key of an introduction has too many members that this node has never
     /// reached. Each reached member with this key allows two more, because members often share a
     /// certificate. If this node has reached no member at all, it is joining, and accepts all.
-    pub(in crate::membership) fn is_crowded(&self, introduced: &Introduced) -> bool {
-        let named = self.introductions.roster.named_by(introduced.key());
-        if named.len() < UNREACHED_MAX || self.swim.view().reached_len() == 1 {
+    pub(in crate::membership) fn exceeds_sybil_limit(&self, verified: &VerifiedIdentity) -> bool {
+        let members = self.identities.verified.members_with_key(verified.key());
+        if members.len() < UNVALIDATED_PER_KEY_MAX || self.swim.view().validated_len() == 1 {
             return false;
         }
-        let is_reached = |id: &&MemberId| {
-            let held = self.swim.member(id.as_str());
-            held.is_some_and(Member::is_reached)
+        let is_validated = |id: &&MemberId| {
+            let member = self.swim.member(id.as_str());
+            member.is_some_and(Member::is_validated)
         };
-        let reached = named.iter().filter(is_reached).count();
-        named.len() - reached >= UNREACHED_MAX + 2 * reached
+        let validated = members.iter().filter(is_validated).count();
+        members.len() - validated >= UNVALIDATED_PER_KEY_MAX + 2 * validated
     }
 
     /// Returns whether the proven key of a peer may use the peer's id.
-    pub(in crate::membership) fn claim_of(&self, peer: &Peer) -> IdClaim {
-        let Some(hash) = peer.introduction else {
-            return IdClaim::Granted;
+    pub(in crate::membership) fn claim_of(&self, peer: &PeerInfo) -> IdAvailability {
+        let Some(hash) = peer.identity else {
+            return IdAvailability::Granted;
         };
-        let introduced = self.find(&hash.tag());
-        introduced.map_or(IdClaim::Refused, |introduced| self.claim(introduced))
+        let verified = self.find(&hash.digest());
+        verified.map_or(IdAvailability::Refused, |verified| self.claim(verified))
     }
 
     /// Returns whether a peer is the known member with this id, or may replace it.
-    pub(in crate::membership) fn may_have_its_id(&self, peer: &Peer) -> bool {
-        self.is_member(peer) || self.claim_of(peer) == IdClaim::Granted
+    pub(in crate::membership) fn may_use_id(&self, peer: &PeerInfo) -> bool {
+        self.is_member(peer) || self.claim_of(peer) == IdAvailability::Granted
     }
 
     /// Returns whether a peer is the known member with this id, in the same generation. The member
     /// may be alive, suspect or dead.
-    pub(in crate::membership) fn is_member(&self, peer: &Peer) -> bool {
-        let Some(held) = self.swim.member(peer.id.as_str()) else {
+    pub(in crate::membership) fn is_member(&self, peer: &PeerInfo) -> bool {
+        let Some(member) = self.swim.member(peer.id.as_str()) else {
             return false;
         };
-        let shown = peer.introduction.map(|hash| hash.tag());
+        let presented = peer.identity.map(|hash| hash.digest());
         let is_renewed = || {
-            let shown = self.find(&shown?)?;
-            let known = self.introductions.roster.get(peer.id.as_str())?;
-            Some(shown.fields().gossip_key == known.fields().gossip_key)
+            let presented = self.find(&presented?)?;
+            let known = self.identities.verified.get(peer.id.as_str())?;
+            Some(presented.claims().gossip_key == known.claims().gossip_key)
         };
-        held.state() != MemberState::Left
-            && held.record().generation == peer.generation
-            && (held.record().introduction == shown || is_renewed() == Some(true))
+        member.state() != MemberState::Left
+            && member.record().generation == peer.generation
+            && (member.record().identity == presented || is_renewed() == Some(true))
     }
 }

@@ -1,4 +1,4 @@
-//! [`Introductions`] checks each received record before failure detection gets it. A record must
+//! [`Identities`] checks each received record before failure detection gets it. A record must
 //! have a signature of its owner, whose certificate this node trusts (`docs/PROTOCOL.md`,
 //! "Records").
 //!
@@ -21,7 +21,7 @@
 //!
 //! This node checks only records that would be news, so it verifies none twice. When the
 //! certificate of a member expires, this node closes the connections with the member.
-//! [`ExpiredMember`](super::ExpiredMember) decides whether it stays a member. When the trusted
+//! [`CertExpiryPolicy`](super::CertExpiryPolicy) decides whether it stays a member. When the trusted
 //! certificates change, this node verifies all introductions again. It also does so regularly if
 //! [`Options::trust_age_max`](super::Options::trust_age_max) is set.
 //!
@@ -37,32 +37,36 @@ mod trust;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::connections::{Connections, paged};
-use super::context::Context;
-use super::local::Local;
-use crate::admission::{Introduced, LinkId};
+use super::connections::{PeerConnections, paginate};
+use super::context::MembershipContext;
+use super::local::LocalNode;
+use crate::admission::{LinkId, VerifiedIdentity};
 use crate::seal;
-use phalanx_gossip::member::{Generation, IntroductionTag, MemberId};
+use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
 use phalanx_gossip::swim::BodyError;
 use phalanx_gossip::wire::frame::{Frame, PageEntry};
-use phalanx_gossip::wire::hello::Introduction;
+use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_statement};
 use phalanx_time::Timestamp;
-use phalanx_trust::GoodSignatures;
+use phalanx_trust::SignatureCache;
 
 #[cfg(not(any(test, feature = "fault-injection")))]
-pub(super) use certificates::IdClaim;
+pub(super) use certificates::IdAvailability;
 #[cfg(any(test, feature = "fault-injection"))]
-pub use certificates::IdClaim;
-pub use certificates::{Certificates, SoonestExpiry, UNREACHED_MAX, UntrustedMember};
-pub use parking::{ASKED_MAX, PARKED_FOR, PARKED_MAX, PARKED_PAGES_MAX};
-pub use renewal::{CertificateOffer, WaitingCertificate};
-pub(super) use renewal::{Opinion, Step, refuses_certificate};
+pub use certificates::IdAvailability;
+pub use certificates::{
+    MemberCertificates, SoonestExpiry, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
+};
+pub use parking::{
+    FETCH_ATTEMPTS_MAX, PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX,
+};
+pub use renewal::{CertificateOffer, PendingCertificate};
+pub(super) use renewal::{ChainVerdict, RenewalStep, refuses_certificate};
 
-use parking::{Parked, Parking};
-use renewal::Renewal;
-use roster::{Rejected, Roster};
+use parking::{PendingRecord, PendingRecords};
+use renewal::CertRenewal;
+use roster::{RejectedIdentities, VerifiedIdentities};
 
 /// Counters of signed records, since the start. Each record that would be news is counted once for
 /// its result.
@@ -77,9 +81,9 @@ pub struct RecordStats {
     pub other_key: u64,
     /// Records of new members that were dropped because their key has too many members that this
     /// node has never reached.
-    pub crowded: u64,
+    pub sybil_limited: u64,
     /// Records that had to wait for their introduction.
-    pub parked: u64,
+    pub deferred: u64,
     /// Introductions that were fetched for waiting records.
     pub fetched: u64,
     /// Records that are waiting now.
@@ -88,135 +92,138 @@ pub struct RecordStats {
 
 /// Checks records and introductions. See the [module documentation](self).
 #[derive(Debug)]
-pub(super) struct Introductions {
-    roster: Roster,
-    rejected: Rejected,
-    pub(super) parking: Parking,
-    pub(super) renewal: Renewal,
+pub(super) struct Identities {
+    verified: VerifiedIdentities,
+    rejected: RejectedIdentities,
+    pub(super) pending: PendingRecords,
+    pub(super) renewal: CertRenewal,
     /// Signatures that other nodes of this process have verified.
-    signatures: Option<GoodSignatures>,
-    source: Told,
+    signatures: Option<SignatureCache>,
+    source: RecordSource,
     stats: RecordStats,
 }
 
 /// The source of the latest records.
 #[derive(Debug, Default)]
-pub(super) struct Told {
-    pub(super) by: String,
+pub(super) struct RecordSource {
+    pub(super) sender: String,
     /// True if the source was gossip, which others may receive at the same time. False if it was a
     /// page of the member's view.
-    pub(super) is_news: bool,
+    pub(super) is_gossip: bool,
 }
 
-impl Told {
-    fn set(&mut self, by: &str, is_news: bool) {
-        self.is_news = is_news;
-        self.by.clear();
-        self.by.push_str(by);
+impl RecordSource {
+    fn set(&mut self, sender: &str, is_gossip: bool) {
+        self.is_gossip = is_gossip;
+        self.sender.clear();
+        self.sender.push_str(sender);
     }
 }
 
 /// The result of the check of a record.
 #[derive(Debug)]
-enum Origin {
+enum RecordVerdict {
     /// It comes from its owner. But the key of its certificate has too many members that this node
     /// has never reached.
-    Crowded,
+    SybilLimited,
     /// It does not come from its owner. It names the introduction of another generation or member,
     /// or its signature is wrong.
     Forged,
     /// It comes from its owner, but the id belongs to another key.
     OtherKey,
     /// It comes from its owner. This node's own introduction is not in the roster.
-    Owner(Option<Arc<Introduced>>),
+    Authentic(Option<Arc<VerifiedIdentity>>),
     /// It names an introduction that this node does not know.
-    Unknown(IntroductionTag),
+    UnknownIdentity(IdentityDigest),
     /// It comes from its owner, but this node does not trust the owner's certificate.
     Untrusted,
 }
 
-impl Introductions {
+impl Identities {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
-            roster: Roster::new(now),
-            rejected: Rejected::default(),
-            parking: Parking::default(),
-            renewal: Renewal::default(),
+            verified: VerifiedIdentities::new(now),
+            rejected: RejectedIdentities::default(),
+            pending: PendingRecords::default(),
+            renewal: CertRenewal::default(),
             signatures: None,
-            source: Told::default(),
+            source: RecordSource::default(),
             stats: RecordStats::default(),
         }
     }
 
     /// Shares the verified signatures with other nodes of this process.
-    pub(super) fn share(&mut self, signatures: GoodSignatures) {
+    pub(super) fn share(&mut self, signatures: SignatureCache) {
         self.signatures = Some(signatures);
     }
 
     /// Borrows the state that is necessary to answer questions about certificates.
-    pub(super) fn certificates<'a>(&'a self, context: &'a Context<'_>) -> Certificates<'a> {
-        Certificates {
+    pub(super) fn certificates<'a>(
+        &'a self,
+        context: &'a MembershipContext<'_>,
+    ) -> MemberCertificates<'a> {
+        MemberCertificates {
             now: context.now,
             options: context.options,
             swim: context.swim,
             admission: context.admission,
-            introductions: self,
+            identities: self,
         }
     }
 
     /// Records that the next record comes from this member itself, over a proven connection.
-    pub(super) fn hear_from(&mut self, member: &MemberId) {
+    pub(super) fn set_source(&mut self, member: &MemberId) {
         self.source.set(member.as_str(), false);
     }
 
-    pub(super) const fn source(&self) -> &Told {
+    pub(super) const fn source(&self) -> &RecordSource {
         &self.source
     }
 
     pub(super) fn stats(&self) -> RecordStats {
         let mut stats = self.stats;
-        self.parking.count(&mut stats);
+        self.pending.count(&mut stats);
         stats
     }
 
     /// Returns when all introductions were last verified.
     #[cfg(any(test, feature = "fault-injection"))]
-    pub(super) const fn judged_at(&self) -> Timestamp {
-        self.roster.judged_at()
+    pub(super) const fn verified_at(&self) -> Timestamp {
+        self.verified.verified_at()
     }
 
     /// Returns the introduction of a member.
-    pub(super) fn of(&self, id: &MemberId) -> Option<&Arc<Introduced>> {
-        self.roster.get(id.as_str())
+    pub(super) fn of(&self, id: &MemberId) -> Option<&Arc<VerifiedIdentity>> {
+        self.verified.get(id.as_str())
     }
 
     /// Returns the UDP port of a member for QUIC connections with messages, if its introduction has
     /// one.
-    pub(super) fn quic_port(&self, context: &Context<'_>, id: &MemberId) -> Option<u16> {
-        let held = context.swim.member(id.as_str())?;
-        let introduced = self.roster.find(&held.record().introduction?)?;
-        introduced.fields().quic
+    pub(super) fn quic_port(&self, context: &MembershipContext<'_>, id: &MemberId) -> Option<u16> {
+        let member = context.swim.member(id.as_str())?;
+        let verified = self.verified.find(&member.record().identity?)?;
+        verified.claims().quic
     }
 
     /// Returns whether a certificate of a member has expired.
     pub(super) fn has_expired(&self, now: Timestamp, id: &MemberId) -> bool {
-        let introduced = self.roster.get(id.as_str());
-        introduced.is_some_and(|introduced| self.roster.has_expired(now, introduced))
+        let verified = self.verified.get(id.as_str());
+        verified.is_some_and(|verified| self.verified.has_expired(now, verified))
     }
 
     /// Drops the introduction of a forgotten member.
     pub(super) fn forget(&mut self, id: &MemberId) {
-        self.roster.remove(id);
+        self.verified.remove(id);
     }
 }
 
 // Received records.
-impl Introductions {
+impl Identities {
     /// Passes a gossip body to failure detection, but without records that fail the check.
     pub(super) fn receive_body(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
         from: &str,
         generation: Generation,
         body: &GossipBody<'_>,
@@ -229,41 +236,41 @@ impl Introductions {
         let sender = context.swim.open_body(from, generation)?;
         let mut updates = body.updates();
         let mut outcome = Ok(());
-        while let Some(update) = context.swim.next_news(&mut updates) {
+        while let Some(update) = context.swim.next_new_update(&mut updates) {
             match update {
                 Ok(UpdateRef::Record(record)) => self.receive_record(context, local, from, &record),
                 Ok(update) => context.swim.handle_update(now, &update),
                 Err(error) => outcome = Err(error),
             }
         }
-        let (message, proof) = self.check_proof(context, local, body.message);
+        let (message, proof) = self.check_ack_mac(context, local, body.message);
         context.swim.close_body(now, sender, &message, proof);
         outcome
     }
 
     fn receive_record(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
         from: &str,
         record: &RecordRef<'_>,
     ) {
-        match self.origin(context, local, record) {
-            Origin::Owner(introduced) => {
+        match self.verify_and_count(context, local, record) {
+            RecordVerdict::Authentic(verified) => {
                 let update = UpdateRef::Record(record.clone());
                 context.swim.handle_update(context.now, &update);
-                self.keep(context, introduced);
+                self.store(context, verified);
             }
-            Origin::Unknown(tag) => {
+            RecordVerdict::UnknownIdentity(digest) => {
                 let entry = PageEntry {
                     record: record.encoded.to_vec(),
-                    verdict: None,
+                    accusation: None,
                 };
                 let from = MemberId::new(from).expect("the sender is a member");
-                self.parking.park(context.now, tag, from, None, entry);
+                self.pending.insert(context.now, digest, from, None, entry);
             }
-            Origin::Untrusted => context.swim.update_untrusted(Some(record.to_record())),
-            Origin::Crowded | Origin::Forged | Origin::OtherKey => {}
+            RecordVerdict::Untrusted => context.swim.update_untrusted(Some(record.to_record())),
+            RecordVerdict::SybilLimited | RecordVerdict::Forged | RecordVerdict::OtherKey => {}
         }
     }
 
@@ -271,26 +278,26 @@ impl Introductions {
     /// page. Returns `None` if an entry is invalid. The entries before it stay merged.
     pub(super) fn receive_page(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
         from: &MemberId,
         link: LinkId,
         entries: Vec<PageEntry>,
     ) -> Option<Vec<PageEntry>> {
-        let mut answers = Vec::new();
+        let mut corrections = Vec::new();
         for entry in entries {
-            let answer = self.receive_entry(context, local, from.clone(), Some(link), entry)?;
-            answers.extend(answer);
+            let correction = self.receive_entry(context, local, from.clone(), Some(link), entry)?;
+            corrections.extend(correction);
         }
-        Some(answers)
+        Some(corrections)
     }
 
     /// Merges one entry of a page. Returns this node's entry that supersedes it, if there is one.
     /// The outer `None` means that the entry is invalid.
     pub(super) fn receive_entry(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
         from: MemberId,
         via: Option<LinkId>,
         entry: PageEntry,
@@ -301,127 +308,149 @@ impl Introductions {
             return context.swim.merge(now, &from, &entry).ok();
         }
         let record = decode_record(&entry.record).ok()?;
-        let is_gone = entry.verdict.is_some() && context.swim.member(record.id).is_none();
+        let is_gone = entry.accusation.is_some() && context.swim.member(record.id).is_none();
         let is_own = record.id == context.options.local.id.as_str();
-        let is_news = context.swim.view().is_news(record.id, &record.version());
-        if !is_news || is_gone && !is_own {
+        let is_newer = context.swim.view().is_newer(record.id, &record.version());
+        if !is_newer || is_gone && !is_own {
             return context.swim.merge(now, &from, &entry).ok();
         }
-        match self.origin(context, local, &record) {
-            Origin::Owner(introduced) => {
-                let answer = context.swim.merge(now, &from, &entry).ok();
-                self.keep(context, introduced);
-                answer
+        match self.verify_and_count(context, local, &record) {
+            RecordVerdict::Authentic(verified) => {
+                let correction = context.swim.merge(now, &from, &entry).ok();
+                self.store(context, verified);
+                correction
             }
-            Origin::Unknown(tag) => {
-                self.parking.park(now, tag, from, via, entry);
+            RecordVerdict::UnknownIdentity(digest) => {
+                self.pending.insert(now, digest, from, via, entry);
                 Some(None)
             }
-            Origin::Untrusted => {
+            RecordVerdict::Untrusted => {
                 context.swim.update_untrusted(Some(record.to_record()));
                 Some(None)
             }
-            Origin::Crowded | Origin::OtherKey => Some(None),
-            Origin::Forged => None,
+            RecordVerdict::SybilLimited | RecordVerdict::OtherKey => Some(None),
+            RecordVerdict::Forged => None,
         }
     }
 
     /// Stores an introduction if the known record of its member names it.
-    pub(super) fn keep(&mut self, context: &mut Context<'_>, introduced: Option<Arc<Introduced>>) {
-        let Some(introduced) = introduced else {
+    pub(super) fn store(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        verified: Option<Arc<VerifiedIdentity>>,
+    ) {
+        let Some(verified) = verified else {
             return;
         };
-        let member = context.swim.member(introduced.fields().id.as_str());
-        let named = member.and_then(|member| member.record().introduction);
-        if named == Some(introduced.hash().tag()) {
-            if self.roster.find(&introduced.hash().tag()).is_none() {
-                self.renewal.ask_soon(context.now);
+        let member = context.swim.member(verified.claims().id.as_str());
+        let referenced = member.and_then(|member| member.record().identity);
+        if referenced == Some(verified.hash().digest()) {
+            if self.verified.find(&verified.hash().digest()).is_none() {
+                self.renewal.poll_soon(context.now);
             }
-            set_key(context, &introduced);
-            self.roster.insert(introduced);
+            set_key(context, &verified);
+            self.verified.insert(verified);
         }
     }
 
     /// Tells failure detection which members have another key than this node. Call this after a
     /// change of this node's key.
-    pub(super) fn set_keys(&self, context: &mut Context<'_>) {
-        self.roster
+    pub(super) fn set_keys(&self, context: &mut MembershipContext<'_>) {
+        self.verified
             .iter()
-            .for_each(|introduced| set_key(context, introduced));
+            .for_each(|verified| set_key(context, verified));
     }
 }
 
 // Checks of records.
-impl Introductions {
+impl Identities {
     /// Checks a record that would be news, and counts the result.
-    fn origin(&mut self, context: &Context<'_>, local: &Local, record: &RecordRef<'_>) -> Origin {
-        let origin = self.judge(context, local, record);
-        match origin {
-            Origin::Forged => self.stats.forged += 1,
-            Origin::OtherKey => self.stats.other_key += 1,
-            Origin::Crowded => self.stats.crowded += 1,
-            Origin::Owner(_) | Origin::Unknown(_) | Origin::Untrusted => {}
+    fn verify_and_count(
+        &mut self,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        record: &RecordRef<'_>,
+    ) -> RecordVerdict {
+        let verdict = self.verify_record(context, local, record);
+        match verdict {
+            RecordVerdict::Forged => self.stats.forged += 1,
+            RecordVerdict::OtherKey => self.stats.other_key += 1,
+            RecordVerdict::SybilLimited => self.stats.sybil_limited += 1,
+            RecordVerdict::Authentic(_)
+            | RecordVerdict::UnknownIdentity(_)
+            | RecordVerdict::Untrusted => {}
         }
-        origin
+        verdict
     }
 
-    fn judge(&mut self, context: &Context<'_>, local: &Local, record: &RecordRef<'_>) -> Origin {
-        let Some(tag) = record.introduction else {
-            return Origin::Forged;
+    fn verify_record(
+        &mut self,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        record: &RecordRef<'_>,
+    ) -> RecordVerdict {
+        let Some(digest) = record.identity else {
+            return RecordVerdict::Forged;
         };
         let is_own = record.id == context.options.local.id.as_str();
         if is_own && record.generation == local.generation() {
-            let is_held = *record.encoded == **context.swim.local().encoded();
-            let key = local.gossip().map(seal::GossipKeyPair::public);
-            return match is_held || key.is_some_and(|key| self.is_signed(context, &key, record)) {
-                true => Origin::Owner(None),
-                false => Origin::Forged,
+            let is_current = *record.encoded == **context.swim.local().encoded();
+            let key = local.key_pair().map(seal::GossipKeyPair::public);
+            return match is_current || key.is_some_and(|key| self.is_signed(context, &key, record))
+            {
+                true => RecordVerdict::Authentic(None),
+                false => RecordVerdict::Forged,
             };
         }
         let certificates = self.certificates(context);
         // If this node stops trusting a member, it keeps the introduction, because the id stays
         // reserved for the key.
         let known = certificates
-            .find(&tag)
-            .filter(|_| self.rejected.get(&tag).is_none());
-        let Some(introduced) = known.cloned() else {
-            return self.judge_unknown(context, tag, record);
+            .find(&digest)
+            .filter(|_| self.rejected.get(&digest).is_none());
+        let Some(verified) = known.cloned() else {
+            return self.verify_without_trusted_identity(context, digest, record);
         };
-        let fields = introduced.fields();
-        if fields.id.as_str() != record.id || fields.generation != record.generation {
-            return Origin::Forged;
+        let claims = verified.claims();
+        if claims.id.as_str() != record.id || claims.generation != record.generation {
+            return RecordVerdict::Forged;
         }
-        if certificates.claim(&introduced) != IdClaim::Granted {
-            return Origin::OtherKey;
+        if certificates.claim(&verified) != IdAvailability::Granted {
+            return RecordVerdict::OtherKey;
         }
-        if context.swim.member(record.id).is_none() && certificates.is_crowded(&introduced) {
-            return Origin::Crowded;
+        if context.swim.member(record.id).is_none() && certificates.exceeds_sybil_limit(&verified) {
+            return RecordVerdict::SybilLimited;
         }
-        match self.is_signed(context, &fields.gossip_key, record) {
-            true => Origin::Owner(Some(introduced)),
-            false => Origin::Forged,
+        match self.is_signed(context, &claims.gossip_key, record) {
+            true => RecordVerdict::Authentic(Some(verified)),
+            false => RecordVerdict::Forged,
         }
     }
 
     /// Checks a record whose introduction this node does not know or does not trust.
-    fn judge_unknown(
+    fn verify_without_trusted_identity(
         &mut self,
-        context: &Context<'_>,
-        tag: IntroductionTag,
+        context: &MembershipContext<'_>,
+        digest: IdentityDigest,
         record: &RecordRef<'_>,
-    ) -> Origin {
-        let Some((_, fields)) = self.rejected.get(&tag) else {
-            return Origin::Unknown(tag);
+    ) -> RecordVerdict {
+        let Some((_, claims)) = self.rejected.get(&digest) else {
+            return RecordVerdict::UnknownIdentity(digest);
         };
-        let is_about = fields.id.as_str() == record.id && fields.generation == record.generation;
-        let key = fields.gossip_key;
-        match is_about && self.is_signed(context, &key, record) {
-            true => Origin::Untrusted,
-            false => Origin::Forged,
+        let is_match = claims.id.as_str() == record.id && claims.generation == record.generation;
+        let key = claims.gossip_key;
+        match is_match && self.is_signed(context, &key, record) {
+            true => RecordVerdict::Untrusted,
+            false => RecordVerdict::Forged,
         }
     }
 
-    fn is_signed(&mut self, context: &Context<'_>, key: &[u8; 32], record: &RecordRef<'_>) -> bool {
+    fn is_signed(
+        &mut self,
+        context: &MembershipContext<'_>,
+        key: &[u8; 32],
+        record: &RecordRef<'_>,
+    ) -> bool {
         self.stats.verified += 1;
         let statement = record_statement(&context.options.cluster, record.body);
         let verify = || seal::verify(key, &statement, record.signature);
@@ -435,75 +464,75 @@ impl Introductions {
 }
 
 // Waiting records.
-impl Introductions {
+impl Identities {
     /// Accepts the waiting records whose introductions are known now, and asks for missing
     /// introductions on the connections on which their records arrived.
     pub(super) fn fetch(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        connections: &mut PeerConnections,
     ) {
-        if self.parking.is_empty() {
+        if self.pending.is_empty() {
             return;
         }
-        self.parking.expire(context.now);
+        self.pending.expire(context.now);
         let certificates = self.certificates(context);
-        let idle = self.parking.idle();
+        let idle = self.pending.idle();
         let known: Vec<_> = idle
-            .filter(|tag| certificates.find(tag).is_some())
+            .filter(|digest| certificates.find(digest).is_some())
             .collect();
-        for tag in known {
-            self.release(context, local, connections, &tag);
+        for digest in known {
+            self.release(context, local, connections, &digest);
         }
-        self.parking.request_all(context, connections);
+        self.pending.request_all(context, connections);
     }
 
     /// Accepts the records that have waited for this introduction.
     fn release(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        connections: &mut Connections,
-        tag: &IntroductionTag,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        connections: &mut PeerConnections,
+        digest: &IdentityDigest,
     ) {
-        for Parked {
+        for PendingRecord {
             entry, from, via, ..
-        } in self.parking.release(tag)
+        } in self.pending.release(digest)
         {
-            let answer = self.receive_entry(context, local, from, via, entry);
-            if let (Some(link), Some(Some(answer))) = (via, answer) {
-                connections.answer_page(context, link, vec![answer]);
+            let correction = self.receive_entry(context, local, from, via, entry);
+            if let (Some(link), Some(Some(correction))) = (via, correction) {
+                connections.reply_to_page(context, link, vec![correction]);
             }
         }
     }
 
     /// Sends the requested introductions that this node knows, each once.
-    pub(super) fn answer(
+    pub(super) fn handle_request(
         &self,
-        context: &mut Context<'_>,
-        local: &Local,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
         link: LinkId,
-        tags: &[IntroductionTag],
+        digests: &[IdentityDigest],
     ) {
-        let own = local.introduction();
-        let own = own.map(|own| (own.hash().tag(), own));
-        let find = |tag: &IntroductionTag| match own {
-            Some((own, introduction)) if own == *tag => Some(introduction.clone()),
-            _ => Some(self.roster.find(tag)?.introduction().clone()),
+        let own = local.signed_identity();
+        let own = own.map(|own| (own.hash().digest(), own));
+        let find = |digest: &IdentityDigest| match own {
+            Some((own, signed_identity)) if own == *digest => Some(signed_identity.clone()),
+            _ => Some(self.verified.find(digest)?.signed().clone()),
         };
         let mut seen = BTreeSet::new();
-        let tags = tags.iter().filter(|tag| seen.insert(**tag));
-        let found = tags.filter_map(find).collect();
-        let frame = |entries, last| Frame::Introductions { entries, last };
-        for frame in paged(found, Introduction::encoded_len, frame) {
+        let digests = digests.iter().filter(|digest| seen.insert(**digest));
+        let found = digests.filter_map(find).collect();
+        let frame = |entries, last| Frame::Identities { entries, last };
+        for frame in paginate(found, SignedIdentity::encoded_len, frame) {
             context.send(link, frame);
         }
     }
 }
 
-fn set_key(context: &mut Context<'_>, introduced: &Introduced) {
+fn set_key(context: &mut MembershipContext<'_>, verified: &VerifiedIdentity) {
     let own = context.options.certificate.map(|own| own.key);
-    let key = Some(*introduced.key()).filter(|key| Some(*key) != own);
-    context.swim.set_key(introduced.fields().id.as_str(), key);
+    let key = Some(*verified.key()).filter(|key| Some(*key) != own);
+    context.swim.set_key(verified.claims().id.as_str(), key);
 }

@@ -1,53 +1,56 @@
 //! The pair secrets that this node shares with the other members. They prove which member has sent
 //! a datagram, and that the target of a probe has answered a relay.
 
-use super::Introductions;
-use crate::membership::context::Context;
-use crate::membership::local::Local;
+use super::Identities;
+use crate::membership::context::MembershipContext;
+use crate::membership::local::LocalNode;
 use crate::seal::PairSecret;
 use phalanx_gossip::member::Generation;
-use phalanx_gossip::wire::message::{Asked, GossipMessage, Proof};
+use phalanx_gossip::wire::message::{AckMac, GossipMessage, ProbeOrigin};
 
-impl Introductions {
+impl Identities {
     /// Returns the secret that this node shares with a member, and the generation of the member.
     /// Without TLS, there is none.
-    pub(in crate::membership) fn secret(
+    pub(in crate::membership) fn pair_secret(
         &mut self,
-        local: &Local,
+        local: &LocalNode,
         id: &str,
     ) -> Option<(Generation, &PairSecret)> {
-        self.roster.secret(local.gossip()?, id)
+        self.verified.pair_secret(local.key_pair()?, id)
     }
 
     /// Prevents relays from inventing answers. If the message is a ping that a third member has
     /// asked for, this returns the proof for the answer. If it is an answer from a relay to this
     /// node's own probe, this checks the proof of the target. Without a valid proof, the answer
     /// does not count.
-    pub(super) fn check_proof<'a>(
+    pub(super) fn check_ack_mac<'a>(
         &mut self,
-        context: &Context<'_>,
-        local: &Local,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
         message: GossipMessage<'a>,
-    ) -> (GossipMessage<'a>, Option<Proof>) {
+    ) -> (GossipMessage<'a>, Option<AckMac>) {
         match message {
             GossipMessage::Ping {
-                asked: Some(Asked { by, probe }),
+                origin: Some(ProbeOrigin { requester, probe }),
                 ..
             } => {
-                let secret = self.secret(local, by);
+                let secret = self.pair_secret(local, requester);
                 let own = context.options.local.id.as_str();
-                (message, secret.map(|(_, secret)| secret.prove(own, probe)))
+                (
+                    message,
+                    secret.map(|(_, secret)| secret.ack_mac(own, probe)),
+                )
             }
-            GossipMessage::Ack { probe, proof, .. } => {
-                let Some(target) = context.swim.probing().relayed_target(probe) else {
-                    return (message, proof);
+            GossipMessage::Ack { probe, mac, .. } => {
+                let Some(target) = context.swim.prober().relayed_target(probe) else {
+                    return (message, mac);
                 };
                 let target = target.as_str();
-                let secret = self.secret(local, target);
-                let is_proven = secret
-                    .zip(proof)
-                    .is_some_and(|((_, secret), proof)| secret.is_proven(target, probe, &proof));
-                match is_proven {
+                let secret = self.pair_secret(local, target);
+                let is_valid = secret
+                    .zip(mac)
+                    .is_some_and(|((_, secret), mac)| secret.verify_ack_mac(target, probe, &mac));
+                match is_valid {
                     true => (message, None),
                     false => (GossipMessage::Gossip, None),
                 }

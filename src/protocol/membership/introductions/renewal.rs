@@ -1,4 +1,4 @@
-//! [`Renewal`] presents another certificate of this node when the members would trust it.
+//! [`CertRenewal`] presents another certificate of this node when the members would trust it.
 //!
 //! ```text
 //! offered ──> ask the live members ── all that answer would trust it ──> present it
@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::membership::context::Context;
+use crate::membership::context::MembershipContext;
 use crate::membership::options::LocalCertificate;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::{FINDINGS_MAX, Fault};
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{PEER_CHECKS_MAX, PeerCheckFailure};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
 /// The pause before the members are asked again after one of them has changed.
-const SOON: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A certificate that a node should present as soon as the members would trust it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,13 +42,13 @@ pub struct CertificateOffer {
     pub latest: Timestamp,
     /// The pause before the members are asked again. The actual pause differs by up to a quarter,
     /// at random.
-    pub pause: Duration,
+    pub retry_interval: Duration,
 }
 
 /// A certificate that is not presented yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct WaitingCertificate {
+pub struct PendingCertificate {
     /// SHA-256 of the certificate.
     pub leaf: [u8; 32],
     /// The time by the wall clock at which it is presented even if some members would not trust it.
@@ -59,17 +59,17 @@ pub struct WaitingCertificate {
     /// share a foreign key count as one.
     pub allowed_by: usize,
     /// The members that would not trust it in the last round, and their reasons.
-    pub doubted_by: BTreeMap<MemberId, Fault>,
+    pub rejected_by: BTreeMap<MemberId, PeerCheckFailure>,
 }
 
 /// The next certificate of this node, if there is one. See the [module documentation](self).
 #[derive(Debug, Default)]
-pub(in crate::membership) struct Renewal {
-    offer: Option<(CertificateOffer, WaitingCertificate)>,
+pub(in crate::membership) struct CertRenewal {
+    offer: Option<(CertificateOffer, PendingCertificate)>,
     /// True while the members are being asked.
-    is_asking: bool,
+    is_polling: bool,
     /// When they are asked again.
-    next: Timestamp,
+    next_poll_at: Timestamp,
     /// True if a member has changed since the question, so that its answer may be different now.
     is_outdated: bool,
     /// The number of rounds in a row in which no member would refuse it.
@@ -78,155 +78,155 @@ pub(in crate::membership) struct Renewal {
 
 /// The answer of a member about the certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::membership) enum Opinion {
+pub(in crate::membership) enum ChainVerdict {
     /// It would not trust it.
-    Doubts(Fault),
+    Rejected(PeerCheckFailure),
     /// It did not answer, for this reason.
-    Silent(Code),
+    NoReply(RefusalCode),
     /// It would trust it.
-    Trusts,
+    Trusted,
 }
 
-impl Opinion {
+impl ChainVerdict {
     /// Returns whether the change cannot make things worse with this member. This is also the case
     /// if the member refuses the current certificate.
     const fn allows(&self) -> bool {
         match self {
-            Self::Doubts(_) => false,
-            Self::Silent(code) => code.is_permanent() || self.is_refusal(),
-            Self::Trusts => true,
+            Self::Rejected(_) => false,
+            Self::NoReply(code) => code.is_permanent() || self.is_refusal(),
+            Self::Trusted => true,
         }
     }
 
     /// Returns whether the member refuses the current certificate.
     const fn is_refusal(&self) -> bool {
-        matches!(self, Self::Silent(code) if refuses_certificate(*code))
+        matches!(self, Self::NoReply(code) if refuses_certificate(*code))
     }
 }
 
 /// Returns whether a refusal with this code means that the other node does not trust the
 /// certificate.
-pub(in crate::membership) const fn refuses_certificate(code: Code) -> bool {
+pub(in crate::membership) const fn refuses_certificate(code: RefusalCode) -> bool {
     matches!(
         code,
-        Code::BadSignature
-            | Code::CertificateOutdated
-            | Code::CertificateRevoked
-            | Code::UnknownIssuer
+        RefusalCode::BadSignature
+            | RefusalCode::CertificateOutdated
+            | RefusalCode::CertificateRevoked
+            | RefusalCode::UnknownIssuer
     )
 }
 
 /// The next step of a renewal.
-pub(in crate::membership) enum Step {
+pub(in crate::membership) enum RenewalStep {
     /// Ask these members whether they would trust this chain.
-    Ask(Vec<Vec<u8>>, Vec<MemberId>),
+    Poll(Vec<Vec<u8>>, Vec<MemberId>),
     /// Present the certificate now.
     Present(LocalCertificate),
     /// There is nothing to do.
     Wait,
 }
 
-impl Renewal {
+impl CertRenewal {
     /// Replaces the waiting certificate. Pass `None` if the node presents the right one already.
     pub(in crate::membership) fn replace(
         &mut self,
         now: Timestamp,
         offer: Option<CertificateOffer>,
     ) {
-        let waiting = |offer: &CertificateOffer| WaitingCertificate {
+        let pending = |offer: &CertificateOffer| PendingCertificate {
             leaf: offer.certificate.leaf,
             latest: offer.latest,
             rounds: 0,
             allowed_by: 0,
-            doubted_by: BTreeMap::new(),
+            rejected_by: BTreeMap::new(),
         };
         *self = Self {
-            offer: offer.map(|offer| (offer.clone(), waiting(&offer))),
-            next: now,
+            offer: offer.map(|offer| (offer.clone(), pending(&offer))),
+            next_poll_at: now,
             ..Self::default()
         };
     }
 
     /// Asks the members again soon, because one of them has changed.
-    pub(in crate::membership) fn ask_soon(&mut self, now: Timestamp) {
+    pub(in crate::membership) fn poll_soon(&mut self, now: Timestamp) {
         self.is_outdated = true;
-        self.next = self.next.min(now + SOON);
+        self.next_poll_at = self.next_poll_at.min(now + RECHECK_DELAY);
     }
 
     /// Takes the answers of the members if there are any, and returns the next step.
     pub(in crate::membership) fn advance(
         &mut self,
-        context: &mut Context<'_>,
-        opinions: Option<BTreeMap<MemberId, Opinion>>,
+        context: &mut MembershipContext<'_>,
+        verdicts: Option<BTreeMap<MemberId, ChainVerdict>>,
         wall_clock: WallClock,
-    ) -> Step {
-        let Some((offer, waiting)) = &mut self.offer else {
-            return Step::Wait;
+    ) -> RenewalStep {
+        let Some((offer, pending)) = &mut self.offer else {
+            return RenewalStep::Wait;
         };
         let live = context.live().count();
-        if let Some(opinions) = opinions.filter(|_| self.is_asking) {
-            self.is_asking = false;
+        if let Some(verdicts) = verdicts.filter(|_| self.is_polling) {
+            self.is_polling = false;
             let percent = context.rng.random_range(75..=125);
-            let pause = match self.is_outdated {
-                true => SOON.min(offer.pause),
-                false => offer.pause,
+            let delay = match self.is_outdated {
+                true => RECHECK_DELAY.min(offer.retry_interval),
+                false => offer.retry_interval,
             };
-            self.next = context.now + pause * percent / 100;
-            waiting.rounds += 1;
-            let is_refused = opinions.values().any(Opinion::is_refusal);
-            let voices = |is: fn(&Opinion) -> bool| {
-                let such = opinions.iter().filter(|(_, one)| is(one));
-                let voices = such.map(|(id, _)| context.swim.voice(id.as_str()));
-                voices.collect::<BTreeSet<_>>().len()
+            self.next_poll_at = context.now + delay * percent / 100;
+            pending.rounds += 1;
+            let is_refused = verdicts.values().any(ChainVerdict::is_refusal);
+            let count_groups = |predicate: fn(&ChainVerdict) -> bool| {
+                let matching = verdicts.iter().filter(|(_, verdict)| predicate(verdict));
+                let count_groups = matching.map(|(id, _)| context.swim.key_group(id.as_str()));
+                count_groups.collect::<BTreeSet<_>>().len()
             };
-            waiting.allowed_by = voices(Opinion::allows);
-            let doubting = voices(|one| matches!(one, Opinion::Doubts(_)));
-            let doubts = opinions
+            pending.allowed_by = count_groups(ChainVerdict::allows);
+            let rejecting = count_groups(|verdict| matches!(verdict, ChainVerdict::Rejected(_)));
+            let rejections = verdicts
                 .into_iter()
                 .filter_map(|(id, opinion)| match opinion {
-                    Opinion::Doubts(fault) => Some((id, fault)),
+                    ChainVerdict::Rejected(fault) => Some((id, fault)),
                     _ => None,
                 });
-            waiting.doubted_by = doubts.collect();
-            waiting.latest = match waiting.allowed_by >= doubting {
-                true if is_refused => wall_clock.at(context.now),
+            pending.rejected_by = rejections.collect();
+            pending.latest = match pending.allowed_by >= rejecting {
+                true if is_refused => wall_clock.to_wall_time(context.now),
                 true => offer.due,
                 false => offer.latest,
             };
-            self.good_rounds = match waiting.allowed_by > 0 && waiting.doubted_by.is_empty() {
+            self.good_rounds = match pending.allowed_by > 0 && pending.rejected_by.is_empty() {
                 true => self.good_rounds + 1,
                 false => 0,
             };
             if self.good_rounds > 0 {
-                self.next = context.now;
+                self.next_poll_at = context.now;
             }
         }
         // In a large cluster, only some members are asked. One round may miss the only member that
         // would refuse the certificate, so there are two.
-        let rounds_needed = 1 + u32::from(live > FINDINGS_MAX);
-        let is_latest = waiting.latest <= wall_clock.at(context.now);
+        let rounds_needed = 1 + u32::from(live > PEER_CHECKS_MAX);
+        let is_latest = pending.latest <= wall_clock.to_wall_time(context.now);
         if live == 0 || is_latest || self.good_rounds >= rounds_needed {
             let certificate = offer.certificate;
             self.replace(context.now, None);
-            return Step::Present(certificate);
+            return RenewalStep::Present(certificate);
         }
-        if self.is_asking || self.next > context.now {
-            return Step::Wait;
+        if self.is_polling || self.next_poll_at > context.now {
+            return RenewalStep::Wait;
         }
-        (self.is_asking, self.is_outdated) = (true, false);
-        Step::Ask(offer.chain.clone(), context.swim.draw(FINDINGS_MAX))
+        (self.is_polling, self.is_outdated) = (true, false);
+        RenewalStep::Poll(offer.chain.clone(), context.swim.sample(PEER_CHECKS_MAX))
     }
 
     /// Returns when the members are asked again, or the certificate is presented in any case.
     pub(in crate::membership) fn next_timeout(&self, wall_clock: WallClock) -> Option<Timestamp> {
-        let latest = wall_clock.when(self.waiting()?.latest);
-        Some(match self.is_asking {
+        let latest = wall_clock.to_node_time(self.pending()?.latest);
+        Some(match self.is_polling {
             true => latest,
-            false => latest.min(self.next),
+            false => latest.min(self.next_poll_at),
         })
     }
 
-    pub(in crate::membership) fn waiting(&self) -> Option<&WaitingCertificate> {
-        self.offer.as_ref().map(|(_, waiting)| waiting)
+    pub(in crate::membership) fn pending(&self) -> Option<&PendingCertificate> {
+        self.offer.as_ref().map(|(_, pending)| pending)
     }
 }

@@ -3,41 +3,41 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Introductions;
-use super::renewal::{Opinion, Step};
-use super::roster::Rejected;
-use crate::membership::connections::{Connections, FailedHandshake};
-use crate::membership::context::Context;
-use crate::membership::local::Local;
-use crate::membership::options::{ExpiredMember, Options};
+use super::Identities;
+use super::renewal::{ChainVerdict, RenewalStep};
+use super::roster::RejectedIdentities;
+use crate::membership::connections::{FailedHandshake, PeerConnections};
+use crate::membership::context::MembershipContext;
+use crate::membership::local::LocalNode;
+use crate::membership::options::{CertExpiryPolicy, MembershipOptions};
 use crate::membership::output::{Event, Output};
-use phalanx_gossip::member::{IntroductionTag, MemberId};
-use phalanx_gossip::wire::hello::IntroductionFields;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::member::{IdentityDigest, MemberId};
+use phalanx_gossip::wire::hello::IdentityClaims;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
-impl Introductions {
+impl Identities {
     /// Takes the result for an introduction that was fetched or verified again.
-    pub(in crate::membership) fn handle_judged(
+    pub(in crate::membership) fn handle_verified(
         &mut self,
-        context: &mut Context<'_>,
-        local: &Local,
-        connections: &mut Connections,
-        tag: IntroductionTag,
-        outcome: Result<(), Code>,
-        fields: Option<Box<IntroductionFields>>,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        connections: &mut PeerConnections,
+        digest: IdentityDigest,
+        outcome: Result<(), RefusalCode>,
+        claims: Option<Box<IdentityClaims>>,
     ) {
-        if let (Err(code), Some(fields)) = (outcome, fields) {
-            self.reject(context, connections, tag, code, *fields);
+        if let (Err(code), Some(claims)) = (outcome, claims) {
+            self.reject(context, connections, digest, code, *claims);
         }
-        if let Some(renewed) = context.admission.introduced(context.now, &tag)
-            && self.roster.find(&tag).is_some()
+        if let Some(renewed) = context.admission.verified_identity(context.now, &digest)
+            && self.verified.find(&digest).is_some()
         {
-            self.roster.insert(Arc::clone(renewed));
+            self.verified.insert(Arc::clone(renewed));
         }
-        match outcome.is_ok() || self.rejected.get(&tag).is_some() {
-            true => self.release(context, local, connections, &tag),
-            false => drop(self.parking.release(&tag)),
+        match outcome.is_ok() || self.rejected.get(&digest).is_some() {
+            true => self.release(context, local, connections, &digest),
+            false => drop(self.pending.release(&digest)),
         }
     }
 
@@ -45,27 +45,29 @@ impl Introductions {
     /// is removed.
     fn reject(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
-        tag: IntroductionTag,
-        code: Code,
-        fields: IntroductionFields,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        digest: IdentityDigest,
+        code: RefusalCode,
+        claims: IdentityClaims,
     ) {
-        let id = fields.id.clone();
-        if code == Code::CertificateExpired && keeps_expired(context, connections, &id, tag) {
+        let id = claims.id.clone();
+        if code == RefusalCode::CertificateExpired
+            && keeps_expired(context, connections, &id, digest)
+        {
             return;
         }
         // This code is no reason to remove a member. The certificate of a member was valid before,
         // so the clock of this node must have been set back. Any other certificate becomes valid by
         // itself.
-        if code == Code::CertificateNotYetValid {
+        if code == RefusalCode::CertificateNotYetValid {
             return;
         }
-        self.rejected.insert(tag, code, fields);
-        let held = context.swim.member(id.as_str());
-        let named = held.filter(|held| held.record().introduction == Some(tag));
+        self.rejected.insert(digest, code, claims);
+        let member = context.swim.member(id.as_str());
+        let matching = member.filter(|member| member.record().identity == Some(digest));
         let Some((addr, generation)) =
-            named.map(|held| (held.record().addr, held.record().generation))
+            matching.map(|member| (member.record().addr, member.record().generation))
         else {
             return;
         };
@@ -83,73 +85,82 @@ impl Introductions {
     /// Returns the next step of the change to another certificate of this node.
     pub(in crate::membership) fn renew(
         &mut self,
-        context: &mut Context<'_>,
-        opinions: Option<BTreeMap<MemberId, Opinion>>,
-    ) -> Step {
-        let wall_clock = self.roster.wall_clock();
-        self.renewal.advance(context, opinions, wall_clock)
+        context: &mut MembershipContext<'_>,
+        verdicts: Option<BTreeMap<MemberId, ChainVerdict>>,
+    ) -> RenewalStep {
+        let wall_clock = self.verified.wall_clock();
+        self.renewal.advance(context, verdicts, wall_clock)
     }
 
     /// Verifies all members again, because the trusted certificates have changed. Members that are
     /// still trusted notice nothing. The others are removed.
-    pub(in crate::membership) fn reload_trust(&mut self, context: &mut Context<'_>) {
-        self.rejected = Rejected::default();
+    pub(in crate::membership) fn reload_tls(&mut self, context: &mut MembershipContext<'_>) {
+        self.rejected = RejectedIdentities::default();
         context.swim.update_untrusted(None);
-        context.admission.forget_introductions();
-        self.roster.judge_all(context);
+        context.admission.clear_identities();
+        self.verified.reverify_all(context);
     }
 
     /// Verifies all members again, because the wall clock was set.
     pub(in crate::membership) fn set_wall_clock(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         wall_clock: WallClock,
     ) {
-        self.roster.set_wall_clock(wall_clock);
+        self.verified.set_wall_clock(wall_clock);
         context.admission.set_wall_clock(wall_clock);
-        self.reload_trust(context);
+        self.reload_tls(context);
     }
 
     /// Handles expired certificates, and verifies all members again if that is due.
     pub(in crate::membership) fn handle_timeout(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
     ) {
-        while let Some(expired) = self.roster.next_expired(context.now) {
-            let (tag, fields) = (expired.hash().tag(), expired.fields().clone());
-            self.reject(context, connections, tag, Code::CertificateExpired, fields);
+        while let Some(expired) = self.verified.next_expired(context.now) {
+            let (digest, claims) = (expired.hash().digest(), expired.claims().clone());
+            self.reject(
+                context,
+                connections,
+                digest,
+                RefusalCode::CertificateExpired,
+                claims,
+            );
         }
-        let review = self.roster.next_review(context.options);
-        if review.is_some_and(|at| at <= context.now) {
-            self.roster.judge_all(context);
+        let reverify_at = self.verified.next_reverification(context.options);
+        if reverify_at.is_some_and(|at| at <= context.now) {
+            self.verified.reverify_all(context);
         }
     }
 
     /// Returns when the next certificate expires, all members must be verified again, or the next
     /// step of a change of this node's certificate is due.
-    pub(in crate::membership) fn next_timeout(&self, options: &Options) -> Option<Timestamp> {
-        let renewal = self.renewal.next_timeout(self.roster.wall_clock());
-        let roster = self.roster.next_timeout(options);
-        roster.into_iter().chain(renewal).min()
+    pub(in crate::membership) fn next_timeout(
+        &self,
+        options: &MembershipOptions,
+    ) -> Option<Timestamp> {
+        let renewal = self.renewal.next_timeout(self.verified.wall_clock());
+        let verified = self.verified.next_timeout(options);
+        verified.into_iter().chain(renewal).min()
     }
 }
 
 /// Returns whether a live member stays although its certificate has expired. If it stays, this
 /// closes its connections and tells the application.
 fn keeps_expired(
-    context: &mut Context<'_>,
-    connections: &mut Connections,
+    context: &mut MembershipContext<'_>,
+    connections: &mut PeerConnections,
     id: &MemberId,
-    tag: IntroductionTag,
+    digest: IdentityDigest,
 ) -> bool {
-    let held = context.swim.member(id.as_str());
-    let held =
-        held.filter(|held| held.record().introduction == Some(tag) && held.state().is_live());
-    let (Some(held), ExpiredMember::Keep) = (held, context.options.expired_member) else {
+    let member = context.swim.member(id.as_str());
+    let member = member
+        .filter(|member| member.record().identity == Some(digest) && member.state().is_live());
+    let (Some(member), CertExpiryPolicy::Keep) = (member, context.options.expired_member) else {
         return false;
     };
-    let record = held.record().clone();
+    let record = member.record().clone();
     connections.close_all(context, id, record.generation);
     context.report(Event::CertificateExpired(record));
     true

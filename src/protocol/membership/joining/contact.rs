@@ -2,107 +2,113 @@
 
 use std::time::Duration;
 
-use super::{Joining, tombstone};
+use super::{JoinCoordinator, tombstone};
 use crate::admission::{
-    ASK_LIVE_TIMEOUT, ASK_TIMEOUT, DialBack, JoinVerdict, LinkId, OldAddress, Peer,
+    DialBackPolicy, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, LinkId, OLD_ADDRESS_TIMEOUT,
+    OldAddressCheck, PeerInfo,
 };
-use crate::membership::Basis;
+use crate::membership::JoinDeps;
 use crate::membership::connections::pages;
-use crate::membership::context::Context;
-use crate::membership::introductions::{IdClaim, Introductions};
+use crate::membership::context::MembershipContext;
+use crate::membership::introductions::{IdAvailability, Identities};
 use phalanx_gossip::member::{MemberRecord, MemberState};
 use phalanx_gossip::wire::frame::WireKeyring;
 use phalanx_gossip::wire::hello::JoinId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{UpdateRef, decode_record};
 
 /// The pause for a joining node whose id belongs to another key, if the member with that key may
 /// still be alive.
-const CLAIM_PAUSE: Duration = Duration::from_secs(5);
+const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Decides whether the id of a joining node is free.
-pub(in crate::membership) fn judge_joiner(
-    context: &Context<'_>,
-    introductions: &Introductions,
-    peer: &Peer,
+pub(in crate::membership) fn authorize_joiner(
+    context: &MembershipContext<'_>,
+    identities: &Identities,
+    peer: &PeerInfo,
     record: &MemberRecord,
 ) -> JoinVerdict {
     if record.id == context.options.local.id {
-        return JoinVerdict::Refuse(Code::MemberIdInUse);
+        return JoinVerdict::Refuse(RefusalCode::MemberIdInUse);
     }
-    if record.generation.is_last() {
-        return JoinVerdict::Refuse(Code::GenerationTooFar);
+    if record.generation.is_max() {
+        return JoinVerdict::Refuse(RefusalCode::GenerationTooFar);
     }
-    let Some(held) = context.swim.member(record.id.as_str()) else {
-        return JoinVerdict::GoOn;
+    let Some(existing) = context.swim.member(record.id.as_str()) else {
+        return JoinVerdict::Proceed;
     };
-    let certificates = introductions.certificates(context);
-    if certificates.is_member(peer) && held.record().addr == record.addr {
-        return JoinVerdict::GoOn;
+    let certificates = identities.certificates(context);
+    if certificates.is_member(peer) && existing.record().addr == record.addr {
+        return JoinVerdict::Proceed;
     }
-    if held.record().generation >= record.generation {
-        return JoinVerdict::Retry(held.record().generation.next());
+    if existing.record().generation >= record.generation {
+        return JoinVerdict::Retry(existing.record().generation.next());
     }
-    let at = held.record().addr;
-    let is_here = at == record.addr || held.state() == MemberState::Left;
-    let old = OldAddress {
+    let at = existing.record().addr;
+    let is_same_address = at == record.addr || existing.state() == MemberState::Left;
+    let old = OldAddressCheck {
         addr: at,
-        within: match held.state() {
-            MemberState::Alive => ASK_LIVE_TIMEOUT,
-            _ => ASK_TIMEOUT,
+        timeout: match existing.state() {
+            MemberState::Alive => LIVE_OLD_ADDRESS_TIMEOUT,
+            _ => OLD_ADDRESS_TIMEOUT,
         },
-        pause: None,
+        retry_delay: None,
     };
     match certificates.claim_of(peer) {
-        IdClaim::Granted if is_here => JoinVerdict::GoOn,
-        IdClaim::Granted => JoinVerdict::AskOldAddress(old),
-        IdClaim::Later(after) => JoinVerdict::Postpone(Code::IdNotFreeYet, after),
-        IdClaim::Refused if is_here => JoinVerdict::Postpone(Code::IdNotFreeYet, CLAIM_PAUSE),
-        IdClaim::Refused => JoinVerdict::AskOldAddress(OldAddress {
-            pause: Some(CLAIM_PAUSE),
+        IdAvailability::Granted if is_same_address => JoinVerdict::Proceed,
+        IdAvailability::Granted => JoinVerdict::CheckOldAddress(old),
+        IdAvailability::Later(after) => JoinVerdict::Postpone(RefusalCode::IdNotFreeYet, after),
+        IdAvailability::Refused if is_same_address => {
+            JoinVerdict::Postpone(RefusalCode::IdNotFreeYet, ID_IN_USE_RETRY_DELAY)
+        }
+        IdAvailability::Refused => JoinVerdict::CheckOldAddress(OldAddressCheck {
+            retry_delay: Some(ID_IN_USE_RETRY_DELAY),
             ..old
         }),
     }
 }
 
-impl Joining {
+impl JoinCoordinator {
     /// Sends keys and view to a joining node after a successful dial-back.
     pub(in crate::membership) fn accept(
         &mut self,
-        context: &mut Context<'_>,
-        basis: Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        deps: JoinDeps<'_>,
         join: JoinId,
-        peer: &Peer,
+        peer: &PeerInfo,
     ) {
-        let certificates = basis.introductions.certificates(context);
-        if !certificates.may_have_its_id(peer) {
+        let certificates = deps.identities.certificates(context);
+        if !certificates.may_use_id(peer) {
             let now = context.now;
-            return context.admission.decline(now, join, CLAIM_PAUSE);
+            return context.admission.decline(now, join, ID_IN_USE_RETRY_DELAY);
         }
-        let mut entries = context.swim.view().whole();
+        let mut entries = context.swim.view().all_entries();
         entries.extend(tombstone(context, &peer.id));
         let now = context.now;
-        let cluster = (basis.keys.hand_out(), self.cluster.with(now, peer.lineage));
+        let cluster = (
+            deps.keys.export(),
+            self.cluster.origin_for_join(now, peer.origin),
+        );
         context.admission.accept(now, join, cluster, pages(entries));
     }
 
     /// Makes a joining node a member, because it has merged this node's view.
     pub(in crate::membership) fn commit(
         &mut self,
-        context: &mut Context<'_>,
-        basis: Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        deps: JoinDeps<'_>,
         link: LinkId,
-        peer: &Peer,
+        peer: &PeerInfo,
         record: &[u8],
         ring: &WireKeyring,
     ) {
-        let Basis {
+        let JoinDeps {
             connections,
-            introductions,
+            identities,
             keys,
-        } = basis;
-        if !introductions.certificates(context).may_have_its_id(peer) {
-            return connections.close(context, link, Some(Code::MemberIdInUse));
+        } = deps;
+        if !identities.certificates(context).may_use_id(peer) {
+            return connections.close(context, link, Some(RefusalCode::MemberIdInUse));
         }
         if context.is_tls() && !ring.keys.is_empty() {
             keys.install(context, connections, &peer.id, ring);
@@ -110,28 +116,28 @@ impl Joining {
         connections
             .joins()
             .for_each(|join| join.is_only_source = false);
-        let lineage = peer.lineage;
-        let lineage = lineage.unwrap_or_else(|| self.cluster.with(context.now, None));
+        let origin = peer.origin;
+        let origin = origin.unwrap_or_else(|| self.cluster.origin_for_join(context.now, None));
         let contact = context.options.local.advertised;
-        self.cluster.meet(context, lineage, Some(contact));
+        self.cluster.observe_cluster(context, origin, Some(contact));
         // Its signature was checked when it asked to join.
         if let Ok(record) = decode_record(record) {
-            introductions.hear_from(&peer.id);
+            identities.set_source(&peer.id);
             match context.options.dial_back {
                 // This node has not dialled its advertised address, so it does not count as
                 // reached.
-                DialBack::Off => {
+                DialBackPolicy::Off => {
                     let update = UpdateRef::Record(record.clone());
                     context.swim.handle_update(context.now, &update);
                 }
                 _ => context.swim.admit(context.now, &record),
             }
-            let introduced = record.introduction.and_then(|tag| {
-                let certificates = introductions.certificates(context);
-                certificates.find(&tag).cloned()
+            let verified = record.identity.and_then(|digest| {
+                let certificates = identities.certificates(context);
+                certificates.find(&digest).cloned()
             });
-            introductions.keep(context, introduced);
+            identities.store(context, verified);
         }
-        self.handle_company();
+        self.handle_peer_joined();
     }
 }

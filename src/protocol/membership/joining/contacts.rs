@@ -1,4 +1,4 @@
-//! [`Contacts`] does the rounds in which a node that is alone dials its contact points. It also
+//! [`Bootstrap`] does the rounds in which a node that is alone dials its contact points. It also
 //! decides whether the refusals in a round are permanent (`docs/PROTOCOL.md`, "Refusals").
 //!
 //! A round resolves every contact point again, and tries each address once. It ends when each
@@ -13,7 +13,7 @@ use rand_pcg::Pcg64;
 
 use phalanx_gossip::member::ContactPoint;
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The pause after the first round.
@@ -25,17 +25,17 @@ const DIALS_MAX: usize = 3;
 
 /// The result of an attempt at one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum ContactOutcome {
     /// The node joined through it, or found a member that it knows already.
     Done,
     /// The node itself answered, at another address than the advertised one.
-    Itself,
+    OwnAddress,
     /// The contact point refused this node.
     Refused {
         /// The reason.
-        code: Code,
+        code: RefusalCode,
         /// True if another attempt is useless without a change of the configuration.
-        for_good: bool,
+        is_permanent: bool,
         /// The id of the connection in the logs of both nodes.
         correlation: Option<CorrelationId>,
     },
@@ -47,19 +47,19 @@ pub(super) enum Outcome {
 
 /// The result of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RoundEnd {
+pub(super) enum BootstrapResult {
     /// An address accepted the node, or there was only its own address.
     Joined,
     /// No address answered.
-    NobodyThere,
+    Unreachable,
     /// All nodes that answered have the other security mode. This node may continue without them.
-    OtherSide,
+    TlsModeMismatch,
     /// A node refused this one, but another round may succeed.
     Refused,
     /// Every address of every contact point refused this node permanently.
-    RefusedForGood {
+    RefusedPermanently {
         /// The refusal to report.
-        code: Code,
+        code: RefusalCode,
         /// The address of the node that refused.
         addr: SocketAddr,
         /// The number of addresses that refused.
@@ -71,33 +71,33 @@ pub(super) enum RoundEnd {
 
 /// The contact points and the running round.
 #[derive(Debug)]
-pub(super) struct Contacts {
+pub(super) struct Bootstrap {
     own: SocketAddr,
-    /// See [`Options::ready_apart`](crate::membership::Options::ready_apart).
-    ready_apart: bool,
+    /// See [`Options::ready_on_tls_mismatch`](crate::membership::Options::ready_on_tls_mismatch).
+    ready_on_tls_mismatch: bool,
     points: Vec<ContactPoint>,
-    under_way: bool,
+    is_in_round: bool,
     resolving: BTreeSet<ContactPoint>,
     unresolved: bool,
-    addrs: BTreeMap<SocketAddr, Progress>,
+    addrs: BTreeMap<SocketAddr, AddressState>,
     next_round: Option<Timestamp>,
     backoff: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum AddressState {
     Waiting,
-    Dialled,
-    Ended(Outcome),
+    Dialing,
+    Ended(ContactOutcome),
 }
 
-impl Contacts {
-    pub(super) fn new(own: SocketAddr, ready_apart: bool) -> Self {
+impl Bootstrap {
+    pub(super) fn new(own: SocketAddr, ready_on_tls_mismatch: bool) -> Self {
         Self {
             own,
-            ready_apart,
+            ready_on_tls_mismatch,
             points: Vec::new(),
-            under_way: false,
+            is_in_round: false,
             resolving: BTreeSet::new(),
             unresolved: false,
             addrs: BTreeMap::new(),
@@ -120,7 +120,7 @@ impl Contacts {
             return Vec::new();
         }
         self.next_round = None;
-        self.under_way = true;
+        self.is_in_round = true;
         self.addrs.clear();
         self.unresolved = false;
         self.resolving = self.points.iter().cloned().collect();
@@ -128,13 +128,13 @@ impl Contacts {
     }
 
     /// Takes the addresses of a contact point. There are none if its name could not be resolved.
-    pub(super) fn resolved(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
+    pub(super) fn handle_resolved(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
         if !self.resolving.remove(point) {
             return;
         }
         self.unresolved |= addrs.is_empty();
         for addr in addrs.iter().map(canonical).filter(|addr| *addr != self.own) {
-            self.addrs.entry(addr).or_insert(Progress::Waiting);
+            self.addrs.entry(addr).or_insert(AddressState::Waiting);
         }
     }
 
@@ -143,39 +143,45 @@ impl Contacts {
         let busy = self
             .addrs
             .values()
-            .filter(|progress| **progress == Progress::Dialled)
+            .filter(|state| **state == AddressState::Dialing)
             .count();
         let mut waiting: Vec<_> = self.waiting().collect();
         let mut dial = Vec::new();
         while busy + dial.len() < DIALS_MAX && !waiting.is_empty() {
             let addr = waiting.swap_remove(rng.random_range(0..waiting.len()));
-            self.addrs.insert(addr, Progress::Dialled);
+            self.addrs.insert(addr, AddressState::Dialing);
             dial.push(addr);
         }
         dial
     }
 
     /// Stores the result of an address. It is ignored if it is not part of the round.
-    pub(super) fn ended(&mut self, addr: SocketAddr, outcome: Outcome) {
-        if let Some(progress) = self.addrs.get_mut(&addr) {
-            *progress = Progress::Ended(outcome);
+    pub(super) fn record_outcome(&mut self, addr: SocketAddr, outcome: ContactOutcome) {
+        if let Some(state) = self.addrs.get_mut(&addr) {
+            *state = AddressState::Ended(outcome);
         }
     }
 
     /// Ends the round if all addresses have a result. If one address has accepted the node,
     /// addresses that were not dialled yet do not matter.
-    pub(super) fn finish_round(&mut self, now: Timestamp, rng: &mut Pcg64) -> Option<RoundEnd> {
-        let joined = self.outcomes().any(|(_, outcome)| outcome == Outcome::Done);
+    pub(super) fn finish_round(
+        &mut self,
+        now: Timestamp,
+        rng: &mut Pcg64,
+    ) -> Option<BootstrapResult> {
+        let joined = self
+            .outcomes()
+            .any(|(_, outcome)| outcome == ContactOutcome::Done);
         let open = !self.resolving.is_empty()
             || self
                 .addrs
                 .values()
-                .any(|progress| !self.is_over(*progress, joined));
-        if !self.under_way || open {
+                .any(|state| !self.is_finished(*state, joined));
+        if !self.is_in_round || open {
             return None;
         }
-        self.under_way = false;
-        let end = self.judge(joined);
+        self.is_in_round = false;
+        let end = self.round_result(joined);
         self.schedule(now, rng);
         self.addrs.clear();
         Some(end)
@@ -184,7 +190,7 @@ impl Contacts {
     /// Stops the rounds, because the node knows other members or leaves.
     pub(super) fn stop(&mut self) {
         self.next_round = None;
-        self.under_way = false;
+        self.is_in_round = false;
         self.resolving.clear();
         self.addrs.clear();
     }
@@ -198,7 +204,7 @@ impl Contacts {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.next_round.is_some() || self.under_way
+        self.next_round.is_some() || self.is_in_round
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
@@ -212,72 +218,75 @@ impl Contacts {
     fn waiting(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.addrs
             .iter()
-            .filter(|(_, progress)| **progress == Progress::Waiting)
+            .filter(|(_, state)| **state == AddressState::Waiting)
             .map(|(addr, _)| *addr)
     }
 
-    fn outcomes(&self) -> impl Iterator<Item = (SocketAddr, Outcome)> + '_ {
-        self.addrs
-            .iter()
-            .filter_map(|(addr, progress)| match progress {
-                Progress::Ended(outcome) => Some((*addr, *outcome)),
-                Progress::Waiting | Progress::Dialled => None,
-            })
+    fn outcomes(&self) -> impl Iterator<Item = (SocketAddr, ContactOutcome)> + '_ {
+        self.addrs.iter().filter_map(|(addr, state)| match state {
+            AddressState::Ended(outcome) => Some((*addr, *outcome)),
+            AddressState::Waiting | AddressState::Dialing => None,
+        })
     }
 
-    fn is_over(&self, progress: Progress, joined: bool) -> bool {
-        match progress {
-            Progress::Waiting => joined,
-            Progress::Dialled => false,
-            Progress::Ended(_) => true,
+    fn is_finished(&self, state: AddressState, joined: bool) -> bool {
+        match state {
+            AddressState::Waiting => joined,
+            AddressState::Dialing => false,
+            AddressState::Ended(_) => true,
         }
     }
 
     /// Returns the result of the round. The node itself does not count.
-    fn judge(&self, joined: bool) -> RoundEnd {
-        let itself = self.outcomes().filter(|(_, end)| *end == Outcome::Itself);
+    fn round_result(&self, joined: bool) -> BootstrapResult {
+        let itself = self
+            .outcomes()
+            .filter(|(_, end)| *end == ContactOutcome::OwnAddress);
         let others = self.addrs.len() - itself.count();
         if joined || (others == 0 && !self.unresolved) {
-            return RoundEnd::Joined;
+            return BootstrapResult::Joined;
         }
         let refusals: Vec<_> = self
             .outcomes()
             .filter_map(|(addr, outcome)| match outcome {
-                Outcome::Refused {
+                ContactOutcome::Refused {
                     code,
-                    for_good,
+                    is_permanent,
                     correlation,
-                } => Some((addr, code, for_good, correlation)),
-                Outcome::Done | Outcome::Itself | Outcome::Busy(_) | Outcome::Unreachable => None,
+                } => Some((addr, code, is_permanent, correlation)),
+                ContactOutcome::Done
+                | ContactOutcome::OwnAddress
+                | ContactOutcome::Busy(_)
+                | ContactOutcome::Unreachable => None,
             })
             .collect();
-        let is_busy = |(_, outcome)| matches!(outcome, Outcome::Busy(_));
+        let is_busy = |(_, outcome)| matches!(outcome, ContactOutcome::Busy(_));
         let is_busy = self.outcomes().any(is_busy);
         let mut codes = refusals.iter().map(|(_, code, ..)| *code);
-        let is_divided = codes.all(|code| code == Code::SecurityMismatch);
-        if self.ready_apart && !refusals.is_empty() && is_divided && !is_busy {
-            return RoundEnd::OtherSide;
+        let is_tls_mismatch = codes.all(|code| code == RefusalCode::SecurityMismatch);
+        if self.ready_on_tls_mismatch && !refusals.is_empty() && is_tls_mismatch && !is_busy {
+            return BootstrapResult::TlsModeMismatch;
         }
-        let for_good =
-            refusals.len() == others && refusals.iter().all(|(_, _, for_good, _)| *for_good);
+        let is_permanent = refusals.len() == others
+            && refusals.iter().all(|(_, _, is_permanent, _)| *is_permanent);
         match refusals.last() {
-            Some(&(addr, code, _, correlation)) if for_good && !self.unresolved => {
-                RoundEnd::RefusedForGood {
+            Some(&(addr, code, _, correlation)) if is_permanent && !self.unresolved => {
+                BootstrapResult::RefusedPermanently {
                     code,
                     addr,
                     by: others,
                     correlation,
                 }
             }
-            Some(_) => RoundEnd::Refused,
-            None if is_busy => RoundEnd::Refused,
-            None => RoundEnd::NobodyThere,
+            Some(_) => BootstrapResult::Refused,
+            None if is_busy => BootstrapResult::Refused,
+            None => BootstrapResult::Unreachable,
         }
     }
 
     fn schedule(&mut self, now: Timestamp, rng: &mut Pcg64) {
         let busy_until = self.outcomes().filter_map(|(_, outcome)| match outcome {
-            Outcome::Busy(until) => Some(until),
+            ContactOutcome::Busy(until) => Some(until),
             _ => None,
         });
         let jitter = rng.random_range(75..=125);
@@ -303,16 +312,16 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_secs(100);
 
-    struct Round {
-        contacts: Contacts,
+    struct BootstrapRound {
+        contacts: Bootstrap,
         rng: Pcg64,
     }
 
-    impl Round {
+    impl BootstrapRound {
         /// Starts a round over one contact point for each list of ports. Port 1 is the node itself.
         fn start(points: &[&[u16]]) -> Self {
             let mut round = Self {
-                contacts: Contacts::new(addr(1), false),
+                contacts: Bootstrap::new(addr(1), false),
                 rng: Pcg64::seed_from_u64(3),
             };
             let names: Vec<_> = (0..points.len())
@@ -325,30 +334,30 @@ mod tests {
             assert_eq!(round.contacts.start_round(NOW), names);
             for (name, ports) in names.iter().zip(points) {
                 let addrs: Vec<_> = ports.iter().map(|port| addr(*port)).collect();
-                round.contacts.resolved(name, &addrs);
+                round.contacts.handle_resolved(name, &addrs);
             }
             round
         }
 
-        fn end(mut self, outcomes: &[(u16, Outcome)]) -> Option<RoundEnd> {
-            let mut dialled = Vec::new();
+        fn end(mut self, outcomes: &[(u16, ContactOutcome)]) -> Option<BootstrapResult> {
+            let mut dialed = Vec::new();
             loop {
                 let dial = self.contacts.next_dials(&mut self.rng);
                 if dial.is_empty() {
                     break;
                 }
                 for addr in dial {
-                    dialled.push(addr.port());
+                    dialed.push(addr.port());
                     if let Some((_, outcome)) =
                         outcomes.iter().find(|(port, _)| *port == addr.port())
                     {
-                        self.contacts.ended(addr, *outcome);
+                        self.contacts.record_outcome(addr, *outcome);
                     }
                 }
             }
-            dialled.sort_unstable();
+            dialed.sort_unstable();
             assert_eq!(
-                dialled,
+                dialed,
                 outcomes.iter().map(|(port, _)| *port).collect::<Vec<_>>()
             );
             self.contacts.finish_round(NOW, &mut self.rng)
@@ -360,91 +369,97 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_ends_the_node_only_if_every_address_of_every_contact_point_refuses_for_good() {
-        use Outcome::{Busy, Done, Itself, Refused, Unreachable};
+    fn bootstrap_fails_only_if_all_refuse_permanently() {
+        use ContactOutcome::{Busy, Done, OwnAddress, Refused, Unreachable};
         let mismatch = Refused {
-            code: Code::SecurityMismatch,
-            for_good: true,
-            correlation: Some(CorrelationId::of(b"its connection")),
+            code: RefusalCode::SecurityMismatch,
+            is_permanent: true,
+            correlation: Some(CorrelationId::from_random(b"its connection")),
         };
         let leaving = Refused {
-            code: Code::Leaving,
-            for_good: false,
+            code: RefusalCode::Leaving,
+            is_permanent: false,
             correlation: None,
         };
-        let for_good = |port, by| {
-            Some(RoundEnd::RefusedForGood {
-                code: Code::SecurityMismatch,
+        let refused_permanently = |port, by| {
+            Some(BootstrapResult::RefusedPermanently {
+                code: RefusalCode::SecurityMismatch,
                 addr: addr(port),
                 by,
-                correlation: Some(CorrelationId::of(b"its connection")),
+                correlation: Some(CorrelationId::from_random(b"its connection")),
             })
         };
         assert_eq!(
-            Round::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, mismatch)]),
-            for_good(3, 2)
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, mismatch)]),
+            refused_permanently(3, 2)
         );
         assert_eq!(
-            Round::start(&[&[1], &[3]]).end(&[(3, mismatch)]),
-            for_good(3, 1),
+            BootstrapRound::start(&[&[1], &[3]]).end(&[(3, mismatch)]),
+            refused_permanently(3, 1),
             "itself does not count"
         );
         assert_eq!(
-            Round::start(&[&[2], &[3]]).end(&[(2, Itself), (3, mismatch)]),
-            for_good(3, 1),
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, mismatch)]),
+            refused_permanently(3, 1),
             "nor under an address that it does not advertise"
         );
-        let refused = Some(RoundEnd::Refused);
+        let refused = Some(BootstrapResult::Refused);
         assert_eq!(
-            Round::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
+            BootstrapRound::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
             refused
         );
-        assert_eq!(Round::start(&[&[2]]).end(&[(2, leaving)]), refused);
-        assert_eq!(Round::start(&[&[2]]).end(&[(2, Busy(NOW))]), refused);
+        assert_eq!(BootstrapRound::start(&[&[2]]).end(&[(2, leaving)]), refused);
         assert_eq!(
-            Round::start(&[&[2], &[]]).end(&[(2, mismatch)]),
+            BootstrapRound::start(&[&[2]]).end(&[(2, Busy(NOW))]),
+            refused
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[]]).end(&[(2, mismatch)]),
             refused,
             "a name that is not resolved"
         );
         assert_eq!(
-            Round::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, Done)]),
-            Some(RoundEnd::Joined)
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, Done)]),
+            Some(BootstrapResult::Joined)
         );
         assert_eq!(
-            Round::start(&[&[2]]).end(&[(2, Unreachable)]),
-            Some(RoundEnd::NobodyThere)
+            BootstrapRound::start(&[&[2]]).end(&[(2, Unreachable)]),
+            Some(BootstrapResult::Unreachable)
         );
         assert_eq!(
-            Round::start(&[&[2], &[3]]).end(&[(2, Itself), (3, leaving)]),
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, leaving)]),
             refused,
             "to find itself is not to be let in"
         );
         assert_eq!(
-            Round::start(&[&[2], &[3]]).end(&[(2, Itself), (3, Unreachable)]),
-            Some(RoundEnd::NobodyThere)
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, Unreachable)]),
+            Some(BootstrapResult::Unreachable)
         );
         assert_eq!(
-            Round::start(&[&[2]]).end(&[(2, Itself)]),
-            Some(RoundEnd::Joined)
+            BootstrapRound::start(&[&[2]]).end(&[(2, OwnAddress)]),
+            Some(BootstrapResult::Joined)
         );
-        assert_eq!(Round::start(&[&[]]).end(&[]), Some(RoundEnd::NobodyThere));
         assert_eq!(
-            Round::start(&[&[1]]).end(&[]),
-            Some(RoundEnd::Joined),
+            BootstrapRound::start(&[&[]]).end(&[]),
+            Some(BootstrapResult::Unreachable)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[1]]).end(&[]),
+            Some(BootstrapResult::Joined),
             "no contact point but itself"
         );
     }
 
     #[test]
-    fn a_node_may_go_on_alone_if_all_that_answer_have_the_other_mode() {
-        use Outcome::{Busy, Done, Itself, Refused, Unreachable};
+    fn bootstrap_detects_unanimous_tls_mode_mismatch() {
+        use ContactOutcome::{Busy, Done, OwnAddress, Refused, Unreachable};
         let refused = |code| Refused {
             code,
-            for_good: true,
+            is_permanent: true,
             correlation: None,
         };
-        let mismatch = refused(Code::SecurityMismatch);
-        let in_use = refused(Code::MemberIdInUse);
+        let mismatch = refused(RefusalCode::SecurityMismatch);
+        let in_use = refused(RefusalCode::MemberIdInUse);
         for (points, outcomes, expected) in [
             (
                 &[&[2][..], &[3]][..],
@@ -452,7 +467,7 @@ mod tests {
                 true,
             ),
             (&[&[2], &[3]], &[(2, mismatch), (3, Unreachable)], true),
-            (&[&[2], &[3]], &[(2, mismatch), (3, Itself)], true),
+            (&[&[2], &[3]], &[(2, mismatch), (3, OwnAddress)], true),
             (&[&[1], &[2], &[]], &[(2, mismatch)], true),
             (&[&[2], &[3]], &[(2, mismatch), (3, in_use)], false),
             (&[&[2], &[3]], &[(2, mismatch), (3, Busy(NOW))], false),
@@ -460,44 +475,48 @@ mod tests {
             (&[&[2]], &[(2, Unreachable)], false),
             (&[&[2]], &[(2, in_use)], false),
         ] {
-            let mut round = Round::start(points);
-            round.contacts.ready_apart = true;
+            let mut round = BootstrapRound::start(points);
+            round.contacts.ready_on_tls_mismatch = true;
             let end = round.end(outcomes);
-            assert_eq!(end == Some(RoundEnd::OtherSide), expected, "{outcomes:?}");
+            assert_eq!(
+                end == Some(BootstrapResult::TlsModeMismatch),
+                expected,
+                "{outcomes:?}"
+            );
         }
     }
 
     #[test]
-    fn a_round_over_no_contact_point_or_none_but_itself_ends_at_once_and_only_once() {
+    fn bootstrap_without_other_contacts_finishes_once() {
         for points in [&[][..], &[&[1][..]]] {
-            let mut round = Round::start(points);
+            let mut round = BootstrapRound::start(points);
             let mut finish = || round.contacts.finish_round(NOW, &mut round.rng);
-            assert_eq!(finish(), Some(RoundEnd::Joined));
+            assert_eq!(finish(), Some(BootstrapResult::Joined));
             assert_eq!(finish(), None);
         }
     }
 
     #[test]
-    fn at_most_three_are_dialled_at_once_and_the_rest_is_dropped_after_a_success() {
-        let mut round = Round::start(&[&[2, 3, 4, 5, 6]]);
-        let dialled = round.contacts.next_dials(&mut round.rng);
-        assert_eq!(dialled.len(), DIALS_MAX);
+    fn bootstrap_dials_three_and_stops_on_success() {
+        let mut round = BootstrapRound::start(&[&[2, 3, 4, 5, 6]]);
+        let dialed = round.contacts.next_dials(&mut round.rng);
+        assert_eq!(dialed.len(), DIALS_MAX);
         assert_eq!(round.contacts.next_dials(&mut round.rng), []);
-        for addr in dialled {
+        for addr in dialed {
             assert_eq!(round.contacts.finish_round(NOW, &mut round.rng), None);
-            round.contacts.ended(addr, Outcome::Done);
+            round.contacts.record_outcome(addr, ContactOutcome::Done);
         }
         assert_eq!(
             round.contacts.finish_round(NOW, &mut round.rng),
-            Some(RoundEnd::Joined)
+            Some(BootstrapResult::Joined)
         );
     }
 
     #[test]
-    fn the_wait_between_rounds_doubles_up_to_its_bound() {
-        let mut contacts = Contacts::new(addr(1), false);
+    fn bootstrap_backoff_doubles_up_to_limit() {
+        let mut bootstrap = Bootstrap::new(addr(1), false);
         let mut rng = Pcg64::seed_from_u64(3);
-        contacts.set(
+        bootstrap.set(
             NOW,
             &[ContactPoint {
                 host: "a".to_owned(),
@@ -506,15 +525,15 @@ mod tests {
         );
         let mut now = NOW;
         for millis in [500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
-            let points = contacts.start_round(now);
-            contacts.resolved(&points[0], &[addr(2)]);
-            contacts.next_dials(&mut rng);
-            contacts.ended(addr(2), Outcome::Unreachable);
+            let points = bootstrap.start_round(now);
+            bootstrap.handle_resolved(&points[0], &[addr(2)]);
+            bootstrap.next_dials(&mut rng);
+            bootstrap.record_outcome(addr(2), ContactOutcome::Unreachable);
             assert_eq!(
-                contacts.finish_round(now, &mut rng),
-                Some(RoundEnd::NobodyThere)
+                bootstrap.finish_round(now, &mut rng),
+                Some(BootstrapResult::Unreachable)
             );
-            let next = contacts.next_timeout().unwrap();
+            let next = bootstrap.next_timeout().unwrap();
             let wait = next.saturating_since(now).as_millis();
             assert!(
                 (millis * 3 / 4..=millis * 5 / 4).contains(&wait),

@@ -1,4 +1,4 @@
-//! [`Joining`] finds the cluster of this node, and lets other nodes join (`docs/PROTOCOL.md`,
+//! [`JoinCoordinator`] finds the cluster of this node, and lets other nodes join (`docs/PROTOCOL.md`,
 //! "Connections and joining").
 //!
 //! | module | owns |
@@ -40,85 +40,87 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::Basis;
-use super::connections::{Answers, Connections, Join, JoinStage, MESSAGE_LINKS_MAX, send_pages};
-use super::context::Context;
-use super::introductions::Introductions;
-use super::local::Local;
-use super::options::Options;
+use super::JoinDeps;
+use super::connections::{
+    JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PageCorrections, PeerConnections, send_pages,
+};
+use super::context::MembershipContext;
+use super::introductions::Identities;
+use super::local::LocalNode;
+use super::options::MembershipOptions;
 use super::output::{Event, Output};
-use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, Peer};
-use phalanx_gossip::member::{Cluster, ContactPoint, Generation, MemberId, MemberState};
+use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
+use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::frame::{PageEntry, WireVerdict};
-use phalanx_gossip::wire::hello::Purpose;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::frame::{PageEntry, WireAccusationKind};
+use phalanx_gossip::wire::hello::LinkPurpose;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-pub(super) use contact::judge_joiner;
+pub(super) use contact::authorize_joiner;
 pub use healing::ADDRESS_BOOK_LEN_MAX;
-pub use rehearsal::RehearsedJoin;
+pub use rehearsal::DryRunOutcome;
 
-use contacts::{Contacts, Outcome, RoundEnd, canonical};
-use division::Division;
-use healing::{Healing, Lead};
-use identity::{ClusterIdentity, Missed};
-use rehearsal::Rehearsals;
+use contacts::{Bootstrap, BootstrapResult, ContactOutcome, canonical};
+use division::TlsModeSplit;
+use healing::{PartitionHealer, RejoinTarget};
+use identity::{LostMember, OriginTracker};
+use rehearsal::DryRuns;
 
 /// The longest time in which nodes that start at the same time find each other.
-const STARTING: Duration = Duration::from_secs(30);
+const STARTUP_WINDOW: Duration = Duration::from_secs(30);
 
 /// Finds the cluster of this node, and lets other nodes join.
 #[derive(Debug)]
-pub struct Joining {
-    pub(super) cluster: ClusterIdentity,
-    contacts: Contacts,
-    division: Division,
-    healing: Healing,
+pub struct JoinCoordinator {
+    pub(super) cluster: OriginTracker,
+    bootstrap: Bootstrap,
+    tls_mode_split: TlsModeSplit,
+    healer: PartitionHealer,
     /// True if this node has joined its cluster, or has found that it is alone.
     has_found_cluster: bool,
     /// The running joins of this node, and the reason for each.
-    under_way: BTreeMap<SocketAddr, Reason>,
+    in_flight: BTreeMap<SocketAddr, JoinReason>,
     /// The live members at whose address a node of another cluster answers.
-    taken: BTreeMap<SocketAddr, MemberId>,
+    reused_addresses: BTreeMap<SocketAddr, MemberId>,
     is_ready: bool,
     /// True if this node has known another member, in any of its generations.
-    had_company: bool,
+    has_known_peer: bool,
     /// When the node first found no other node.
     alone_since: Option<Timestamp>,
     /// The addresses at which this node joins again after it has raised its generation, because the
     /// nodes there required that.
     retry: Vec<SocketAddr>,
     /// The tests of joins, or `None` in a node that joins itself.
-    rehearsals: Option<Rehearsals>,
+    dry_runs: Option<DryRuns>,
 }
 
 /// The reason for a join at an address.
 #[derive(Clone, Debug)]
-enum Reason {
+enum JoinReason {
     /// It is the address of a contact point.
     Contact,
     /// It was the address of a contact point before.
-    FormerContact,
+    PreviousContact,
     /// It is the address of a member, or the last address of a dead one.
-    Missed(Missed),
+    LostMember(LostMember),
 }
 
-impl Joining {
-    pub(super) fn new(now: Timestamp, options: &Options, random: [u8; 8]) -> Self {
+impl JoinCoordinator {
+    pub(super) fn new(now: Timestamp, options: &MembershipOptions, random: [u8; 8]) -> Self {
         Self {
-            cluster: ClusterIdentity::new(options.cluster.clone(), random),
-            contacts: Contacts::new(options.local.advertised, options.ready_apart),
-            division: Division::default(),
-            healing: Healing::new(now),
+            cluster: OriginTracker::new(options.cluster.clone(), random),
+            bootstrap: Bootstrap::new(options.local.advertised, options.ready_on_tls_mismatch),
+            tls_mode_split: TlsModeSplit::default(),
+            healer: PartitionHealer::new(now),
             has_found_cluster: false,
-            under_way: BTreeMap::new(),
-            taken: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            reused_addresses: BTreeMap::new(),
             is_ready: false,
-            had_company: false,
+            has_known_peer: false,
             alone_since: None,
             retry: Vec::new(),
-            rehearsals: None,
+            dry_runs: None,
         }
     }
 
@@ -130,22 +132,26 @@ impl Joining {
 
     /// Returns the cluster of this node.
     #[must_use]
-    pub fn cluster(&self) -> Cluster {
-        self.cluster.describe()
+    pub fn cluster(&self) -> ClusterInfo {
+        self.cluster.info()
     }
 
     /// Returns when the next round over the contact points begins, and when this node next looks
     /// for members on the other side of a partition.
     pub(super) fn next_timeouts(&self) -> (Option<Timestamp>, Timestamp) {
-        (self.contacts.next_timeout(), self.healing.next_timeout())
+        (self.bootstrap.next_timeout(), self.healer.next_timeout())
     }
 }
 
 // Rounds over the contact points.
-impl Joining {
+impl JoinCoordinator {
     /// Joins through these contact points from now on.
-    pub(super) fn set_contacts(&mut self, context: &mut Context<'_>, contacts: &[ContactPoint]) {
-        self.contacts.set(context.now, contacts);
+    pub(super) fn set_contacts(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        contacts: &[ContactPoint],
+    ) {
+        self.bootstrap.set(context.now, contacts);
         if contacts.is_empty() {
             self.has_found_cluster = true;
         }
@@ -153,35 +159,35 @@ impl Joining {
 
     /// Stops the rounds over the contact points.
     pub(super) fn stop(&mut self) {
-        self.contacts.stop();
+        self.bootstrap.stop();
     }
 
     /// Takes all steps of the round over the contact points that are possible now.
-    pub(super) fn advance(&mut self, context: &mut Context<'_>, local: &mut Local) {
+    pub(super) fn advance(&mut self, context: &mut MembershipContext<'_>, local: &mut LocalNode) {
         if !local.is_running() {
             return;
         }
-        self.advance_rehearsals(context);
-        if !self.contacts.is_running() {
+        self.advance_dry_runs(context);
+        if !self.bootstrap.is_running() {
             return;
         }
-        for point in self.contacts.start_round(context.now) {
-            self.look_up(context, &point);
+        for point in self.bootstrap.start_round(context.now) {
+            self.resolve(context, &point);
         }
-        for addr in self.contacts.next_dials(context.rng) {
-            if context.is_taken(addr) {
-                self.contacts.ended(addr, Outcome::Done);
+        for addr in self.bootstrap.next_dials(context.rng) {
+            if context.is_member_address(addr) {
+                self.bootstrap.record_outcome(addr, ContactOutcome::Done);
             } else {
                 self.join_contact(context, addr);
             }
         }
-        if let Some(end) = self.contacts.finish_round(context.now, context.rng) {
+        if let Some(end) = self.bootstrap.finish_round(context.now, context.rng) {
             self.handle_round_end(context, local, end);
         }
     }
 
     /// Finds the addresses of a contact point. If it has a name, the driver must resolve it.
-    fn look_up(&mut self, context: &mut Context<'_>, point: &ContactPoint) {
+    fn resolve(&mut self, context: &mut MembershipContext<'_>, point: &ContactPoint) {
         match point.host.parse() {
             Ok(ip) => self.handle_resolved(context, point, &[SocketAddr::new(ip, point.port)]),
             Err(_) => context.emit(Output::Resolve(point.clone())),
@@ -191,20 +197,22 @@ impl Joining {
     /// Takes the addresses of a contact point, for the running round and for healing.
     pub(super) fn handle_resolved(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut MembershipContext<'_>,
         point: &ContactPoint,
         addrs: &[SocketAddr],
     ) {
         let addrs: Vec<_> = addrs.iter().map(canonical).collect();
         for addr in &addrs {
-            if let Some(reason) = self.under_way.get_mut(addr) {
-                *reason = Reason::Contact;
+            if let Some(reason) = self.in_flight.get_mut(addr) {
+                *reason = JoinReason::Contact;
             }
         }
-        self.contacts.resolved(point, &addrs);
-        match self.healing.handle_resolved(context, point, &addrs) {
-            Some(Lead::Contact(addr)) => self.join_contact(context, addr),
-            Some(Lead::Former(addr)) => self.join(context, addr, Reason::FormerContact),
+        self.bootstrap.handle_resolved(point, &addrs);
+        match self.healer.handle_resolved(context, point, &addrs) {
+            Some(RejoinTarget::Contact(addr)) => self.join_contact(context, addr),
+            Some(RejoinTarget::PreviousContact(addr)) => {
+                self.join(context, addr, JoinReason::PreviousContact)
+            }
             None => {}
         }
     }
@@ -212,26 +220,26 @@ impl Joining {
     /// Takes the result of a join at one address.
     pub(super) fn handle_join_ended(
         &mut self,
-        context: &mut Context<'_>,
-        local: &mut Local,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
         addr: SocketAddr,
         correlation: Option<CorrelationId>,
         outcome: JoinOutcome,
     ) {
-        if self.is_rehearsing() {
-            return self.handle_rehearsed(context, local, (addr, correlation), outcome);
+        if self.is_dry_run() {
+            return self.handle_dry_run_ended(context, local, (addr, correlation), outcome);
         }
         let reason = match outcome {
-            JoinOutcome::Retry { .. } => self.under_way.get(&addr).cloned(),
-            _ => self.under_way.remove(&addr),
+            JoinOutcome::Retry { .. } => self.in_flight.get(&addr).cloned(),
+            _ => self.in_flight.remove(&addr),
         };
-        let is_contact = matches!(reason, Some(Reason::Contact));
+        let is_contact = matches!(reason, Some(JoinReason::Contact));
         let outcome = match outcome {
-            // `Rehearsed` cannot happen here.
-            JoinOutcome::Joined | JoinOutcome::Rehearsed { .. } => Outcome::Done,
-            JoinOutcome::OwnAddress => Outcome::Itself,
+            // `DryRun` cannot happen here.
+            JoinOutcome::Joined | JoinOutcome::DryRun { .. } => ContactOutcome::Done,
+            JoinOutcome::OwnAddress => ContactOutcome::OwnAddress,
             JoinOutcome::Busy { code, after } => {
-                let waits_for_id = code == Code::IdNotFreeYet;
+                let waits_for_id = code == RefusalCode::IdNotFreeYet;
                 if is_contact && waits_for_id {
                     context.report(Event::JoinRefused {
                         addr,
@@ -245,7 +253,7 @@ impl Joining {
                 // The random part is large if many nodes may wait for a place. Only one node waits
                 // for an id, so it is small there.
                 let percent = if waits_for_id { 101..=105 } else { 100..=200 };
-                Outcome::Busy(context.now + after * context.rng.random_range(percent) / 100)
+                ContactOutcome::Busy(context.now + after * context.rng.random_range(percent) / 100)
             }
             JoinOutcome::Refused {
                 code,
@@ -254,9 +262,10 @@ impl Joining {
                 is_permanent,
             } => {
                 // A node that has a cluster does not need a contact point that is leaving.
-                let is_known = code == Code::Leaving || self.healing.refuses_again(addr);
-                let is_divided = is_contact && self.division.handle_refusal(context, addr, code);
-                if is_contact && !is_divided && !(self.had_company && is_known) {
+                let is_known = code == RefusalCode::Leaving || self.healer.refuses_again(addr);
+                let is_tls_mismatch =
+                    is_contact && self.tls_mode_split.handle_refusal(context, addr, code);
+                if is_contact && !is_tls_mismatch && !(self.has_known_peer && is_known) {
                     context.report(Event::JoinRefused {
                         addr,
                         code,
@@ -266,9 +275,9 @@ impl Joining {
                         correlation,
                     });
                 }
-                Outcome::Refused {
+                ContactOutcome::Refused {
                     code,
-                    for_good: is_permanent && !is_passing_date(context, code),
+                    is_permanent: is_permanent && !is_transient_expiry(context, code),
                     correlation,
                 }
             }
@@ -276,13 +285,18 @@ impl Joining {
                 self.retry.push(addr);
                 return self.raise_generation(context, local, min);
             }
-            JoinOutcome::Unreachable { .. } => Outcome::Unreachable,
+            JoinOutcome::Unreachable { .. } => ContactOutcome::Unreachable,
         };
-        self.contacts.ended(addr, outcome);
+        self.bootstrap.record_outcome(addr, outcome);
     }
 
     /// Starts a generation of at least `min`, unless the node has one already.
-    fn raise_generation(&mut self, context: &mut Context<'_>, local: &mut Local, min: Generation) {
+    fn raise_generation(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
+        min: Generation,
+    ) {
         if !local.is_running() {
             return;
         }
@@ -295,45 +309,50 @@ impl Joining {
     }
 
     /// Joins again at the addresses that required a higher generation.
-    pub(super) fn retry(&mut self, context: &mut Context<'_>) {
+    pub(super) fn retry(&mut self, context: &mut MembershipContext<'_>) {
         for addr in self.retry.drain(..) {
             context.admission.join(context.now, addr);
         }
     }
 
-    fn handle_round_end(&mut self, context: &mut Context<'_>, local: &mut Local, end: RoundEnd) {
+    fn handle_round_end(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
+        end: BootstrapResult,
+    ) {
         let is_alone = context.swim.view().live_len() == 1;
         match end {
-            RoundEnd::Joined => {
-                self.contacts.stop();
+            BootstrapResult::Joined => {
+                self.bootstrap.stop();
                 self.has_found_cluster = true;
             }
-            RoundEnd::NobodyThere => {
+            BootstrapResult::Unreachable => {
                 if is_alone && self.alone_since.is_none() {
                     self.alone_since = Some(context.now);
                     // If the node knew other members before, their deaths or goodbyes were reported
                     // already.
-                    if !self.had_company {
+                    if !self.has_known_peer {
                         context.report(Event::Alone);
                     }
                 }
                 self.has_found_cluster = true;
-                self.division.handle_silence();
+                self.tls_mode_split.handle_unreachable();
             }
-            RoundEnd::OtherSide => self.has_found_cluster = true,
-            RoundEnd::RefusedForGood {
+            BootstrapResult::TlsModeMismatch => self.has_found_cluster = true,
+            BootstrapResult::RefusedPermanently {
                 code,
                 addr,
                 by,
                 correlation,
-            } if !self.outlives_refusal(context.now, by) && !context.options.join_retry_refused => {
-                self.contacts.stop();
+            } if !self.survives_refusal(context.now, by) && !context.options.join_retry_refused => {
+                self.bootstrap.stop();
                 local.stop(context, code, Some(addr), correlation);
             }
-            RoundEnd::Refused | RoundEnd::RefusedForGood { .. } => {}
+            BootstrapResult::Refused | BootstrapResult::RefusedPermanently { .. } => {}
         }
         if !is_alone {
-            self.contacts.stop();
+            self.bootstrap.stop();
         }
     }
 
@@ -341,23 +360,25 @@ impl Joining {
     /// reason. A node that is ready continues, because the node that started later must end. But if
     /// several others started at the same time and all refuse it, this node ends. It was only the
     /// first one to find that it was alone.
-    fn outlives_refusal(&self, now: Timestamp, by: usize) -> bool {
-        let is_starting = self.alone_since.is_some_and(|since| now < since + STARTING);
-        self.had_company || (self.is_ready && !(is_starting && by > 1))
+    fn survives_refusal(&self, now: Timestamp, by: usize) -> bool {
+        let is_starting = self
+            .alone_since
+            .is_some_and(|since| now < since + STARTUP_WINDOW);
+        self.has_known_peer || (self.is_ready && !(is_starting && by > 1))
     }
 
     /// Records that the node knows another member.
-    pub(super) const fn handle_company(&mut self) {
-        self.had_company = true;
+    pub(super) const fn handle_peer_joined(&mut self) {
+        self.has_known_peer = true;
         self.has_found_cluster = true;
     }
 
     /// Reports that this node is ready, if it has found its cluster and knows enough members.
-    pub(super) fn report_ready(&mut self, context: &mut Context<'_>) {
+    pub(super) fn report_ready(&mut self, context: &mut MembershipContext<'_>) {
         // Only reached members count, because others may be invented. If contact points have the
         // other security mode, the node is ready without further members.
-        let has_members = context.swim.view().reached_len() >= context.options.ready_members
-            || self.division.is_seen();
+        let has_members = context.swim.view().validated_len() >= context.options.ready_members
+            || self.tls_mode_split.is_detected();
         if self.has_found_cluster && has_members && !self.is_ready {
             self.is_ready = true;
             context.report(Event::Ready);
@@ -366,51 +387,51 @@ impl Joining {
 }
 
 // The end of a join.
-impl Joining {
+impl JoinCoordinator {
     /// Begins to receive the view of a contact point that has accepted this node.
     pub(super) fn handle_accepted(
         &mut self,
-        context: &mut Context<'_>,
-        basis: Basis<'_>,
+        context: &mut MembershipContext<'_>,
+        deps: JoinDeps<'_>,
         accepted: AcceptedJoin,
     ) {
-        let Basis {
+        let JoinDeps {
             connections,
-            introductions,
+            identities,
             keys,
-        } = basis;
+        } = deps;
         let AcceptedJoin {
             join: id,
             link,
             peer: contact,
             ring,
-            lineage,
-            named,
+            origin,
+            hello_origin,
         } = accepted;
         let link = link.id();
-        if let Err(code) = judge_listener(context, introductions, &contact, Purpose::Join) {
+        if let Err(code) = authorize_listener(context, identities, &contact, LinkPurpose::Join) {
             return context.admission.refuse_listener(context.now, link, code);
         }
-        let is_merger = self.cluster.is_merger(context.now, lineage);
-        if is_merger && named != context.admission.lineage() {
+        let is_merger = self.cluster.is_merger(context.now, origin);
+        if is_merger && hello_origin != context.admission.origin() {
             // The contact point must also know that two clusters merge, so the hello must name this
             // node's cluster.
             return context.admission.repeat_join(context.now, id);
         }
-        self.cluster.take(context, lineage);
-        let ours = keys.bring();
+        self.cluster.adopt(context, origin);
+        let ours = keys.export_if_shared();
         keys.adopt(context, connections, &contact.id, &ring);
         let is_only_source =
             context.swim.view().live_len() == 1 && connections.joins().count() == 0;
         connections
             .joins()
             .for_each(|join| join.is_only_source = false);
-        let join = Join {
+        let join = JoinProgress {
             id,
             contact,
-            lineage,
+            origin,
             ring: ours,
-            answers: Answers::default(),
+            corrections: PageCorrections::default(),
             stage: JoinStage::Receiving,
             is_only_source,
         };
@@ -418,21 +439,21 @@ impl Joining {
     }
 
     /// Tells contact points that this node has joined, if all records from their pages are checked.
-    pub(super) fn finish(&mut self, context: &mut Context<'_>, basis: Basis<'_>) {
-        let (connections, introductions) = (basis.connections, basis.introductions);
+    pub(super) fn finish(&mut self, context: &mut MembershipContext<'_>, deps: JoinDeps<'_>) {
+        let (connections, identities) = (deps.connections, deps.identities);
         let received = connections.received_joins();
-        let judged = received.filter(|link| !introductions.parking.has_from(*link));
-        for link in judged.collect::<Vec<_>>() {
+        let verified = received.filter(|link| !identities.pending.has_from(*link));
+        for link in verified.collect::<Vec<_>>() {
             let Some(join) = connections.join(link) else {
                 continue;
             };
             // The pages may have shown that the id of the contact point belongs to another key.
-            match judge_listener(context, introductions, &join.contact, Purpose::Join) {
+            match authorize_listener(context, identities, &join.contact, LinkPurpose::Join) {
                 Ok(()) => {
                     join.stage = JoinStage::Done;
                     let ring = std::mem::take(&mut join.ring);
-                    let (lineage, contact) = (join.lineage, join.contact.addr);
-                    self.cluster.meet(context, lineage, Some(contact));
+                    let (origin, contact) = (join.origin, join.contact.addr);
+                    self.cluster.observe_cluster(context, origin, Some(contact));
                     context.admission.finish_join(context.now, join.id, ring);
                 }
                 Err(code) => {
@@ -446,8 +467,8 @@ impl Joining {
     /// Sends this node's view to a contact point after the join.
     pub(super) fn send_view(
         &mut self,
-        context: &mut Context<'_>,
-        connections: &mut Connections,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
         link: LinkId,
     ) {
         let Some(join) = connections.finish_join(link) else {
@@ -456,40 +477,40 @@ impl Joining {
         let mut entries = match join.is_only_source {
             true => {
                 // The contact point knows its own view, and spreads it itself.
-                context.swim.drop_old_news(context.now);
+                context.swim.drop_old_updates(context.now);
                 context.swim.view().own_page()
             }
-            false => context.swim.view().whole(),
+            false => context.swim.view().all_entries(),
         };
-        entries.extend(join.answers.into_entries());
+        entries.extend(join.corrections.into_entries());
         entries.extend(tombstone(context, &join.contact.id));
         send_pages(context, link, entries);
-        self.handle_company();
+        self.handle_peer_joined();
     }
 }
 
 /// Returns whether a refusal because of an expired certificate is temporary. That is the case if
 /// this node's own certificate is still valid. Then the clocks differ, or the other node will soon
 /// get a new certificate.
-fn is_passing_date(context: &Context<'_>, code: Code) -> bool {
+fn is_transient_expiry(context: &MembershipContext<'_>, code: RefusalCode) -> bool {
     let own = context.options.certificate;
-    code == Code::CertificateExpired && own.is_some_and(|own| context.now <= own.not_after)
+    code == RefusalCode::CertificateExpired && own.is_some_and(|own| context.now <= own.not_after)
 }
 
 /// Decides whether to accept a peer that this node has dialled, before it sends any secret. The
 /// peer's id must not belong to another key. If this node does not know the peer's generation as a
 /// member, it must join through the peer first.
-pub(super) fn judge_listener(
-    context: &Context<'_>,
-    introductions: &Introductions,
-    peer: &Peer,
-    purpose: Purpose,
-) -> Result<(), Code> {
-    let certificates = introductions.certificates(context);
+pub(super) fn authorize_listener(
+    context: &MembershipContext<'_>,
+    identities: &Identities,
+    peer: &PeerInfo,
+    purpose: LinkPurpose,
+) -> Result<(), RefusalCode> {
+    let certificates = identities.certificates(context);
     match purpose {
-        _ if !certificates.may_have_its_id(peer) => Err(Code::MemberIdInUse),
-        Purpose::Member | Purpose::Messages if !certificates.is_member(peer) => {
-            Err(Code::JoinFirst)
+        _ if !certificates.may_use_id(peer) => Err(RefusalCode::MemberIdInUse),
+        LinkPurpose::Member | LinkPurpose::Messages if !certificates.is_member(peer) => {
+            Err(RefusalCode::JoinFirst)
         }
         _ => Ok(()),
     }
@@ -497,30 +518,30 @@ pub(super) fn judge_listener(
 
 /// Decides whether to accept a peer that has dialled this node as a member. If the peer is dead in
 /// this view, it may connect to refute that, but not for messages.
-pub(super) fn judge_member(
-    context: &Context<'_>,
-    connections: &Connections,
-    introductions: &Introductions,
-    peer: &Peer,
-    purpose: Purpose,
-) -> Result<(), Code> {
-    let is_member = introductions.certificates(context).is_member(peer);
+pub(super) fn authorize_member(
+    context: &MembershipContext<'_>,
+    connections: &PeerConnections,
+    identities: &Identities,
+    peer: &PeerInfo,
+    purpose: LinkPurpose,
+) -> Result<(), RefusalCode> {
+    let is_member = identities.certificates(context).is_member(peer);
     match purpose {
-        _ if !is_member => Err(Code::JoinFirst),
-        Purpose::Messages if !context.is_live(&peer.id) => Err(Code::JoinFirst),
-        Purpose::Messages if connections.messages_len(&peer.id) >= MESSAGE_LINKS_MAX => {
-            Err(Code::Busy)
+        _ if !is_member => Err(RefusalCode::JoinFirst),
+        LinkPurpose::Messages if !context.is_live(&peer.id) => Err(RefusalCode::JoinFirst),
+        LinkPurpose::Messages if connections.messages_len(&peer.id) >= MESSAGE_LINKS_MAX => {
+            Err(RefusalCode::Busy)
         }
         _ => Ok(()),
     }
 }
 
 /// Returns the tombstone of a member, so that the member hears of its death and refutes it.
-fn tombstone(context: &Context<'_>, id: &MemberId) -> Option<PageEntry> {
+fn tombstone(context: &MembershipContext<'_>, id: &MemberId) -> Option<PageEntry> {
     let member = context.swim.member(id.as_str());
     let dead = member.filter(|member| member.state() == MemberState::Dead)?;
     Some(PageEntry {
         record: dead.encoded().to_vec(),
-        verdict: Some(WireVerdict::Dead),
+        accusation: Some(WireAccusationKind::Dead),
     })
 }

@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Joining, Reason};
-use crate::admission::{ATTEMPTS_MAX, JoinOutcome, Peer, RETRIES_MAX};
-use crate::membership::context::Context;
-use crate::membership::local::Local;
+use super::{JoinCoordinator, JoinReason};
+use crate::admission::{ATTEMPTS_MAX, JoinOutcome, PeerInfo, RETRIES_MAX};
+use crate::membership::context::MembershipContext;
+use crate::membership::local::LocalNode;
 use crate::membership::output::Output;
 use phalanx_gossip::wire::correlation::CorrelationId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The result of a rehearsed join.
 #[derive(Clone, Debug)]
-pub struct RehearsedJoin {
+pub struct DryRunOutcome {
     /// The dialled address.
     pub addr: SocketAddr,
     /// The node that has answered there, if it has proven itself.
-    pub peer: Option<Peer>,
+    pub peer: Option<PeerInfo>,
     /// The result that the join would have.
     pub outcome: JoinOutcome,
     /// The id of the connection in the logs of both ends, if it is known.
@@ -29,71 +29,73 @@ pub struct RehearsedJoin {
 
 /// The rehearsals of a node that does not join.
 #[derive(Debug)]
-pub(super) struct Rehearsals {
+pub(super) struct DryRuns {
     waiting: Vec<SocketAddr>,
     /// The number of attempts that are left, so that no contact point can keep this node busy for
     /// ever.
     retries_left: usize,
     /// The nodes that have proven themselves, by the dialled address.
-    met: BTreeMap<SocketAddr, Peer>,
+    peers: BTreeMap<SocketAddr, PeerInfo>,
 }
 
-impl Joining {
+impl JoinCoordinator {
     /// Rehearses joins through these addresses as soon as this node can prove itself.
-    pub(in crate::membership) fn rehearse(&mut self, addrs: Vec<SocketAddr>) {
-        self.rehearsals = Some(Rehearsals {
+    pub(in crate::membership) fn dry_run(&mut self, addrs: Vec<SocketAddr>) {
+        self.dry_runs = Some(DryRuns {
             retries_left: addrs.len() * usize::from(RETRIES_MAX),
             waiting: addrs,
-            met: BTreeMap::new(),
+            peers: BTreeMap::new(),
         });
     }
 
-    pub(in crate::membership) const fn is_rehearsing(&self) -> bool {
-        self.rehearsals.is_some()
+    pub(in crate::membership) const fn is_dry_run(&self) -> bool {
+        self.dry_runs.is_some()
     }
 
     /// Dials further addresses, up to the limit for simultaneous attempts.
-    pub(super) fn advance_rehearsals(&mut self, context: &mut Context<'_>) {
-        while self.under_way.len() < ATTEMPTS_MAX
-            && let Some(rehearsals) = &mut self.rehearsals
-            && let Some(addr) = rehearsals.waiting.pop()
+    pub(super) fn advance_dry_runs(&mut self, context: &mut MembershipContext<'_>) {
+        while self.in_flight.len() < ATTEMPTS_MAX
+            && let Some(dry_runs) = &mut self.dry_runs
+            && let Some(addr) = dry_runs.waiting.pop()
         {
-            self.under_way.insert(addr, Reason::Contact);
-            context.admission.rehearse(context.now, addr);
+            self.in_flight.insert(addr, JoinReason::Contact);
+            context.admission.dry_run(context.now, addr);
         }
     }
 
     /// Records the node that has answered at a contact point.
-    pub(super) fn note_met(&mut self, peer: &Peer) {
-        if let Some(rehearsals) = &mut self.rehearsals {
-            rehearsals.met.insert(peer.addr, peer.clone());
+    pub(super) fn record_dry_run_peer(&mut self, peer: &PeerInfo) {
+        if let Some(dry_runs) = &mut self.dry_runs {
+            dry_runs.peers.insert(peer.addr, peer.clone());
         }
     }
 
     /// Reports the result of a rehearsal. If the contact point requires a higher generation, starts
     /// the rehearsal again instead.
-    pub(super) fn handle_rehearsed(
+    pub(super) fn handle_dry_run_ended(
         &mut self,
-        context: &mut Context<'_>,
-        local: &mut Local,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
         (addr, correlation): (SocketAddr, Option<CorrelationId>),
         outcome: JoinOutcome,
     ) {
-        self.under_way.remove(&addr);
-        let Some(rehearsals) = &mut self.rehearsals else {
+        self.in_flight.remove(&addr);
+        let Some(dry_runs) = &mut self.dry_runs else {
             return;
         };
-        let peer = rehearsals.met.remove(&addr);
+        let peer = dry_runs.peers.remove(&addr);
         let outcome = match outcome {
-            JoinOutcome::Retry { min } if rehearsals.retries_left > 0 => {
-                rehearsals.retries_left -= 1;
-                rehearsals.waiting.push(addr);
+            JoinOutcome::Retry { min } if dry_runs.retries_left > 0 => {
+                dry_runs.retries_left -= 1;
+                dry_runs.waiting.push(addr);
                 return self.raise_generation(context, local, min);
             }
-            JoinOutcome::Retry { .. } => JoinOutcome::of(Code::TooManyRetries, Duration::ZERO),
+            JoinOutcome::Retry { .. } => {
+                JoinOutcome::from_code(RefusalCode::TooManyRetries, Duration::ZERO)
+            }
             outcome => outcome,
         };
-        context.emit(Output::Rehearsed(RehearsedJoin {
+        context.emit(Output::DryRunFinished(DryRunOutcome {
             addr,
             peer,
             outcome,

@@ -1,18 +1,21 @@
 //! Tests of joins at the address of a member, and of the merger of two clusters.
 
 use super::super::*;
-use super::{NOW, addr, hold, node, outputs, record};
-use phalanx_gossip::member::{Lineage, ProtocolRange};
-use phalanx_gossip::wire::hello::{Hello, Purpose, Side};
+use super::{NOW, add_member, addr, node, outputs, record};
+use phalanx_gossip::member::{ClusterOrigin, ProtocolRange};
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
 
-const OURS: Lineage = Lineage([1; 16]);
-const OTHER: Lineage = Lineage([2; 16]);
+const OURS: ClusterOrigin = ClusterOrigin([1; 16]);
+const OTHER: ClusterOrigin = ClusterOrigin([2; 16]);
 
 /// Returns a node of the cluster `OURS`.
 fn member() -> Membership {
     let mut node = node(None);
     let (mut context, parts) = node.split();
-    parts.joining.cluster.meet(&mut context, OURS, None);
+    parts
+        .joining
+        .cluster
+        .observe_cluster(&mut context, OURS, None);
     outputs(&mut node);
     node
 }
@@ -22,10 +25,8 @@ fn survivor() -> Membership {
     let mut node = member();
     let (mut context, parts) = node.split();
     let dead = record("2", 2, 5);
-    let introductions = &parts.introductions;
-    parts
-        .joining
-        .handle_dead(&mut context, introductions, &dead);
+    let identities = &parts.identities;
+    parts.joining.handle_dead(&mut context, identities, &dead);
     node
 }
 
@@ -51,10 +52,10 @@ fn next_dial(node: &mut Membership) -> Option<LinkId> {
 
 /// Answers a dial as a node with this id, generation and cluster. Returns the reaction of the
 /// dialer.
-fn answer(
+fn accept_dial(
     node: &mut Membership,
     link: LinkId,
-    (id, generation, lineage): (&str, u64, Option<Lineage>),
+    (id, generation, origin): (&str, u64, Option<ClusterOrigin>),
 ) -> Vec<Output> {
     let now = node.now;
     let opened = OpenedLink {
@@ -64,20 +65,20 @@ fn answer(
         correlation: None,
     };
     node.handle_link(now, link, LinkChange::Opened(opened));
-    let said = outputs(node);
-    let hello = said.iter().find_map(|output| match output {
+    let sent = outputs(node);
+    let hello = sent.iter().find_map(|output| match output {
         Output::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
         _ => None,
     });
     let hello = hello.expect("the dialer speaks first");
     let ours = Hello::decode(hello).unwrap();
-    assert_eq!((ours.purpose, ours.lineage), (Purpose::Join, Some(OURS)));
+    assert_eq!((ours.purpose, ours.origin), (LinkPurpose::Join, Some(OURS)));
     let theirs = Hello {
         protocols: ProtocolRange::CURRENT,
         id: MemberId::new(id).unwrap(),
         generation: Generation::new(generation),
         nonce: [1; 32],
-        lineage,
+        origin,
         ..ours
     };
     let frame = Frame::Hello {
@@ -88,7 +89,7 @@ fn answer(
     outputs(node)
 }
 
-fn asks_to_join(outputs: &[Output]) -> bool {
+fn has_join_request(outputs: &[Output]) -> bool {
     let is_request = |output: &Output| matches!(output, Output::Send(_, Frame::JoinRequest { .. }));
     outputs.iter().any(is_request)
 }
@@ -102,8 +103,8 @@ fn events(outputs: Vec<Output>) -> Vec<Event> {
 }
 
 #[test]
-fn a_node_joins_its_own_cluster_alone_at_the_address_of_a_dead_member() {
-    for (what, peer, is_joined, is_taken) in [
+fn rejoin_at_dead_address_requires_same_cluster() {
+    for (what, peer, is_joined, is_reused) in [
         ("another cluster", ("10", 9, Some(OTHER)), false, true),
         (
             "another one with the same ids",
@@ -128,69 +129,77 @@ fn a_node_joins_its_own_cluster_alone_at_the_address_of_a_dead_member() {
     ] {
         let mut node = survivor();
         let link = next_dial(&mut node).unwrap();
-        let done = answer(&mut node, link, peer);
-        assert_eq!(asks_to_join(&done), is_joined, "{what}: {done:?}");
+        let outputs_after = accept_dial(&mut node, link, peer);
+        assert_eq!(
+            has_join_request(&outputs_after),
+            is_joined,
+            "{what}: {outputs_after:?}"
+        );
         let is_refused = |output: &Output| matches!(output, Output::Send(_, Frame::Refused { .. }));
         assert!(
-            !done.iter().any(is_refused),
+            !outputs_after.iter().any(is_refused),
             "{what}: the listener is not concerned"
         );
-        let taken = Event::AddressTaken {
+        let reused = Event::AddressTaken {
             addr: addr(2),
             member: MemberId::new("2").unwrap(),
             by: Some(OTHER),
         };
-        let reported = if is_taken { vec![taken] } else { Vec::new() };
-        assert_eq!(events(done), reported, "{what}");
+        let reported = if is_reused { vec![reused] } else { Vec::new() };
+        assert_eq!(events(outputs_after), reported, "{what}");
         if !is_joined {
             let is_forgotten = next_dial(&mut node).is_none();
-            assert_eq!(is_forgotten, is_taken, "{what}");
+            assert_eq!(is_forgotten, is_reused, "{what}");
         }
     }
 }
 
 #[test]
-fn a_generation_that_is_held_is_no_stranger_whatever_it_calls_its_cluster() {
+fn known_member_is_joined_despite_other_origin() {
     let mut node = survivor();
-    hold(&mut node, &record("3", 3, 9));
+    add_member(&mut node, &record("3", 3, 9));
     let link = next_dial(&mut node).unwrap();
-    let done = answer(&mut node, link, ("3", 9, Some(OTHER)));
-    assert!(asks_to_join(&done), "{done:?}");
+    let outputs_after = accept_dial(&mut node, link, ("3", 9, Some(OTHER)));
+    assert!(has_join_request(&outputs_after), "{outputs_after:?}");
 }
 
 #[test]
-fn a_contact_point_leads_into_another_cluster_as_long_as_it_leads_there() {
+fn only_current_contact_address_merges_clusters() {
     let contact = ContactPoint {
         host: "two".to_owned(),
         port: 26_502,
     };
-    for (what, answers, is_joined) in [
+    for (what, resolutions, is_joined) in [
         ("it leads there", [vec![addr(2)], vec![addr(2)]], true),
         ("it has moved on", [vec![addr(2)], vec![addr(3)]], false),
         ("it cannot be resolved now", [vec![addr(2)], vec![]], false),
     ] {
         let mut node = survivor();
         // The node knows another member, so it does no rounds over its contact points.
-        hold(&mut node, &record("4", 4, 5));
+        add_member(&mut node, &record("4", 4, 5));
         let now = node.now;
-        node.handle_resolved(now, &contact, &answers[0]);
+        node.handle_resolved(now, &contact, &resolutions[0]);
         let link = next_dial(&mut node).unwrap();
-        node.handle_resolved(node.now, &contact, &answers[1]);
-        let done = answer(&mut node, link, ("10", 9, Some(OTHER)));
-        assert_eq!(asks_to_join(&done), is_joined, "{what}: {done:?}");
+        node.handle_resolved(node.now, &contact, &resolutions[1]);
+        let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+        assert_eq!(
+            has_join_request(&outputs_after),
+            is_joined,
+            "{what}: {outputs_after:?}"
+        );
     }
 }
 
 /// Here, the member is alive in the view, but the node at its address does not know this one.
 #[test]
-fn an_address_that_is_taken_before_the_death_is_left_alone_and_the_member_is_suspected() {
+fn reused_address_of_live_member_is_not_rejoined() {
     let mut node = member();
-    hold(&mut node, &record("2", 2, 5));
+    add_member(&mut node, &record("2", 2, 5));
     let dial = |node: &mut Membership| {
         let id = MemberId::new("2").unwrap();
         let link = node.connect(node.now, &id).unwrap();
         outputs(node);
-        node.handle_link(node.now, link, LinkChange::Failed(Code::JoinFirst));
+        node.handle_link(node.now, link, LinkChange::Failed(RefusalCode::JoinFirst));
         let is_open = |output: &Output| match output {
             Output::Open { link, .. } => Some(*link),
             _ => None,
@@ -198,22 +207,25 @@ fn an_address_that_is_taken_before_the_death_is_left_alone_and_the_member_is_sus
         outputs(node).iter().find_map(is_open)
     };
     let link = dial(&mut node).expect("it may have been started again");
-    let done = answer(&mut node, link, ("10", 9, Some(OTHER)));
-    assert!(!asks_to_join(&done));
-    assert!(matches!(events(done)[..], [Event::AddressTaken { .. }]));
+    let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+    assert!(!has_join_request(&outputs_after));
+    assert!(matches!(
+        events(outputs_after)[..],
+        [Event::AddressTaken { .. }]
+    ));
     assert!(
         node.parts
             .connections
             .dials
-            .is_displaced(&MemberId::new("2").unwrap())
+            .is_address_reused(&MemberId::new("2").unwrap())
     );
     assert_eq!(dial(&mut node), None, "that is known now");
-    hold(&mut node, &record("2", 2, 6));
+    add_member(&mut node, &record("2", 2, 6));
     assert!(dial(&mut node).is_some(), "it is back");
 }
 
 #[test]
-fn a_cluster_of_another_name_refuses_once_and_its_address_is_forgotten() {
+fn cluster_name_mismatch_removes_dead_address() {
     let mut node = survivor();
     let link = next_dial(&mut node).unwrap();
     let opened = OpenedLink {
@@ -224,7 +236,7 @@ fn a_cluster_of_another_name_refuses_once_and_its_address_is_forgotten() {
     };
     node.handle_link(node.now, link, LinkChange::Opened(opened));
     let refused = Frame::Refused {
-        code: Code::ClusterNameMismatch,
+        code: RefusalCode::ClusterNameMismatch,
         after_ms: 0,
     };
     node.handle_frame(node.now, link, refused).unwrap();
@@ -237,83 +249,93 @@ fn a_cluster_of_another_name_refuses_once_and_its_address_is_forgotten() {
 }
 
 #[test]
-fn an_address_that_refuses_for_good_is_reported_once_and_tried_ever_more_rarely() {
+fn permanent_refusal_backs_off_and_reports_once() {
     let mut node = survivor();
     let mut reported = Vec::new();
-    let begun = node.now;
+    let started_at = node.now;
     for _ in 0..12 {
         let link = next_dial(&mut node).expect("the other side of a partition may be mended");
         let refused = FailedHandshake {
             peer: addr(2),
-            code: Code::UnknownIssuer,
+            code: RefusalCode::UnknownIssuer,
             by_us: true,
             correlation: None,
         };
         node.handle_refused(node.now, refused);
-        node.handle_link(node.now, link, LinkChange::Failed(Code::UnknownIssuer));
+        node.handle_link(
+            node.now,
+            link,
+            LinkChange::Failed(RefusalCode::UnknownIssuer),
+        );
         reported.extend(events(outputs(&mut node)));
     }
     let names: Vec<_> = reported.iter().map(Event::name).collect();
     assert_eq!(names, ["Refused"], "it is no contact point");
-    assert!(node.now.saturating_since(begun).as_secs() >= 300);
+    assert!(node.now.saturating_since(started_at).as_secs() >= 300);
 }
 
 #[test]
-fn the_older_of_two_clusters_stays_in_any_order_and_both_ends_say_so() {
+fn cluster_merge_keeps_older_origin() {
     for (ours, theirs) in [(OURS, OTHER), (OTHER, OURS)] {
         let mut node = node(None);
-        let mut meet = |lineage, contact| {
+        let mut observe = |origin, contact| {
             let (mut context, parts) = node.split();
-            parts.joining.cluster.meet(&mut context, lineage, contact);
-            let stays = parts.joining.cluster().lineage;
+            parts
+                .joining
+                .cluster
+                .observe_cluster(&mut context, origin, contact);
+            let stays = parts.joining.cluster().origin;
             (stays, events(outputs(&mut node)).len())
         };
-        meet(ours, None);
-        assert_eq!(meet(theirs, Some(addr(3))), (Some(OURS), 1));
+        observe(ours, None);
+        assert_eq!(observe(theirs, Some(addr(3))), (Some(OURS), 1));
         // A hostile member may name another lineage each time.
-        assert_eq!(meet(Lineage([0; 16]), None), (Some(Lineage([0; 16])), 0));
+        assert_eq!(
+            observe(ClusterOrigin([0; 16]), None),
+            (Some(ClusterOrigin([0; 16])), 0)
+        );
     }
 }
 
 #[test]
-fn a_newcomer_changes_nothing_and_the_first_contact_founds_the_cluster() {
+fn first_contact_point_sets_cluster_origin() {
     let mut node = node(None);
     let (mut context, parts) = node.split();
     let cluster = &mut parts.joining.cluster;
     let later = NOW + std::time::Duration::from_secs(60);
-    let founded = cluster.with(NOW, None);
-    assert_eq!((founded.formed(), cluster.describe().lineage), (NOW, None));
+    let founded = cluster.origin_for_join(NOW, None);
+    assert_eq!((founded.formed_at(), cluster.info().origin), (NOW, None));
     assert_eq!(
-        cluster.with(later, None),
+        cluster.origin_for_join(later, None),
         founded,
         "all that come are told the same"
     );
     assert_eq!(
-        cluster.with(later, Some(OTHER)),
+        cluster.origin_for_join(later, Some(OTHER)),
         OTHER,
         "a member brings its cluster"
     );
-    cluster.meet(&mut context, founded, Some(addr(1)));
-    assert_eq!(cluster.with(later, None), founded);
-    assert_eq!(cluster.describe().lineage, Some(founded));
+    cluster.observe_cluster(&mut context, founded, Some(addr(1)));
+    assert_eq!(cluster.origin_for_join(later, None), founded);
+    assert_eq!(cluster.info().origin, Some(founded));
     outputs(&mut node);
 }
 
 /// While a cluster forms, its first nodes may accept each other at the same time.
 #[test]
-fn the_first_nodes_of_a_cluster_that_forms_are_not_two_clusters() {
+fn concurrent_cluster_formation_reports_no_merge() {
     let mut node = node(None);
     let (mut context, parts) = node.split();
     for random in [3, 1, 2] {
-        let lineage = Lineage::new(NOW, [random; 8]);
+        let origin = ClusterOrigin::new(NOW, [random; 8]);
         parts
             .joining
             .cluster
-            .meet(&mut context, lineage, Some(addr(2)));
+            .observe_cluster(&mut context, origin, Some(addr(2)));
     }
     assert_eq!(
-        parts.joining.cluster().lineage,
-        Some(Lineage::new(NOW, [1; 8]))
+        parts.joining.cluster().origin,
+        Some(ClusterOrigin::new(NOW, [1; 8]))
     );
     assert_eq!(events(outputs(&mut node)), []);
 }

@@ -1,13 +1,13 @@
 //! Tests of connections for messages with a single node.
 
 use super::super::*;
-use super::{NOW, addr, hold, node, outputs, record};
+use super::{NOW, add_member, addr, node, outputs, record};
 use phalanx_gossip::member::ProtocolRange;
-use phalanx_gossip::wire::hello::{Hello, Purpose, Side};
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
 use phalanx_gossip::wire::message::GossipBody;
 
 #[test]
-fn a_node_that_does_not_run_yet_connects_with_nobody() {
+fn connect_fails_before_node_runs() {
     let refused = node(Some([9; 32])).connect(NOW, &MemberId::new("1").unwrap());
     assert_eq!(refused, Err(ConnectError::NotRunning));
 }
@@ -16,14 +16,14 @@ fn a_node_that_does_not_run_yet_connects_with_nobody() {
 /// member 4.
 fn handed_over() -> (Membership, LinkId) {
     let mut node = node(None);
-    (2..=6).for_each(|n| hold(&mut node, &record(&n.to_string(), n, 5)));
-    let far = MemberId::new("4").unwrap();
+    (2..=6).for_each(|n| add_member(&mut node, &record(&n.to_string(), n, 5)));
+    let remote = MemberId::new("4").unwrap();
     outputs(&mut node);
-    let link = node.connect(NOW, &far).unwrap();
+    let link = node.connect(NOW, &remote).unwrap();
     let [
         Output::Open {
             addr: to,
-            over: Over::QuicOrTcp(None),
+            transport: TransportChoice::QuicOrTcp(None),
             ..
         },
     ] = outputs(&mut node)[..]
@@ -42,20 +42,20 @@ fn handed_over() -> (Membership, LinkId) {
         panic!("the dialer speaks first");
     };
     let ours = Hello::decode(hello).unwrap();
-    assert_eq!(ours.purpose, Purpose::Messages);
+    assert_eq!(ours.purpose, LinkPurpose::Messages);
     let theirs = Hello {
         protocols: ProtocolRange::CURRENT,
-        id: far.clone(),
+        id: remote.clone(),
         generation: Generation::new(5),
         nonce: [1; 32],
         ..ours
     };
-    let answer = Frame::Hello {
+    let reply = Frame::Hello {
         hello: theirs.encode(),
         proof: Vec::new(),
     };
-    node.handle_frame(NOW, link, answer).unwrap();
-    let said = outputs(&mut node);
+    node.handle_frame(NOW, link, reply).unwrap();
+    let emitted = outputs(&mut node);
     let [
         Output::HandOver {
             link: handed,
@@ -63,11 +63,11 @@ fn handed_over() -> (Membership, LinkId) {
             side: Side::Dialer,
             first: Some(Frame::Ready),
         },
-    ] = &said[..]
+    ] = &emitted[..]
     else {
-        panic!("handed over at once: {said:?}");
+        panic!("handed over at once: {emitted:?}");
     };
-    assert_eq!((*handed, &peer.id), (link, &far));
+    assert_eq!((*handed, &peer.id), (link, &remote));
     (node, link)
 }
 
@@ -102,12 +102,12 @@ fn is_ping(payload: &[u8]) -> bool {
 }
 
 #[test]
-fn a_connection_that_is_lost_makes_its_member_the_next_to_be_probed() {
+fn lost_connection_prioritizes_probe_of_member() {
     let (node, _) = handed_over();
     let undisturbed = next_probed(node);
     assert_ne!(undisturbed, addr(4), "or this proves nothing");
     let (mut node, link) = handed_over();
-    node.handle_link(NOW, link, LinkChange::Closed(Code::Unreachable));
+    node.handle_link(NOW, link, LinkChange::Closed(RefusalCode::Unreachable));
     assert_eq!(node.connections().messages().count(), 0);
     assert_eq!(next_probed(node), addr(4));
     let (mut node, link) = handed_over();
@@ -117,7 +117,7 @@ fn a_connection_that_is_lost_makes_its_member_the_next_to_be_probed() {
 }
 
 #[test]
-fn no_frame_is_taken_on_a_connection_that_was_handed_over() {
+fn frames_are_ignored_after_hand_over() {
     let (mut node, link) = handed_over();
     node.handle_frame(NOW, link, Frame::Bye).unwrap();
     node.handle_frame(NOW, link, Frame::Probe { probe: 1, view: 2 })
@@ -127,23 +127,30 @@ fn no_frame_is_taken_on_a_connection_that_was_handed_over() {
 }
 
 #[test]
-fn a_dial_that_comes_to_nothing_says_why_and_a_stranger_joins_first() {
-    for code in [Code::Unreachable, Code::JoinFirst, Code::MemberIdInUse] {
+fn failed_connect_reports_code_and_rejoins_if_unknown() {
+    for code in [
+        RefusalCode::Unreachable,
+        RefusalCode::JoinFirst,
+        RefusalCode::MemberIdInUse,
+    ] {
         let mut node = node(None);
-        hold(&mut node, &record("2", 2, 5));
+        add_member(&mut node, &record("2", 2, 5));
         outputs(&mut node);
         let link = node.connect(NOW, &MemberId::new("2").unwrap()).unwrap();
         node.handle_link(NOW, link, LinkChange::Failed(code));
-        let said = outputs(&mut node);
-        let failed = said.iter().find_map(|output| match output {
+        let emitted = outputs(&mut node);
+        let failed = emitted.iter().find_map(|output| match output {
             Output::ConnectFailed { link, code } => Some((*link, *code)),
             _ => None,
         });
         assert_eq!(failed, Some((link, code)));
-        let dials = said
+        let dials = emitted
             .iter()
             .filter(|output| matches!(output, Output::Open { .. }));
-        assert_eq!(dials.count(), 1 + usize::from(code == Code::JoinFirst));
+        assert_eq!(
+            dials.count(),
+            1 + usize::from(code == RefusalCode::JoinFirst)
+        );
         assert_eq!(
             node.connections()
                 .messages_len(&MemberId::new("2").unwrap()),

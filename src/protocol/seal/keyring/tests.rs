@@ -3,7 +3,7 @@
 use super::*;
 
 const NOW: Timestamp = Timestamp::from_secs(100);
-const AFTER: Duration = Duration::from_secs(30);
+const PROPAGATION_TIME: Duration = Duration::from_secs(30);
 
 fn wire_key(epoch: u64, byte: u8) -> WireKey {
     WireKey {
@@ -17,7 +17,7 @@ fn key(epoch: u64, byte: u8) -> GossipKey {
 }
 
 fn ring(epoch: u64, byte: u8) -> Keyring {
-    Keyring::new(NOW, key(epoch, byte), AFTER)
+    Keyring::new(NOW, key(epoch, byte), PROPAGATION_TIME)
 }
 
 fn id(number: usize) -> MemberId {
@@ -25,24 +25,24 @@ fn id(number: usize) -> MemberId {
 }
 
 /// Returns a member with its own voice.
-fn speaker(id: &MemberId) -> Speaker<'_> {
-    (id, id.as_str().parse().ok().map(Voice::Member))
+fn reporter(id: &MemberId) -> KeyReporter<'_> {
+    (id, id.as_str().parse().ok().map(KeyGroup::Member))
 }
 
 /// Lets another member show these keys, beginning with the one that it uses.
 fn install(ring: &mut Keyring, from: usize, keys: &[WireKey]) -> bool {
     let keys = keys.to_vec();
-    ring.install(NOW, speaker(&id(from)), &WireKeyring { keys })
+    ring.install(NOW, reporter(&id(from)), &WireKeyring { keys })
 }
 
 /// Some members that exchange keys. The last `liars` of them do not follow the rules.
-struct Cluster {
+struct KeyringCluster {
     now: Timestamp,
     rings: Vec<Keyring>,
-    liars: usize,
+    byzantine: usize,
 }
 
-impl Cluster {
+impl KeyringCluster {
     /// Creates a cluster in which all members have the same key.
     fn formed(count: usize) -> Self {
         Self::of((0..count).map(|_| ring(1, 1)).collect())
@@ -52,24 +52,24 @@ impl Cluster {
         Self {
             now: NOW,
             rings,
-            liars: 0,
+            byzantine: 0,
         }
     }
 
     fn honest(&self) -> std::ops::Range<usize> {
-        0..self.rings.len() - self.liars
+        0..self.rings.len() - self.byzantine
     }
 
     /// Lets each honest member sync with the next ones, as after news, and receive datagrams from
     /// all members whose keys it has.
-    fn talk(&mut self) {
+    fn gossip_round(&mut self) {
         let honest = self.honest();
         for from in honest.clone() {
             for step in [1, 2, 5] {
                 let to = (from + step) % honest.end;
                 if from != to {
-                    self.show(from, to);
-                    self.show(to, from);
+                    self.send_keys(from, to);
+                    self.send_keys(to, from);
                 }
             }
         }
@@ -79,8 +79,9 @@ impl Cluster {
         {
             let active = self.rings[from].active();
             let newest = self.rings[from].newest();
-            if from != to && self.rings[to].holds(active) {
-                self.rings[to].note(speaker(&id(from)), ShownKeys { active, newest });
+            if from != to && self.rings[to].contains(active) {
+                self.rings[to]
+                    .record_advertised(reporter(&id(from)), AdvertisedKeys { active, newest });
             }
         }
         let (now, live) = (self.now, self.rings.len());
@@ -91,39 +92,39 @@ impl Cluster {
         self.now += Duration::from_secs(1);
     }
 
-    fn show(&mut self, from: usize, to: usize) {
-        let said = self.rings[from].hand_out();
-        self.rings[to].install(self.now, speaker(&id(from)), &said);
+    fn send_keys(&mut self, from: usize, to: usize) {
+        let keys = self.rings[from].export();
+        self.rings[to].install(self.now, reporter(&id(from)), &keys);
     }
 
     /// Returns the number of seconds until all honest members use and have only one key.
-    fn settle(&mut self) -> Option<usize> {
+    fn converge(&mut self) -> Option<usize> {
         (0..200).find(|_| {
-            self.talk();
+            self.gossip_round();
             let honest = &self.rings[self.honest()];
             honest
                 .iter()
-                .all(|ring| ring.held().collect::<Vec<_>>() == [honest[0].active()])
+                .all(|ring| ring.key_ids().collect::<Vec<_>>() == [honest[0].active()])
         })
     }
 
     /// Returns whether each honest member can read the datagrams of all others.
     fn all_read_all(&self) -> bool {
         let honest = &self.rings[self.honest()];
-        let reads = |ring: &Keyring| honest.iter().all(|other| ring.holds(other.active()));
+        let reads = |ring: &Keyring| honest.iter().all(|other| ring.contains(other.active()));
         honest.iter().all(reads)
     }
 }
 
 #[test]
-fn a_key_is_known_by_the_hash_of_epoch_and_secret() {
+fn key_id_hashes_epoch_and_secret() {
     // head -c 40 /dev/zero | sha256sum
     assert_eq!(key(0, 0).id(), KeyId(0x2c34_ce1d_f23b_838c));
     assert_ne!(key(2, 0).id(), key(1, 0).id());
 }
 
 #[test]
-fn a_key_verifies_at_once_and_takes_over_once_all_have_shown_it() {
+fn new_key_activates_once_all_members_have_it() {
     let (mut ring, new) = (ring(1, 1), key(2, 2).id());
     let old = ring.active();
     assert!(install(&mut ring, 1, &[wire_key(1, 1), wire_key(2, 2)]));
@@ -133,44 +134,51 @@ fn a_key_verifies_at_once_and_takes_over_once_all_have_shown_it() {
     );
     assert!(!ring.advance(NOW, 3), "one member has not shown it");
     assert_eq!((ring.active(), ring.newest()), (old, new));
-    let shown = ShownKeys {
+    let advertised = AdvertisedKeys {
         active: old,
         newest: new,
     };
-    assert!(ring.note(speaker(&id(2)), shown) && !ring.note(speaker(&id(2)), shown));
+    assert!(
+        ring.record_advertised(reporter(&id(2)), advertised)
+            && !ring.record_advertised(reporter(&id(2)), advertised)
+    );
     assert!(ring.advance(NOW, 3));
     assert_eq!(ring.active(), new);
-    assert!(ring.holds(old), "others may still tag with it");
-    assert_eq!(ring.next_timeout(), Some(NOW + AFTER));
-    assert!(ring.handle_timeout(NOW + AFTER));
-    assert_eq!(ring.held().collect::<Vec<_>>(), [new]);
+    assert!(ring.contains(old), "others may still tag with it");
+    assert_eq!(ring.next_timeout(), Some(NOW + PROPAGATION_TIME));
+    assert!(ring.handle_timeout(NOW + PROPAGATION_TIME));
+    assert_eq!(ring.key_ids().collect::<Vec<_>>(), [new]);
     assert_eq!(ring.next_timeout(), None);
 }
 
 #[test]
-fn half_of_the_members_are_enough_after_a_while_and_one_of_many_is_not() {
-    for (shown_by, takes_over) in [(0, false), (1, false), (2, true)] {
+fn new_key_activates_with_majority_after_timeout() {
+    for (advertised_by, is_activated) in [(0, false), (1, false), (2, true)] {
         let mut ring = ring(1, 1);
         let old = ring.active();
         ring.rotate(NOW, &key(1, 2));
         let newest = ring.newest();
         for member in 1..=4 {
-            let newest = if member <= shown_by { newest } else { old };
-            ring.note(
-                speaker(&id(member)),
-                ShownKeys {
+            let newest = if member <= advertised_by { newest } else { old };
+            ring.record_advertised(
+                reporter(&id(member)),
+                AdvertisedKeys {
                     active: old,
                     newest,
                 },
             );
         }
-        assert!(!ring.advance(NOW + AFTER / 2, 5));
-        assert_eq!(ring.advance(NOW + AFTER, 5), takes_over, "{shown_by}");
+        assert!(!ring.advance(NOW + PROPAGATION_TIME / 2, 5));
+        assert_eq!(
+            ring.advance(NOW + PROPAGATION_TIME, 5),
+            is_activated,
+            "{advertised_by}"
+        );
     }
 }
 
 #[test]
-fn epochs_cannot_be_used_up() {
+fn key_epochs_wrap_around() {
     let mut ring = ring(u64::MAX, 1);
     assert!(ring.rotate(NOW, &key(1, 2)));
     assert_eq!(ring.epochs(), (u64::MAX, 0));
@@ -180,7 +188,7 @@ fn epochs_cannot_be_used_up() {
 }
 
 #[test]
-fn a_key_that_is_too_far_ahead_is_not_the_newest_and_one_at_the_end_takes_over_first() {
+fn key_epoch_jump_is_bounded() {
     let mut ring = ring(1, 1);
     let far = 2 + EPOCH_JUMP_MAX;
     assert!(!install(&mut ring, 1, &[wire_key(1, 1), wire_key(far, 2)]));
@@ -196,46 +204,46 @@ fn a_key_that_is_too_far_ahead_is_not_the_newest_and_one_at_the_end_takes_over_f
 }
 
 #[test]
-fn who_is_let_in_while_alone_takes_the_clusters_keys_and_drops_its_own() {
+fn lone_joiner_adopts_cluster_keys() {
     let mut ring = ring(1, 1);
     assert!(!ring.is_shared());
     let keys = vec![wire_key(1, 2), wire_key(9, 3)];
-    assert!(ring.adopt(NOW, speaker(&id(1)), &WireKeyring { keys }));
+    assert!(ring.adopt(NOW, reporter(&id(1)), &WireKeyring { keys }));
     assert_eq!(ring.active(), key(1, 2).id(), "the cluster's active one");
-    assert_eq!(ring.shown(), [key(1, 2).id().0, key(9, 3).id().0]);
-    assert_eq!(ring.held().count(), 2);
+    assert_eq!(ring.advertised_ids(), [key(1, 2).id().0, key(9, 3).id().0]);
+    assert_eq!(ring.key_ids().count(), 2);
     assert!(ring.is_shared());
     assert!(
-        !ring.adopt(NOW, speaker(&id(1)), &WireKeyring::default()),
+        !ring.adopt(NOW, reporter(&id(1)), &WireKeyring::default()),
         "nothing to take"
     );
 }
 
 #[test]
-fn two_who_join_each_other_at_once_end_up_with_the_same_key() {
+fn mutual_joiners_converge_on_one_key() {
     let (mut one, mut two) = (ring(1, 1), ring(1, 2));
-    let (from_one, from_two) = (one.hand_out(), two.hand_out());
-    one.adopt(NOW, speaker(&id(2)), &from_two);
-    two.adopt(NOW, speaker(&id(1)), &from_one);
-    assert!(one.holds(two.active()) && two.holds(one.active()));
+    let (from_one, from_two) = (one.export(), two.export());
+    one.adopt(NOW, reporter(&id(2)), &from_two);
+    two.adopt(NOW, reporter(&id(1)), &from_one);
+    assert!(one.contains(two.active()) && two.contains(one.active()));
     one.advance(NOW, 2);
     two.advance(NOW, 2);
     assert_eq!(one.active(), two.active());
 }
 
 #[test]
-fn nodes_that_start_together_with_a_key_each_end_up_with_one() {
+fn concurrently_started_nodes_converge_on_one_key() {
     for count in [2, 3, 10, 50, 120] {
         let ring = |n: usize| ring(1, u8::try_from(n).unwrap());
-        let mut cluster = Cluster::of((0..count).map(ring).collect());
-        let after = cluster.settle();
+        let mut cluster = KeyringCluster::of((0..count).map(ring).collect());
+        let after = cluster.converge();
         println!("figure {count} first keys become one after {after:?} s");
         assert!(after.is_some(), "{count}");
     }
 }
 
 #[test]
-fn clusters_that_merge_end_up_with_one_key_however_far_apart_their_epochs_are() {
+fn merged_clusters_converge_on_one_key() {
     let far = 10 * EPOCH_JUMP_MAX;
     for epochs in [
         [1, 2, 2],
@@ -256,8 +264,8 @@ fn clusters_that_merge_end_up_with_one_key_however_far_apart_their_epochs_are() 
             for ((epoch, size), byte) in epochs.into_iter().zip(sizes).zip(1..) {
                 rings.extend((0..size).map(|_| ring(epoch, byte)));
             }
-            let mut cluster = Cluster::of(rings);
-            assert!(cluster.settle().is_some(), "{epochs:?} {sizes:?}");
+            let mut cluster = KeyringCluster::of(rings);
+            assert!(cluster.converge().is_some(), "{epochs:?} {sizes:?}");
         }
     }
 }
@@ -265,11 +273,11 @@ fn clusters_that_merge_end_up_with_one_key_however_far_apart_their_epochs_are() 
 /// A hundred times a second, each victim gets another invalid key that is newer than all before.
 /// The others must still be able to rotate their keys repeatedly.
 #[test]
-fn a_liar_neither_parts_the_others_nor_blocks_a_rotation() {
+fn byzantine_member_cannot_disrupt_key_rotation() {
     for count in [3, 4, 5, 10] {
-        let mut cluster = Cluster::formed(count);
-        cluster.liars = 1;
-        cluster.talk();
+        let mut cluster = KeyringCluster::formed(count);
+        cluster.byzantine = 1;
+        cluster.gossip_round();
         let (mut junk, mut used) = (0_u64, BTreeSet::new());
         for second in 0..200 {
             for _ in 0..100 {
@@ -282,27 +290,27 @@ fn a_liar_neither_parts_the_others_nor_blocks_a_rotation() {
                     let keys = keys.map(|epoch| WireKey { epoch, secret }).to_vec();
                     let now = cluster.now;
                     let ring = &mut cluster.rings[victim];
-                    ring.install(now, speaker(&id(count - 1)), &WireKeyring { keys });
+                    ring.install(now, reporter(&id(count - 1)), &WireKeyring { keys });
                     ring.advance(now, count);
-                    assert!(ring.held().count() <= SUPERSEDED_MAX + 4);
+                    assert!(ring.key_ids().count() <= SUPERSEDED_MAX + 4);
                 }
                 assert!(cluster.all_read_all(), "{count} members, {second} s");
             }
-            cluster.talk();
+            cluster.gossip_round();
             used.insert(cluster.rings[0].active());
         }
         println!("figure {count} members use {} keys meanwhile", used.len());
         assert!(used.len() > 4, "{count}: {used:?}");
         // From now on, the liar is silent, but stays a member.
         let (now, fresh) = (cluster.now, key(1, 99));
-        let is_made = |cluster: &mut Cluster| cluster.rings[0].rotate(now, &fresh);
+        let try_rotate = |cluster: &mut KeyringCluster| cluster.rings[0].rotate(now, &fresh);
         let waited = (0..100).find(|_| {
-            cluster.talk();
-            is_made(&mut cluster)
+            cluster.gossip_round();
+            try_rotate(&mut cluster)
         });
         let rotated = cluster.rings[0].newest();
         let used = (0..100).find(|_| {
-            cluster.talk();
+            cluster.gossip_round();
             let mut honest = cluster.rings[cluster.honest()].iter();
             honest.all(|ring| ring.active() == rotated)
         });
@@ -312,7 +320,7 @@ fn a_liar_neither_parts_the_others_nor_blocks_a_rotation() {
 }
 
 #[test]
-fn no_secret_is_printed() {
+fn keyring_debug_output_hides_secrets() {
     let ring = ring(1, 0x5a);
     let printed = format!("{ring:?} {:?}", ring.active_key().to_wire());
     for form in ["90", "5a5a", "0x5a", "ZZ"] {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::tls::{Authority, STEP, cluster};
+use super::tls::{STEP, TestCa, cluster};
 use crate::{Network, NodeId};
 use phalanx_gossip::member::MemberState;
 
 /// Forms a cluster in which node `n` has the certificate number `certificates[n]`, and silences one
 /// node. Returns how long it takes until all others know that, as the median of some runs.
-fn time_to_know(certificates: &[u32], silent: usize, runs: u64) -> Duration {
-    let authority = Authority::new(1);
+fn detection_time(certificates: &[u32], silent: usize, runs: u64) -> Duration {
+    let authority = TestCa::new(1);
     let took = |seed| {
         let trust = |number: u32| authority.trust(certificates[number as usize], 0);
         let count = u32::try_from(certificates.len()).unwrap();
@@ -21,8 +21,8 @@ fn time_to_know(certificates: &[u32], silent: usize, runs: u64) -> Duration {
             let state = network.state_seen_by(*node, nodes[silent]);
             *node == nodes[silent] || state == Some(MemberState::Dead)
         };
-        let all_know = |network: &Network| nodes.iter().all(|node| knows(network, node));
-        let known = network.run_until(Duration::from_secs(60), STEP, all_know);
+        let all_detected = |network: &Network| nodes.iter().all(|node| knows(network, node));
+        let known = network.run_until(Duration::from_secs(60), STEP, all_detected);
         known.unwrap().expect("all know it within a minute")
     };
     let mut all: Vec<_> = (1..=runs).map(took).collect();
@@ -31,7 +31,7 @@ fn time_to_know(certificates: &[u32], silent: usize, runs: u64) -> Duration {
 }
 
 #[test]
-fn a_silent_host_is_known_in_time_however_certificates_are_shared() {
+fn detection_time_is_bounded_with_shared_certificates() {
     let groups: Vec<_> = (0..30).map(|node| node / 10).collect();
     let alone = |others: usize| [vec![0; others], vec![1]].concat();
     let (second, four) = (Duration::from_secs(1), Duration::from_secs(4));
@@ -48,9 +48,12 @@ fn a_silent_host_is_known_in_time_however_certificates_are_shared() {
         ("one of forty", alone(40), 20, 3, second),
         ("one beside forty", alone(40), 40, 3, four),
     ] {
-        let usual = time_to_know(&vec![0; certificates.len()], silent, runs);
-        let took = time_to_know(&certificates, silent, runs);
-        println!("figure {name}: {took:?}, and {usual:?} if all have one certificate");
-        assert!(took <= usual + later, "{name}: {took:?}, not {usual:?}");
+        let baseline = detection_time(&vec![0; certificates.len()], silent, runs);
+        let took = detection_time(&certificates, silent, runs);
+        println!("figure {name}: {took:?}, and {baseline:?} if all have one certificate");
+        assert!(
+            took <= baseline + later,
+            "{name}: {took:?}, not {baseline:?}"
+        );
     }
 }

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use super::tls::{Authority, cluster};
+use super::tls::{TestCa, cluster};
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberState;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::*;
 
 /// The time for which the certificate of the last node is valid.
-const LIFE: Duration = Duration::from_secs(60);
+const CERT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Returns three nodes that know each other. The certificate of the last one expires after
-/// [`LIFE`].
-fn formed(policy: ExpiredMember, age: Option<Duration>) -> (Network, Vec<NodeId>) {
-    let authority = Authority::new(1);
-    let end = NetworkOptions::default().start + LIFE;
+/// [`CERT_LIFETIME`].
+fn formed(policy: CertExpiryPolicy, age: Option<Duration>) -> (Network, Vec<NodeId>) {
+    let authority = TestCa::new(1);
+    let end = NetworkOptions::default().start + CERT_LIFETIME;
     let trust = |number| match number {
         2 => authority.trust_until(number, end),
         _ => authority.trust(number, 0),
@@ -28,16 +28,18 @@ fn formed(policy: ExpiredMember, age: Option<Duration>) -> (Network, Vec<NodeId>
 
 fn links_to(network: &Network, node: NodeId, number: u32) -> usize {
     let id = plain_options(number).local.id;
-    let held = network.membership(node).unwrap();
-    held.connections()
+    let membership = network.membership(node).unwrap();
+    membership
+        .connections()
         .members()
         .filter(|(_, member)| **member == id)
         .count()
 }
 
-fn untrusted(network: &Network, node: NodeId) -> Vec<Code> {
-    let held = network.membership(node).unwrap();
-    held.certificates()
+fn untrusted(network: &Network, node: NodeId) -> Vec<RefusalCode> {
+    let membership = network.membership(node).unwrap();
+    membership
+        .certificates()
         .untrusted()
         .iter()
         .map(|member| member.code)
@@ -45,8 +47,8 @@ fn untrusted(network: &Network, node: NodeId) -> Vec<Code> {
 }
 
 #[test]
-fn a_member_kept_beyond_its_certificate_stays_in_views_without_connections() {
-    let (mut network, nodes) = formed(ExpiredMember::Keep, None);
+fn keep_policy_disconnects_but_retains_expired_member() {
+    let (mut network, nodes) = formed(CertExpiryPolicy::Keep, None);
     let [first, second, last] = nodes[..] else {
         panic!("three nodes");
     };
@@ -58,7 +60,9 @@ fn a_member_kept_beyond_its_certificate_stays_in_views_without_connections() {
         .soonest_expiry()
         .unwrap();
     assert_eq!(soonest.member, plain_options(2).local.id);
-    network.run_for(LIFE + Duration::from_secs(60)).unwrap();
+    network
+        .run_for(CERT_LIFETIME + Duration::from_secs(60))
+        .unwrap();
     for node in [first, second] {
         let seen = network.state_seen_by(node, last);
         assert_eq!(seen, Some(MemberState::Alive), "{}", network.transcript());
@@ -68,34 +72,36 @@ fn a_member_kept_beyond_its_certificate_stays_in_views_without_connections() {
 }
 
 #[test]
-fn a_member_evicted_with_its_certificate_is_untrusted() {
-    let (mut network, nodes) = formed(ExpiredMember::Evict, None);
+fn evict_policy_distrusts_expired_member() {
+    let (mut network, nodes) = formed(CertExpiryPolicy::Evict, None);
     let [first, second, last] = nodes[..] else {
         panic!("three nodes");
     };
-    network.run_for(LIFE + Duration::from_secs(30)).unwrap();
+    network
+        .run_for(CERT_LIFETIME + Duration::from_secs(30))
+        .unwrap();
     for node in [first, second] {
-        assert_eq!(untrusted(&network, node), [Code::CertificateExpired]);
+        assert_eq!(untrusted(&network, node), [RefusalCode::CertificateExpired]);
         assert_ne!(network.state_seen_by(node, last), Some(MemberState::Alive));
         assert_eq!(links_to(&network, node, 2), 0);
     }
 }
 
 #[test]
-fn a_verdict_that_is_old_is_made_again_in_place() {
+fn periodic_certificate_reverification_keeps_connections() {
     let age = Some(Duration::from_secs(10));
-    let (mut network, nodes) = formed(ExpiredMember::Keep, age);
+    let (mut network, nodes) = formed(CertExpiryPolicy::Keep, age);
     let first = nodes[0];
     let before = links_to(&network, first, 1);
     let membership = network.membership(first).unwrap();
-    let judged = membership.certificates().judged_at();
+    let verified_at = membership.certificates().verified_at();
     network.run_for(Duration::from_secs(25)).unwrap();
     let membership = network.membership(first).unwrap();
     assert_eq!(
         membership
             .certificates()
-            .judged_at()
-            .saturating_since(judged),
+            .verified_at()
+            .saturating_since(verified_at),
         Duration::from_secs(20)
     );
     assert_eq!(links_to(&network, first, 1), before, "nobody notices");

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::tests::{TEN_MS, formed, secs};
-use crate::{Network, NetworkOptions, NodeId, Rule};
+use crate::{FaultRule, Network, NetworkOptions, NodeId};
 
 /// The number of seeds for each test.
 const SEEDS: u64 = 10;
@@ -12,7 +12,7 @@ const SEEDS: u64 = 10;
 const SLOW_MAX: usize = 1;
 
 /// Returns whether these nodes see each other as alive.
-fn is_whole(network: &Network, nodes: &[NodeId]) -> bool {
+fn is_converged(network: &Network, nodes: &[NodeId]) -> bool {
     use phalanx_gossip::member::MemberState::Alive;
     nodes.iter().all(|observer| {
         let mut others = nodes.iter().filter(|node| *node != observer);
@@ -21,18 +21,18 @@ fn is_whole(network: &Network, nodes: &[NodeId]) -> bool {
 }
 
 /// Separates two groups for a minute. Returns the time that they then need to find each other.
-fn part(network: &mut Network, groups: [&[NodeId]; 2]) -> Duration {
-    let partition = network.impose(Rule::partition(&groups));
+fn partition_and_heal(network: &mut Network, groups: [&[NodeId]; 2]) -> Duration {
+    let partition = network.add_rule(FaultRule::partition(&groups));
     network.run_for(secs(60)).unwrap();
-    network.lift(partition);
+    network.remove_rule(partition);
     let nodes = groups.concat();
-    assert!(!is_whole(network, &nodes), "they did not notice");
-    let healed = network.run_until(secs(300), TEN_MS, |network| is_whole(network, &nodes));
+    assert!(!is_converged(network, &nodes), "they did not notice");
+    let healed = network.run_until(secs(300), TEN_MS, |network| is_converged(network, &nodes));
     healed.unwrap().expect("it heals at all")
 }
 
-fn assert_fast(what: &str, story: impl Fn(u64) -> Duration) {
-    let mut took: Vec<_> = (1..=SEEDS).map(story).collect();
+fn assert_fast(what: &str, healing_time: impl Fn(u64) -> Duration) {
+    let mut took: Vec<_> = (1..=SEEDS).map(healing_time).collect();
     took.sort_unstable();
     println!("{what}: {took:.1?}");
     let slow = took.iter().filter(|took| **took > secs(5)).count();
@@ -41,7 +41,7 @@ fn assert_fast(what: &str, story: impl Fn(u64) -> Duration) {
 
 /// The first node is the contact point of all others.
 #[test]
-fn a_partition_heals_fast_although_a_hundred_members_died_before() {
+fn partition_heals_fast_despite_many_dead_members() {
     assert_fast("after a hundred deaths", |seed| {
         let (mut network, nodes) = formed(104, NetworkOptions::default(), seed);
         let (core, workers) = nodes.split_at(4);
@@ -49,17 +49,17 @@ fn a_partition_heals_fast_although_a_hundred_members_died_before() {
             network.vanish(*worker);
         }
         network.run_for(secs(1_000)).unwrap();
-        part(&mut network, [&core[..2], &core[2..]])
+        partition_and_heal(&mut network, [&core[..2], &core[2..]])
     });
 }
 
 /// Their only contact point is dead. Therefore each has only the other's last address.
 #[test]
-fn two_members_without_a_contact_point_find_each_other() {
+fn partition_heals_without_live_contact_point() {
     assert_fast("two members", |seed| {
         let (mut network, nodes) = formed(3, NetworkOptions::default(), seed);
         network.crash(nodes[0]);
         network.run_for(secs(60)).unwrap();
-        part(&mut network, [&nodes[1..2], &nodes[2..]])
+        partition_and_heal(&mut network, [&nodes[1..2], &nodes[2..]])
     });
 }

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::tls::{Authority, STEP, cluster, formed, two_authorities};
+use super::tls::{STEP, TestCa, cluster, formed, two_authorities};
 use crate::tests::secs;
-use crate::{Network, NetworkOptions, NodeId, Rule, plain_options};
+use crate::{FaultRule, Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::*;
 
 fn id(number: u32) -> MemberId {
@@ -16,8 +16,8 @@ fn id(number: u32) -> MemberId {
 
 /// Returns the number of a node's connections for messages with another node.
 fn links_to(network: &Network, node: NodeId, number: u32) -> usize {
-    let held = network.membership(node).unwrap().connections().messages();
-    held.filter(|(_, member)| **member == id(number)).count()
+    let links = network.membership(node).unwrap().connections().messages();
+    links.filter(|(_, member)| **member == id(number)).count()
 }
 
 fn connect(network: &mut Network, node: NodeId, number: u32) -> LinkId {
@@ -28,7 +28,7 @@ fn connect(network: &mut Network, node: NodeId, number: u32) -> LinkId {
 
 /// These connections exist only between members, and do not belong to the pool that gossip uses.
 #[test]
-fn members_are_connected_with_and_both_ends_know_of_it() {
+fn message_link_is_tracked_at_both_ends() {
     let (mut network, nodes) = formed(3, 41);
     // Before that, all members have other connections with each other.
     network.run_for(secs(5)).unwrap();
@@ -48,15 +48,15 @@ fn members_are_connected_with_and_both_ends_know_of_it() {
 }
 
 #[test]
-fn who_is_no_live_member_is_not_connected_with() {
+fn connect_rejects_non_members_and_excess_links() {
     let (mut network, nodes) = formed(3, 42);
     let try_connect = |network: &mut Network, id: MemberId| {
         network
             .command(nodes[0], |core, now| core.connect(now, &id))
             .unwrap()
     };
-    let stranger = MemberId::new("stranger").unwrap();
-    for nobody in [stranger, id(0)] {
+    let unknown = MemberId::new("stranger").unwrap();
+    for nobody in [unknown, id(0)] {
         let refused = try_connect(&mut network, nobody);
         assert_eq!(refused, Err(ConnectError::NotAMember));
     }
@@ -70,27 +70,27 @@ fn who_is_no_live_member_is_not_connected_with() {
     assert_eq!(refused, Err(ConnectError::NotAMember));
 }
 
-type Story = fn(&mut Network, NodeId);
+type EndMembership = fn(&mut Network, NodeId);
 
 /// Returns the reason why there are no connections with a member. Programs that wait for its answer
 /// receive this reason.
-fn standing(network: &Network, node: NodeId, number: u32) -> Code {
+fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCode {
     network
         .membership(node)
         .unwrap()
         .certificates()
-        .standing(&id(number))
+        .disconnect_reason(&id(number))
 }
 
 #[test]
-fn a_connection_ends_with_the_membership_it_rests_on() {
-    let stories: [(&str, Code, Story); 4] = [
+fn message_link_closes_when_membership_ends() {
+    let cases: [(&str, RefusalCode, EndMembership); 4] = [
         (
             "it is cut off, and dies",
-            Code::Unreachable,
+            RefusalCode::Unreachable,
             |network, node| {
                 let others: Vec<_> = network.nodes().into_iter().filter(|n| *n != node).collect();
-                network.impose(Rule::partition(&[&others, &[node]]));
+                network.add_rule(FaultRule::partition(&[&others, &[node]]));
                 // This is less than the time after which TCP gives up.
                 let id = id(2);
                 let dead = |network: &Network| {
@@ -101,13 +101,13 @@ fn a_connection_ends_with_the_membership_it_rests_on() {
                 assert!(died.is_some());
             },
         ),
-        ("it leaves", Code::Leaving, |network, node| {
+        ("it leaves", RefusalCode::Leaving, |network, node| {
             network.leave(node);
             network.run_for(secs(5)).unwrap();
         }),
         (
             "it begins another life",
-            Code::ConnectionClosed,
+            RefusalCode::ConnectionClosed,
             |network, node| {
                 network.restart(node);
                 network.run_for(secs(5)).unwrap();
@@ -115,26 +115,29 @@ fn a_connection_ends_with_the_membership_it_rests_on() {
         ),
         (
             "it is not believed any more",
-            Code::UnknownIssuer,
+            RefusalCode::UnknownIssuer,
             |network, _| {
                 let survivor = network.nodes()[0];
-                network.renew_certificate(survivor, Authority::new(1).trust(0, 0), Duration::ZERO);
+                network.renew_certificate(survivor, TestCa::new(1).trust(0, 0), Duration::ZERO);
                 network.run_for(secs(5)).unwrap();
             },
         ),
     ];
-    for (what, code, story) in stories {
+    for (what, code, end_membership) in cases {
         let (mut network, nodes, _) = two_authorities(43);
         connect(&mut network, nodes[0], 2);
         connect(&mut network, nodes[2], 0);
         let other = connect(&mut network, nodes[0], 1);
         assert_eq!(links_to(&network, nodes[0], 2), 2, "{what}");
-        assert_eq!(standing(&network, nodes[0], 2), Code::ConnectionClosed);
-        story(&mut network, nodes[2]);
+        assert_eq!(
+            disconnect_reason(&network, nodes[0], 2),
+            RefusalCode::ConnectionClosed
+        );
+        end_membership(&mut network, nodes[2]);
         assert_eq!(links_to(&network, nodes[0], 2), 0, "{what}");
-        assert_eq!(standing(&network, nodes[0], 2), code, "{what}");
-        let held = network.membership(nodes[0]).unwrap();
-        let left: Vec<_> = held
+        assert_eq!(disconnect_reason(&network, nodes[0], 2), code, "{what}");
+        let membership = network.membership(nodes[0]).unwrap();
+        let left: Vec<_> = membership
             .connections()
             .messages()
             .map(|(link, _)| link)
@@ -144,8 +147,8 @@ fn a_connection_ends_with_the_membership_it_rests_on() {
 }
 
 #[test]
-fn a_connection_lives_no_longer_than_the_certificate_under_it() {
-    let authority = Authority::new(1);
+fn message_link_closes_when_certificate_expires() {
+    let authority = TestCa::new(1);
     let end = NetworkOptions::default().start + secs(60);
     let trust = |number| match number {
         1 => authority.trust_until(number, end),
@@ -157,7 +160,10 @@ fn a_connection_lives_no_longer_than_the_certificate_under_it() {
     assert_eq!(links_to(&network, nodes[0], 1), 1);
     network.run_for(secs(20)).unwrap();
     assert_eq!(links_to(&network, nodes[0], 1), 0);
-    assert_eq!(standing(&network, nodes[0], 1), Code::CertificateExpired);
+    assert_eq!(
+        disconnect_reason(&network, nodes[0], 1),
+        RefusalCode::CertificateExpired
+    );
     let member = network.membership(nodes[0]).unwrap().member(&id(1));
     assert!(member.unwrap().state().is_live(), "it is kept as a member");
 }

@@ -1,7 +1,7 @@
 //! Gossip keys in a running cluster. Nodes create them on command and by schedule, several at once,
 //! during a partition, and while a node is paused.
 
-use super::tls::{Authority, STEP, cluster, formed, was_nobody_doubted};
+use super::tls::{STEP, TestCa, cluster, formed, had_no_suspicions};
 use crate::tests::secs;
 use crate::{Network, NodeId};
 use phalanx_protocol::membership::*;
@@ -31,7 +31,7 @@ fn refused_datagrams(network: &Network, nodes: &[NodeId]) -> u64 {
 }
 
 #[test]
-fn a_rotation_loses_no_datagram_and_makes_nobody_suspect() {
+fn key_rotation_causes_no_drops_or_suspicions() {
     let (mut network, nodes) = formed(20, 5);
     network.run_for(secs(10)).unwrap();
     let before = network.transcript().entries().len();
@@ -42,11 +42,15 @@ fn a_rotation_loses_no_datagram_and_makes_nobody_suspect() {
         println!("figure epoch {epoch} in use by all of 20 after: {used:?}");
         assert!(used.is_some());
         network.run_for(secs(40)).unwrap();
-        assert!(nodes.iter().all(|node| keys(&network, *node).held == 1));
+        assert!(
+            nodes
+                .iter()
+                .all(|node| keys(&network, *node).key_count == 1)
+        );
     }
     assert_eq!(refused_datagrams(&network, &nodes), 0);
     assert!(
-        was_nobody_doubted(&network, before),
+        had_no_suspicions(&network, before),
         "{}",
         network.transcript()
     );
@@ -55,8 +59,8 @@ fn a_rotation_loses_no_datagram_and_makes_nobody_suspect() {
 /// Member 0 does not follow the schedule, which does not stop the others. The member with the
 /// lowest id among them creates each key. When it is gone, the next member does.
 #[test]
-fn one_member_keeps_the_schedule_and_the_next_one_when_it_is_gone() {
-    let authority = Authority::new(1);
+fn scheduled_key_rotation_fails_over_to_next_member() {
+    let authority = TestCa::new(1);
     let trust = |number| authority.trust(number, 0);
     let (mut network, nodes) = cluster(5, 6, trust, |options| {
         let is_lowest = options.local.id.as_str() == "0";
@@ -75,7 +79,7 @@ fn one_member_keeps_the_schedule_and_the_next_one_when_it_is_gone() {
 }
 
 #[test]
-fn a_node_that_slept_through_a_rotation_is_back_at_once() {
+fn paused_node_catches_up_after_key_rotation() {
     let (mut network, nodes) = formed(5, 9);
     network.pause(nodes[4]);
     network.run_for(secs(5)).unwrap();
@@ -92,10 +96,10 @@ fn a_node_that_slept_through_a_rotation_is_back_at_once() {
 }
 
 #[test]
-fn a_node_alone_drops_its_old_key_after_a_rotation() {
+fn lone_node_drops_old_key_after_rotation() {
     let (mut network, alone) = formed(1, 1);
     network.run_for(secs(1)).unwrap();
     rotate(&mut network, alone[0]);
     network.run_for(secs(70)).unwrap();
-    assert_eq!(keys(&network, alone[0]).held, 1);
+    assert_eq!(keys(&network, alone[0]).key_count, 1);
 }

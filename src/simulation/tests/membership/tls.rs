@@ -9,14 +9,14 @@ use rcgen::{
 use crate::tests::secs;
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberState;
-use phalanx_protocol::membership::Options;
+use phalanx_protocol::membership::MembershipOptions;
 use phalanx_time::Timestamp;
-use phalanx_trust::{IdentityOptions, Trust, TrustPem};
+use phalanx_trust::{PeerIdentityConfig, TlsContext, TlsPem};
 
 /// The CA that signs the nodes' certificates.
-pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(super) struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl TestCa {
     pub(super) fn new(number: u8) -> Self {
         let mut params = CertificateParams::default();
         let name = format!("authority {number}");
@@ -28,40 +28,57 @@ impl Authority {
 
     /// Returns the certificate with this serial number for a node. Each certificate has its own
     /// key.
-    pub(super) fn trust(&self, number: u32, serial: u8) -> Trust {
+    pub(super) fn trust(&self, number: u32, serial: u8) -> TlsContext {
         self.trust_with(number, serial, &[])
     }
 
     /// Like `trust`, but the node has rules that bind certificates to member ids.
-    pub(super) fn bound_trust(&self, number: u32, serial: u8) -> Trust {
+    pub(super) fn bound_trust(&self, number: u32, serial: u8) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
         let dns = vec!["node-{memberId}".to_owned()];
-        let identity = IdentityOptions {
+        let identity = PeerIdentityConfig {
             dns,
-            ..IdentityOptions::default()
+            ..PeerIdentityConfig::default()
         };
         self.issue(number, params, serial, &[self], identity)
     }
 
     /// Returns the first certificate of a node, valid until `end`.
-    pub(super) fn trust_until(&self, number: u32, end: Timestamp) -> Trust {
+    pub(super) fn trust_until(&self, number: u32, end: Timestamp) -> TlsContext {
         let mut params = CertificateParams::new([format!("node-{number}")]).unwrap();
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs());
-        self.issue(number, params, 0, &[self], IdentityOptions::default())
+        self.issue(number, params, 0, &[self], PeerIdentityConfig::default())
     }
 
     /// Like `trust`, but the node also trusts these CAs.
-    pub(super) fn trust_with(&self, number: u32, serial: u8, others: &[Self]) -> Trust {
+    pub(super) fn trust_with(&self, number: u32, serial: u8, others: &[Self]) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
         let listed: Vec<_> = std::iter::once(self).chain(others).collect();
-        self.issue(number, params, serial, &listed, IdentityOptions::default())
+        self.issue(
+            number,
+            params,
+            serial,
+            &listed,
+            PeerIdentityConfig::default(),
+        )
     }
 
     /// Like `trust`, but the node's files do not list this CA. They may list another one.
-    pub(super) fn trust_without(&self, number: u32, serial: u8, other: Option<&Self>) -> Trust {
+    pub(super) fn trust_without(
+        &self,
+        number: u32,
+        serial: u8,
+        other: Option<&Self>,
+    ) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
         let listed: Vec<_> = other.into_iter().collect();
-        self.issue(number, params, serial, &listed, IdentityOptions::default())
+        self.issue(
+            number,
+            params,
+            serial,
+            &listed,
+            PeerIdentityConfig::default(),
+        )
     }
 
     fn issue(
@@ -70,21 +87,21 @@ impl Authority {
         params: CertificateParams,
         serial: u8,
         listed: &[&Self],
-        identity: IdentityOptions,
-    ) -> Trust {
+        identity: PeerIdentityConfig,
+    ) -> TlsContext {
         let mut seed = [serial; 32];
         seed[..4].copy_from_slice(&number.to_be_bytes());
         let key = key(seed);
         let certificate = params.signed_by(&key, &self.0).unwrap();
         let listed: String = listed.iter().map(|one| one.0.pem()).collect();
         let (chain, key) = (certificate.pem() + &listed, key.serialize_pem());
-        let pem = TrustPem {
+        let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
             identity,
-            ..TrustPem::default()
+            ..TlsPem::default()
         };
-        Trust::from_pem(&pem, start()).unwrap().0
+        TlsContext::from_pem(&pem, start()).unwrap().0
     }
 }
 
@@ -99,7 +116,7 @@ fn start() -> Timestamp {
     NetworkOptions::default().start
 }
 
-pub(super) fn options(number: u32, trust: &Trust) -> Options {
+pub(super) fn options(number: u32, trust: &TlsContext) -> MembershipOptions {
     let mut options = plain_options(number);
     options.certificate = Some(trust.into());
     options.params.tagged = true;
@@ -110,8 +127,8 @@ pub(super) fn options(number: u32, trust: &Trust) -> Options {
 pub(super) fn add_nodes(
     network: &mut Network,
     numbers: std::ops::Range<u32>,
-    trust: impl Fn(u32) -> Trust,
-    change: impl Fn(&mut Options),
+    trust: impl Fn(u32) -> TlsContext,
+    change: impl Fn(&mut MembershipOptions),
 ) -> Vec<NodeId> {
     let contact = plain_options(0).local.advertised;
     let add = |number| {
@@ -127,8 +144,8 @@ pub(super) fn add_nodes(
 pub(super) fn cluster(
     count: u32,
     seed: u64,
-    trust: impl Fn(u32) -> Trust,
-    change: impl Fn(&mut Options),
+    trust: impl Fn(u32) -> TlsContext,
+    change: impl Fn(&mut MembershipOptions),
 ) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 0..count, trust, change);
@@ -141,14 +158,14 @@ pub(super) fn cluster(
 
 /// Like `cluster`, but with default options and certificates of one CA.
 pub(super) fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
-    let authority = Authority::new(1);
+    let authority = TestCa::new(1);
     cluster(count, seed, |number| authority.trust(number, 0), |_| {})
 }
 
 /// Returns nodes 0 and 1 with certificates of one CA, and node 2 with one of another CA. All nodes
 /// trust both CAs.
-pub(super) fn two_authorities(seed: u64) -> (Network, Vec<NodeId>, [Authority; 2]) {
-    let authorities = [Authority::new(1), Authority::new(2)];
+pub(super) fn two_authorities(seed: u64) -> (Network, Vec<NodeId>, [TestCa; 2]) {
+    let authorities = [TestCa::new(1), TestCa::new(2)];
     let trust = |number| {
         let own = &authorities[usize::from(number == 2)];
         own.trust_with(number, 0, &authorities)
@@ -158,7 +175,7 @@ pub(super) fn two_authorities(seed: u64) -> (Network, Vec<NodeId>, [Authority; 2
 }
 
 /// Returns whether no member was suspected or declared dead since `before`.
-pub(super) fn was_nobody_doubted(network: &Network, before: usize) -> bool {
+pub(super) fn had_no_suspicions(network: &Network, before: usize) -> bool {
     let mut changes = network.transcript().changes_since(before);
     changes.all(|change| change.to.state == MemberState::Alive)
 }

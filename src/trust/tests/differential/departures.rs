@@ -2,22 +2,22 @@
 
 use std::fmt;
 
-use super::Verdicts;
-use super::plan::{Authority, Facts, Issue, Listed, Plan, Validity};
+use super::VerifierResults;
+use super::plan::{AnchorChoice, CaFlag, CertSpec, ChainSpec, SigningDefect, ValidityCase};
 
 /// The verifier that accepts more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum Strictness {
     /// This package accepts a chain that webpki refuses.
     Laxer,
     /// This package refuses a chain that webpki accepts.
     Stricter,
 }
 
-impl Direction {
+impl Strictness {
     /// Returns `None` if the results are equal.
-    pub(super) const fn of(verdicts: Verdicts) -> Option<Self> {
-        match (verdicts.ours, verdicts.webpki) {
+    pub(super) const fn of(results: VerifierResults) -> Option<Self> {
+        match (results.ours, results.webpki) {
             (true, false) => Some(Self::Laxer),
             (false, true) => Some(Self::Stricter),
             _ => None,
@@ -25,67 +25,67 @@ impl Direction {
     }
 }
 
-pub(super) struct Departure {
+pub(super) struct WebpkiDifference {
     pub(super) name: &'static str,
-    pub(super) direction: Direction,
-    pub(super) mend: fn(&mut Plan),
+    pub(super) direction: Strictness,
+    pub(super) fix: fn(&mut ChainSpec),
 }
 
-impl fmt::Debug for Departure {
+impl fmt::Debug for WebpkiDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl PartialEq for Departure {
+impl PartialEq for WebpkiDifference {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
     }
 }
 
-pub(super) const DEPARTURES: &[Departure] = &[
+pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     // This departure must be the first, because it makes an end-entity certificate out of a trusted
     // one.
-    Departure {
+    WebpkiDifference {
         name: "a listed certificate is that peer",
-        direction: Direction::Laxer,
-        mend: |plan| {
+        direction: Strictness::Laxer,
+        fix: |plan| {
             if is_leaf_listed(plan) {
-                let leaf = Facts {
-                    issue: Issue::Sound,
+                let leaf = CertSpec {
+                    defect: SigningDefect::None,
                     ..leaf(plan).clone()
                 };
-                plan.certificates = vec![Facts::authority(), leaf];
-                plan.listed = Listed::Root;
+                plan.certificates = vec![CertSpec::ca(), leaf];
+                plan.listed = AnchorChoice::Root;
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "a version 1 end-entity",
-        direction: Direction::Laxer,
-        mend: |plan| {
+        direction: Strictness::Laxer,
+        fix: |plan| {
             if leaf(plan).is_version_1 {
-                *leaf_mut(plan) = Facts {
-                    issue: leaf(plan).issue,
+                *leaf_mut(plan) = CertSpec {
+                    defect: leaf(plan).defect,
                     validity: leaf(plan).validity,
-                    ..Facts::leaf()
+                    ..CertSpec::leaf()
                 };
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "an end-entity that says CA:TRUE",
-        direction: Direction::Laxer,
-        mend: |plan| {
-            if let Some(Authority::Yes(_)) = leaf(plan).authority {
-                leaf_mut(plan).authority = None;
+        direction: Strictness::Laxer,
+        fix: |plan| {
+            if let Some(CaFlag::Yes(_)) = leaf(plan).ca {
+                leaf_mut(plan).ca = None;
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "anyExtendedKeyUsage",
-        direction: Direction::Laxer,
-        mend: |plan| {
+        direction: Strictness::Laxer,
+        fix: |plan| {
             for facts in &mut plan.certificates {
                 if facts
                     .extended_key_usage
@@ -96,73 +96,73 @@ pub(super) const DEPARTURES: &[Departure] = &[
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "up to 8 authorities between",
-        direction: Direction::Laxer,
-        mend: |plan| {
+        direction: Strictness::Laxer,
+        fix: |plan| {
             // webpki accepts 6.
             while plan.certificates.len() > 8 {
                 plan.certificates.remove(1);
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "name constraints bind the names of the end-entity alone",
-        direction: Direction::Laxer,
-        mend: |plan| {
+        direction: Strictness::Laxer,
+        fix: |plan| {
             let last = plan.certificates.len() - 1;
             for facts in &mut plan.certificates[..last] {
                 facts.dns_name = None;
             }
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "an anchor must be an authority",
-        direction: Direction::Stricter,
-        mend: |plan| {
+        direction: Strictness::Stricter,
+        fix: |plan| {
             each_anchor(plan, |facts| {
                 if facts.is_version_1 {
                     // webpki does not check the algorithms in such a trusted certificate.
-                    let issue = match facts.issue {
-                        Issue::AlgorithmsDiffer => Issue::Sound,
+                    let issue = match facts.defect {
+                        SigningDefect::AlgorithmsDiffer => SigningDefect::None,
                         other => other,
                     };
-                    *facts = Facts {
-                        issue,
+                    *facts = CertSpec {
+                        defect: issue,
                         validity: facts.validity,
-                        ..Facts::authority()
+                        ..CertSpec::ca()
                     };
                 }
-                if !matches!(facts.authority, Some(Authority::Yes(_))) {
-                    facts.authority = Some(Authority::Yes(None));
+                if !matches!(facts.ca, Some(CaFlag::Yes(_))) {
+                    facts.ca = Some(CaFlag::Yes(None));
                 }
                 drop_unless(&mut facts.key_usage, CERT_SIGN);
             });
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "an anchor is held to what it says",
-        direction: Direction::Stricter,
-        mend: |plan| {
+        direction: Strictness::Stricter,
+        fix: |plan| {
             each_anchor(plan, |facts| {
-                facts.validity = Validity::Within;
+                facts.validity = ValidityCase::Within;
                 facts.unknown = None;
                 facts.extended_key_usage = None;
-                if let Some(Authority::Yes(path_len)) = &mut facts.authority {
+                if let Some(CaFlag::Yes(path_len)) = &mut facts.ca {
                     *path_len = None;
                 }
             });
         },
     },
-    Departure {
+    WebpkiDifference {
         name: "an end-entity's key usage must have digitalSignature",
-        direction: Direction::Stricter,
-        mend: |plan| drop_unless(&mut leaf_mut(plan).key_usage, DIGITAL_SIGNATURE),
+        direction: Strictness::Stricter,
+        fix: |plan| drop_unless(&mut leaf_mut(plan).key_usage, DIGITAL_SIGNATURE),
     },
-    Departure {
+    WebpkiDifference {
         name: "an authority's key usage must have keyCertSign",
-        direction: Direction::Stricter,
-        mend: |plan| {
+        direction: Strictness::Stricter,
+        fix: |plan| {
             let last = plan.certificates.len() - 1;
             for facts in &mut plan.certificates[..last] {
                 drop_unless(&mut facts.key_usage, CERT_SIGN);
@@ -178,32 +178,32 @@ fn drop_unless(key_usage: &mut Option<u8>, bit: u8) {
     *key_usage = key_usage.filter(|usage| usage & bit != 0);
 }
 
-fn is_leaf_listed(plan: &Plan) -> bool {
+fn is_leaf_listed(plan: &ChainSpec) -> bool {
     match plan.listed {
-        Listed::Leaf | Listed::RootAndLeaf => true,
-        Listed::Root | Listed::NamesakeAndRoot => plan.certificates.len() == 1,
-        Listed::LastAuthority | Listed::Nothing => false,
+        AnchorChoice::Leaf | AnchorChoice::RootAndLeaf => true,
+        AnchorChoice::Root | AnchorChoice::SameNameAndRoot => plan.certificates.len() == 1,
+        AnchorChoice::LastCa | AnchorChoice::Nothing => false,
     }
 }
 
-fn leaf(plan: &Plan) -> &Facts {
+fn leaf(plan: &ChainSpec) -> &CertSpec {
     plan.certificates.last().expect("a chain has a certificate")
 }
 
-fn leaf_mut(plan: &mut Plan) -> &mut Facts {
+fn leaf_mut(plan: &mut ChainSpec) -> &mut CertSpec {
     plan.certificates
         .last_mut()
         .expect("a chain has a certificate")
 }
 
 /// Corrects each trusted certificate except the peer's own.
-fn each_anchor(plan: &mut Plan, mend: impl Fn(&mut Facts)) {
-    let authorities = plan.certificates.len() - 1;
+fn each_anchor(plan: &mut ChainSpec, fix: impl Fn(&mut CertSpec)) {
+    let ca_count = plan.certificates.len() - 1;
     match plan.listed {
-        Listed::LastAuthority => plan.certificates[..authorities].last_mut().map(mend),
-        Listed::Leaf | Listed::Nothing => None,
-        Listed::Root | Listed::RootAndLeaf | Listed::NamesakeAndRoot => {
-            plan.certificates[..authorities].first_mut().map(mend)
+        AnchorChoice::LastCa => plan.certificates[..ca_count].last_mut().map(fix),
+        AnchorChoice::Leaf | AnchorChoice::Nothing => None,
+        AnchorChoice::Root | AnchorChoice::RootAndLeaf | AnchorChoice::SameNameAndRoot => {
+            plan.certificates[..ca_count].first_mut().map(fix)
         }
     };
 }

@@ -5,23 +5,23 @@ use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
 
 use super::*;
-use phalanx_messages::Message;
-use phalanx_messages::wire::{Encoding, RequestHead, SEGMENT_LEN_MAX};
+use phalanx_messages::EncodedPayload;
+use phalanx_messages::wire::{PayloadEncoding, RequestHead, SEGMENT_LEN_MAX};
 
 const LARGEST: usize = 4 << 20;
 /// Twelve ids with eight connections each.
 const CONNECTIONS: usize = 96;
 /// The limit for requests, and what each connection may send without a grant.
 const BUFFERED_MAX: usize = 45 << 20;
-const LONG: Duration = Duration::from_secs(600);
+const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns a listener that uses the budget, and the socket of its peer.
-fn listener(budget: &Arc<Budget>) -> (End, DuplexStream) {
+fn listener(budget: &Arc<MemoryBudget>) -> (ChannelEnd, DuplexStream) {
     let (io, peer) = tokio::io::duplex(16 * 1024);
-    let opened = Opened {
+    let opened = MessageIo {
         io: Box::new(io),
-        early: Vec::new(),
-        first: Vec::new(),
+        buffered: Vec::new(),
+        preamble: Vec::new(),
         side: Side::Listener,
         quic: None,
         budget: Some(Arc::clone(budget)),
@@ -30,7 +30,7 @@ fn listener(budget: &Arc<Budget>) -> (End, DuplexStream) {
 }
 
 /// Returns an honest member, and the listener at the other end.
-fn honest(budget: &Arc<Budget>) -> (End, End) {
+fn honest(budget: &Arc<MemoryBudget>) -> (ChannelEnd, ChannelEnd) {
     let (listener, io) = listener(budget);
     let options = SessionOptions::default();
     (
@@ -39,7 +39,7 @@ fn honest(budget: &Arc<Budget>) -> (End, End) {
     )
 }
 
-fn encode(out: &mut BytesMut, id: u64, frame: &Frame) {
+fn encode(out: &mut BytesMut, id: u64, frame: &SessionFrame) {
     frame.encode_head(id, out);
     out.extend_from_slice(frame.data().map_or(&[], |data| data));
 }
@@ -50,7 +50,7 @@ fn head(subject: &'static str, wants_reply: bool, len: usize) -> RequestHead {
         subject: subject.into(),
         wants_reply,
         remaining_ms: u32::MAX,
-        encoding: Encoding::Plain,
+        encoding: PayloadEncoding::Plain,
         len,
         wire_len: len,
     }
@@ -58,12 +58,12 @@ fn head(subject: &'static str, wants_reply: bool, len: usize) -> RequestHead {
 
 /// Sends the same frames on all connections, and reads nothing. Returns the listeners, and the
 /// number of bytes that they have read when nothing moves any more.
-async fn attack(budget: &Arc<Budget>, frames: &[u8]) -> (Vec<End>, u64) {
+async fn attack(budget: &Arc<MemoryBudget>, frames: &[u8]) -> (Vec<ChannelEnd>, u64) {
     let mut bytes = BytesMut::new();
     encode(
         &mut bytes,
         0,
-        &Frame::Settings(SessionOptions::default().settings()),
+        &SessionFrame::Settings(SessionOptions::default().settings()),
     );
     bytes.extend_from_slice(frames);
     let bytes = bytes.freeze();
@@ -74,7 +74,7 @@ async fn attack(budget: &Arc<Budget>, frames: &[u8]) -> (Vec<End>, u64) {
         let bytes = bytes.clone();
         tokio::spawn(async move {
             let _ = peer.write_all(&bytes).await;
-            sleep(LONG).await;
+            sleep(LONG_TIMEOUT).await;
         });
     }
     // Virtual time passes only when all tasks wait.
@@ -84,8 +84,8 @@ async fn attack(budget: &Arc<Budget>, frames: &[u8]) -> (Vec<End>, u64) {
     (listeners, read)
 }
 
-fn bytes_read(listeners: &[End]) -> u64 {
-    let read = |end: &End| end.channel.usage().bytes_in;
+fn bytes_read(listeners: &[ChannelEnd]) -> u64 {
+    let read = |end: &ChannelEnd| end.channel.usage().bytes_in;
     listeners.iter().map(read).sum()
 }
 
@@ -95,16 +95,23 @@ async fn incomplete_calls_stay_within_budget() {
     let segment = pattern(SEGMENT_LEN_MAX);
     for (id, wants_reply) in [(2, true), (4, false)] {
         let head = head("echo", wants_reply, LARGEST);
-        encode(&mut frames, id, &Frame::Request(head, segment.slice(1..)));
+        encode(
+            &mut frames,
+            id,
+            &SessionFrame::Request(head, segment.slice(1..)),
+        );
         for _ in 1..LARGEST / SEGMENT_LEN_MAX {
-            encode(&mut frames, id, &Frame::RequestMore(segment.clone()));
+            encode(&mut frames, id, &SessionFrame::RequestMore(segment.clone()));
         }
     }
     let (_listeners, read) = attack(&Arc::default(), &frames).await;
     assert!(read < BUFFERED_MAX as u64, "{read} bytes");
 
     let (member, _listener) = honest(&Arc::default());
-    let reply = member.channel.request("echo", pattern(LARGEST), SOON).await;
+    let reply = member
+        .channel
+        .request("echo", pattern(LARGEST), TEST_TIMEOUT)
+        .await;
     assert_eq!(reply.unwrap().len(), LARGEST, "another key is not delayed");
 }
 
@@ -112,24 +119,24 @@ async fn incomplete_calls_stay_within_budget() {
 async fn unread_replies_stay_within_budget() {
     let mut frames = BytesMut::new();
     for id in 1..=20 {
-        let request = Frame::Request(head("large", true, 0), Bytes::new());
+        let request = SessionFrame::Request(head("large", true, 0), Bytes::new());
         encode(&mut frames, id * 2, &request);
     }
     let (listeners, _) = attack(&Arc::default(), &frames).await;
-    let handled = |end: &End| end.inbox.subjects.lock().unwrap().len();
+    let handled = |end: &ChannelEnd| end.inbox.subjects.lock().unwrap().len();
     let replies: usize = listeners.iter().map(handled).sum();
     assert!((1..=BUFFERED_MAX / LARGEST).contains(&replies), "{replies}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn compressed_calls_count_decompressed() {
+async fn budget_counts_decompressed_call_size() {
     let mut frames = BytesMut::new();
     let head = RequestHead {
-        encoding: Encoding::Gzip,
+        encoding: PayloadEncoding::Gzip,
         wire_len: 100,
         ..head("keep", true, LARGEST)
     };
-    encode(&mut frames, 2, &Frame::Request(head, pattern(100)));
+    encode(&mut frames, 2, &SessionFrame::Request(head, pattern(100)));
     let (listeners, _) = attack(&Arc::default(), &frames).await;
     let offered: usize = listeners.iter().map(|end| end.calls.len()).sum();
     assert!((1..=BUFFERED_MAX / LARGEST).contains(&offered), "{offered}");
@@ -140,15 +147,15 @@ async fn unread_streams_stay_within_budget() {
     let mut frames = BytesMut::new();
     let data = pattern(2 * 1024);
     for id in 1..=1024 {
-        encode(&mut frames, id * 2, &Frame::Open("keep".into()));
-        encode(&mut frames, id * 2, &Frame::Data(data.clone()));
+        encode(&mut frames, id * 2, &SessionFrame::Open("keep".into()));
+        encode(&mut frames, id * 2, &SessionFrame::Data(data.clone()));
     }
     let (_listeners, read) = attack(&Arc::default(), &frames).await;
     assert!(read < BUFFERED_MAX as u64, "{read} bytes");
 }
 
 #[tokio::test(start_paused = true)]
-async fn honest_members_finish_largest_calls() {
+async fn largest_calls_complete_within_shared_budget() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let members: Vec<_> = (0..24).map(|_| honest(&budget)).collect();
@@ -178,9 +185,9 @@ async fn waiting_calls_outlast_heartbeat_timeout() {
         let (member, listener) = honest(&budget);
         listeners.push(listener);
         let payload = payload.clone();
-        calls.spawn(async move { member.channel.request("keep", payload, LONG).await });
+        calls.spawn(async move { member.channel.request("keep", payload, LONG_TIMEOUT).await });
     }
-    sleep(LONG / 2).await;
+    sleep(LONG_TIMEOUT / 2).await;
     assert!(bytes_read(&listeners) < BUFFERED_MAX as u64);
     for mut listener in listeners {
         tokio::spawn(async move {
@@ -196,10 +203,10 @@ async fn waiting_calls_outlast_heartbeat_timeout() {
 #[tokio::test(start_paused = true)]
 async fn unread_late_replies_stay_within_budget() {
     for (compression, encoding) in [
-        (Compression::None, Encoding::Plain),
-        (Compression::Gzip, Encoding::Gzip),
+        (Compression::None, PayloadEncoding::Plain),
+        (Compression::Gzip, PayloadEncoding::Gzip),
     ] {
-        let message = Message::compressed(vec![0; LARGEST].into(), compression, u8::MAX);
+        let message = EncodedPayload::compressed(vec![0; LARGEST].into(), compression, u8::MAX);
         let mut frames = BytesMut::new();
         for id in [2, 4] {
             let mut head = Some(RequestHead {
@@ -210,54 +217,62 @@ async fn unread_late_replies_stay_within_budget() {
             for segment in message.bytes.chunks(SEGMENT_LEN_MAX) {
                 let segment = message.bytes.slice_ref(segment);
                 let frame = match head.take() {
-                    Some(head) => Frame::Request(head, segment),
-                    None => Frame::RequestMore(segment),
+                    Some(head) => SessionFrame::Request(head, segment),
+                    None => SessionFrame::RequestMore(segment),
                 };
                 encode(&mut frames, id, &frame);
             }
         }
         let (listeners, _) = attack(&Arc::default(), &frames).await;
-        let handled = |end: &End| end.inbox.subjects.lock().unwrap().len();
+        let handled = |end: &ChannelEnd| end.inbox.subjects.lock().unwrap().len();
         let replies: usize = listeners.iter().map(handled).sum();
         assert!((1..=BUFFERED_MAX / LARGEST).contains(&replies), "{replies}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_streams_delay_no_calls() {
+async fn idle_streams_do_not_delay_calls() {
     let budget = Arc::default();
     let mut members: Vec<_> = (0..4).map(|_| honest(&budget)).collect();
     let mut streams = Vec::new();
     for (member, listener) in &mut members {
         for _ in 0..768 {
-            let opening = member.channel.open_stream("keep", SOON);
+            let opening = member.channel.open_stream("keep", TEST_TIMEOUT);
             let accepting = async { listener.streams.recv().await.unwrap().accept() };
-            let (opened, accepted) = tokio::join!(opening, timeout(SOON, accepting));
+            let (opened, accepted) = tokio::join!(opening, timeout(TEST_TIMEOUT, accepting));
             streams.push((opened.unwrap(), accepted.unwrap()));
         }
     }
     for (member, _) in &members {
-        let reply = member.channel.request("echo", pattern(100_000), SOON).await;
+        let reply = member
+            .channel
+            .request("echo", pattern(100_000), TEST_TIMEOUT)
+            .await;
         assert_eq!(reply.unwrap().len(), 100_000);
     }
 
     // The key has no stream left, so the next one waits until another has ended.
     let (member, listener) = &mut members[3];
     let accepting = async {
-        assert!(timeout(SOON, listener.streams.recv()).await.is_err());
+        assert!(
+            timeout(TEST_TIMEOUT, listener.streams.recv())
+                .await
+                .is_err()
+        );
         streams.swap_remove(0);
-        timeout(SOON, listener.streams.recv())
+        timeout(TEST_TIMEOUT, listener.streams.recv())
             .await
             .unwrap()
             .unwrap()
             .accept()
     };
-    let (opened, _accepted) = tokio::join!(member.channel.open_stream("keep", LONG), accepting);
+    let (opened, _accepted) =
+        tokio::join!(member.channel.open_stream("keep", LONG_TIMEOUT), accepting);
     assert!(opened.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn nested_requests_pass_waiting_requests() {
+async fn nested_requests_do_not_deadlock_on_budget() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let members: Vec<_> = (0..16).map(|_| honest(&budget)).collect();
@@ -266,7 +281,7 @@ async fn nested_requests_pass_waiting_requests() {
     let mut calls = JoinSet::new();
     for (index, (member, mut listener)) in members.into_iter().enumerate() {
         let payload = payload.clone();
-        calls.spawn(async move { member.channel.request("keep", payload, SOON).await });
+        calls.spawn(async move { member.channel.request("keep", payload, TEST_TIMEOUT).await });
         let replica = replicas[(index + 8) % replicas.len()].clone();
         let handler = Arc::clone(&handler);
         tokio::spawn(async move {
@@ -275,7 +290,7 @@ async fn nested_requests_pass_waiting_requests() {
             sleep(Duration::from_millis(10)).await;
             let _busy = handler.lock().await;
             let (payload, responder) = call.begin().unwrap();
-            let reply = replica.request("echo", payload, SOON).await;
+            let reply = replica.request("echo", payload, TEST_TIMEOUT).await;
             responder.reply(Ok(reply.unwrap()));
         });
     }
@@ -285,18 +300,18 @@ async fn nested_requests_pass_waiting_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_with_mutual_budgets_finish_calls() {
+async fn mutual_budgets_do_not_deadlock_calls() {
     const MEMBERS: usize = 5;
-    let budgets: [Arc<Budget>; MEMBERS] = Default::default();
+    let budgets: [Arc<MemoryBudget>; MEMBERS] = Default::default();
     let payloads = [0, 1, 2, 40_000, 70_000, LARGEST].map(pattern);
     let mut calls = JoinSet::new();
     for (index, near) in budgets.iter().enumerate() {
         for far in &budgets[..index] {
             let (listener, io) = listener(far);
-            let opened = Opened {
+            let opened = MessageIo {
                 io: Box::new(io),
-                early: Vec::new(),
-                first: Vec::new(),
+                buffered: Vec::new(),
+                preamble: Vec::new(),
                 side: Side::Dialer,
                 quic: None,
                 budget: Some(Arc::clone(near)),
@@ -321,13 +336,13 @@ async fn members_with_mutual_budgets_finish_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn timed_out_calls_free_budget() {
-    let budget = Arc::<Budget>::default();
+    let budget = Arc::<MemoryBudget>::default();
     let payload = pattern(LARGEST);
     let mut members: Vec<_> = (0..12).map(|_| honest(&budget)).collect();
     let mut calls = JoinSet::new();
     for (member, _) in &members {
         let (channel, payload) = (member.channel.clone(), payload.clone());
-        calls.spawn(async move { channel.request("keep", payload, SOON).await });
+        calls.spawn(async move { channel.request("keep", payload, TEST_TIMEOUT).await });
     }
     assert!(calls.join_all().await.iter().all(Result::is_err));
     sleep(Duration::from_secs(1)).await;
@@ -341,17 +356,22 @@ async fn timed_out_calls_free_budget() {
 async fn paused_connections_outlast_heartbeat_timeout() {
     let mut frames = BytesMut::new();
     let head = RequestHead {
-        encoding: Encoding::Gzip,
+        encoding: PayloadEncoding::Gzip,
         wire_len: 100,
         ..head("keep", true, LARGEST)
     };
-    encode(&mut frames, 2, &Frame::Request(head, pattern(100)));
+    encode(&mut frames, 2, &SessionFrame::Request(head, pattern(100)));
     let (mut listeners, _) = attack(&Arc::default(), &frames).await;
     let mut last = listeners.pop().unwrap();
-    sleep(SOON).await;
+    sleep(TEST_TIMEOUT).await;
     assert!(last.channel.is_open() && last.calls.is_empty());
     for listener in listeners {
         listener.task.abort();
     }
-    assert!(timeout(SOON, last.calls.recv()).await.unwrap().is_some());
+    assert!(
+        timeout(TEST_TIMEOUT, last.calls.recv())
+            .await
+            .unwrap()
+            .is_some()
+    );
 }

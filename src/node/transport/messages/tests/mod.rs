@@ -12,11 +12,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use phalanx_gossip::wire::refusal::Code;
-use phalanx_messages::{Outgoing, Session, Violation};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::{MessageSession, ProtocolViolationError, SendBuffer};
 use phalanx_time::Timestamp;
 
-const SOON: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Passes requests and streams to the test. Some subjects have a fixed answer.
 struct TestInbox {
@@ -49,10 +49,10 @@ impl Inbox for TestInbox {
                     responder.reply(Ok(vec![0; 4 << 20].into()));
                 }
             }
-            "fail" => call.refuse(Failure::HandlerFailed("no luck".to_owned())),
+            "fail" => call.refuse(RemoteFailure::HandlerFailed("no luck".to_owned())),
             "drop" => drop(call),
             "keep" => self.calls.send(call).map_err(drop).unwrap(),
-            _ => call.refuse(Failure::NoHandler),
+            _ => call.refuse(RemoteFailure::NoHandler),
         }
     }
 
@@ -60,25 +60,31 @@ impl Inbox for TestInbox {
         if stream.subject() == "keep" {
             self.streams.send(stream).map_err(drop).unwrap();
         } else {
-            stream.refuse(Failure::NoHandler);
+            stream.refuse(RemoteFailure::NoHandler);
         }
     }
 }
 
 /// One end of a connection under test.
-struct End {
-    channel: Channel,
+struct ChannelEnd {
+    channel: MessageChannel,
     inbox: Arc<TestInbox>,
     calls: mpsc::UnboundedReceiver<IncomingCall>,
     streams: mpsc::UnboundedReceiver<OfferedStream>,
-    task: JoinHandle<Closed>,
+    task: JoinHandle<ChannelClosed>,
 }
 
-fn end(io: Stream, side: Side, options: SessionOptions, early: Vec<u8>, first: &[u8]) -> End {
-    let opened = Opened {
+fn end(
+    io: BoxedStream,
+    side: Side,
+    options: SessionOptions,
+    buffered: Vec<u8>,
+    preamble: &[u8],
+) -> ChannelEnd {
+    let opened = MessageIo {
         io,
-        early,
-        first: first.to_vec(),
+        buffered,
+        preamble: preamble.to_vec(),
         side,
         quic: None,
         budget: None,
@@ -86,7 +92,7 @@ fn end(io: Stream, side: Side, options: SessionOptions, early: Vec<u8>, first: &
     start(opened, options)
 }
 
-fn start(opened: Opened, options: SessionOptions) -> End {
+fn start(opened: MessageIo, options: SessionOptions) -> ChannelEnd {
     let (calls_in, calls) = mpsc::unbounded_channel();
     let (streams_in, streams) = mpsc::unbounded_channel();
     let inbox = Arc::new(TestInbox {
@@ -94,14 +100,9 @@ fn start(opened: Opened, options: SessionOptions) -> End {
         streams: streams_in,
         subjects: Mutex::default(),
     });
-    let surroundings = Arc::new(crate::transport::tcp::SocketOptions::default());
-    let (channel, task) = open(
-        opened,
-        options,
-        Arc::<TestInbox>::clone(&inbox),
-        surroundings,
-    );
-    End {
+    let runtime = Arc::new(crate::transport::tcp::SocketOptions::default());
+    let (channel, task) = open(opened, options, Arc::<TestInbox>::clone(&inbox), runtime);
+    ChannelEnd {
         channel,
         inbox,
         calls,
@@ -110,7 +111,7 @@ fn start(opened: Opened, options: SessionOptions) -> End {
     }
 }
 
-fn piped(options: SessionOptions) -> (End, End) {
+fn piped(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
     let (dialer, listener) = tokio::io::duplex(8 * 1024);
     (
         end(Box::new(dialer), Side::Dialer, options, Vec::new(), &[]),
@@ -118,7 +119,7 @@ fn piped(options: SessionOptions) -> (End, End) {
     )
 }
 
-async fn over_tcp(options: SessionOptions) -> (End, End) {
+async fn over_tcp(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let (dialer, accepted) = tokio::join!(TcpStream::connect(addr), listener.accept());
@@ -145,14 +146,21 @@ fn pattern(len: usize) -> Bytes {
 }
 
 #[tokio::test]
-async fn calls_go_both_ways_and_their_ends_are_told_apart() {
+async fn calls_return_distinct_errors_in_both_directions() {
     let (dialer, mut listener) = over_tcp(SessionOptions::default()).await;
     for (near, far) in [(&dialer, &listener), (&listener, &dialer)] {
         for len in [0, 1, 70_000, 4 << 20] {
-            let echo = near.channel.request("echo", pattern(len), SOON).await;
+            let echo = near
+                .channel
+                .request("echo", pattern(len), TEST_TIMEOUT)
+                .await;
             assert_eq!(echo, Ok(pattern(len)));
         }
-        let request = async |subject| near.channel.request(subject, Bytes::new(), SOON).await;
+        let request = async |subject| {
+            near.channel
+                .request(subject, Bytes::new(), TEST_TIMEOUT)
+                .await
+        };
         assert_eq!(request("nobody").await, Err(MessageError::NoHandler));
         let failed = |message: &str| {
             let message = message.to_owned();
@@ -164,7 +172,9 @@ async fn calls_go_both_ways_and_their_ends_are_told_apart() {
             request("").await,
             Err(MessageError::InvalidSubject { len: 0 })
         );
-        let large = near.channel.send("echo", pattern((4 << 20) + 1), SOON);
+        let large = near
+            .channel
+            .send("echo", pattern((4 << 20) + 1), TEST_TIMEOUT);
         let max = 4 << 20;
         assert_eq!(
             large.await,
@@ -172,29 +182,29 @@ async fn calls_go_both_ways_and_their_ends_are_told_apart() {
         );
         assert_eq!(far.inbox.subjects.lock().unwrap().len(), 7);
     }
-    let sent = dialer.channel.send("keep", pattern(10), SOON);
-    let taken = async {
+    let sent = dialer.channel.send("keep", pattern(10), TEST_TIMEOUT);
+    let accepted = async {
         let mut call = listener.calls.recv().await.unwrap();
         assert!(!call.wants_reply() && call.accept());
         call
     };
-    let (sent, call) = tokio::join!(sent, taken);
+    let (sent, call) = tokio::join!(sent, accepted);
     assert_eq!(sent, Ok(()));
     let (payload, _) = call.begin().unwrap();
     assert_eq!(payload, pattern(10));
 }
 
 #[tokio::test]
-async fn a_stream_carries_everything_both_ways_and_each_way_ends_by_itself() {
+async fn stream_is_bidirectional_with_half_close() {
     for (mut dialer, mut listener) in [
         over_tcp(SessionOptions::default()).await,
         piped(SessionOptions::default()),
     ] {
-        let none = dialer.channel.open_stream("nobody", SOON).await;
+        let none = dialer.channel.open_stream("nobody", TEST_TIMEOUT).await;
         assert_eq!(none.err(), Some(MessageError::NoHandler));
-        let opening = dialer.channel.open_stream("keep", SOON);
-        let taking = async { listener.streams.recv().await.unwrap().accept() };
-        let (opened, mut taken) = tokio::join!(opening, taking);
+        let opening = dialer.channel.open_stream("keep", TEST_TIMEOUT);
+        let accepting = async { listener.streams.recv().await.unwrap().accept() };
+        let (opened, mut accepted) = tokio::join!(opening, accepting);
         let (mut reader, mut writer) = opened.unwrap().into_split();
         let sending = async {
             writer.write_bytes(pattern(3 << 20)).await.unwrap();
@@ -203,28 +213,28 @@ async fn a_stream_carries_everything_both_ways_and_each_way_ends_by_itself() {
         };
         let receiving = async {
             let mut got = Vec::new();
-            taken.read_to_end(&mut got).await.unwrap();
+            accepted.read_to_end(&mut got).await.unwrap();
             got
         };
         let ((), got) = tokio::join!(sending, receiving);
         assert!(got[..3 << 20] == pattern(3 << 20) && got[3 << 20..] == pattern(1_000_000));
-        taken.write_all(b"and back").await.unwrap();
-        taken.finish().unwrap();
-        drop(taken);
+        accepted.write_all(b"and back").await.unwrap();
+        accepted.finish().unwrap();
+        drop(accepted);
         let mut back = Vec::new();
         reader.read_to_end(&mut back).await.unwrap();
         assert_eq!(back, b"and back");
         drop((reader, writer));
-        dialer.channel.drain();
+        dialer.channel.shutdown();
         let closed = (&mut dialer.task).await.unwrap();
-        assert_eq!(closed.ending.cause, Cause::Drained);
+        assert_eq!(closed.reason.cause, CloseCause::Shutdown);
         let closed = (&mut listener.task).await.unwrap();
-        assert_eq!(closed.ending.cause, Cause::Drained);
+        assert_eq!(closed.reason.cause, CloseCause::Shutdown);
     }
 }
 
 #[tokio::test]
-async fn what_was_read_early_counts_and_what_is_to_come_first_does() {
+async fn session_reads_buffered_bytes() {
     let (near, mut far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),
@@ -235,79 +245,86 @@ async fn what_was_read_early_counts_and_what_is_to_come_first_does() {
     );
     let closed = near.task.await.unwrap();
     assert!(matches!(
-        closed.ending.cause,
-        Cause::Violation(Violation::Malformed(_))
+        closed.reason.cause,
+        CloseCause::Violation(ProtocolViolationError::Malformed(_))
     ));
-    let mut said = Vec::new();
-    far.read_to_end(&mut said).await.unwrap();
-    assert!(said.starts_with(b"ready"));
+    let mut received = Vec::new();
+    far.read_to_end(&mut received).await.unwrap();
+    assert!(received.starts_with(b"ready"));
 }
 
 #[tokio::test]
-async fn a_caller_that_goes_stops_its_handler() {
+async fn dropped_request_cancels_handler() {
     let (dialer, mut listener) = piped(SessionOptions::default());
     let channel = dialer.channel.clone();
-    let asking = tokio::spawn(async move { channel.request("keep", Bytes::new(), SOON).await });
+    let request =
+        tokio::spawn(async move { channel.request("keep", Bytes::new(), TEST_TIMEOUT).await });
     let call = listener.calls.recv().await.unwrap();
     let (_, responder) = call.begin().unwrap();
-    asking.abort();
+    request.abort();
     responder.cancelled().await;
     drop(responder);
-    let echo = dialer.channel.request("echo", pattern(3), SOON).await;
+    let echo = dialer
+        .channel
+        .request("echo", pattern(3), TEST_TIMEOUT)
+        .await;
     assert_eq!(echo, Ok(pattern(3)));
     assert_eq!(dialer.channel.usage().calls, 0);
 }
 
 #[tokio::test]
-async fn an_end_is_told_to_everybody_who_waits() {
+async fn connection_close_fails_all_waiters() {
     let (dialer, mut listener) = piped(SessionOptions::default());
-    let opening = dialer.channel.open_stream("keep", SOON);
-    let taking = async { listener.streams.recv().await.unwrap().accept() };
-    let (opened, mut taken) = tokio::join!(opening, taking);
+    let opening = dialer.channel.open_stream("keep", TEST_TIMEOUT);
+    let accepting = async { listener.streams.recv().await.unwrap().accept() };
+    let (opened, mut accepted) = tokio::join!(opening, accepting);
     let mut opened = opened.unwrap();
-    let asking = dialer.channel.request("keep", Bytes::new(), SOON);
+    let request = dialer.channel.request("keep", Bytes::new(), TEST_TIMEOUT);
     let reading = opened.read_bytes();
     let ending = async {
         let call = listener.calls.recv().await.unwrap();
-        listener.channel.close_with(Code::Leaving);
+        listener.channel.close_with(RefusalCode::Leaving);
         assert!(call.begin().is_none(), "nobody waits for it");
-        let ours = taken.read_bytes().await;
-        assert_eq!(ours, Err(StreamError::Closed(Code::Leaving)));
+        let ours = accepted.read_bytes().await;
+        assert_eq!(ours, Err(StreamError::Closed(RefusalCode::Leaving)));
     };
-    let (asked, read, ()) = tokio::join!(asking, reading, ending);
-    let code = Code::Leaving;
-    let delivery = Delivery::Unknown;
-    assert_eq!(asked, Err(MessageError::Closed { code, delivery }));
+    let (reply, read, ()) = tokio::join!(request, reading, ending);
+    let code = RefusalCode::Leaving;
+    let delivery = DeliveryStatus::Unknown;
+    assert_eq!(reply, Err(MessageError::Closed { code, delivery }));
     assert_eq!(read, Err(StreamError::Closed(code)));
     let closed = dialer.task.await.unwrap();
     assert_eq!(
-        (closed.ending.code, closed.ending.cause),
-        (code, Cause::Farewell)
+        (closed.reason.code, closed.reason.cause),
+        (code, CloseCause::GoAway)
     );
-    assert_eq!(listener.task.await.unwrap().ending.cause, Cause::Asked);
-    let late = dialer.channel.send("echo", Bytes::new(), SOON).await;
-    let delivery = Delivery::NotSent;
+    assert_eq!(listener.task.await.unwrap().reason.cause, CloseCause::Local);
+    let late = dialer
+        .channel
+        .send("echo", Bytes::new(), TEST_TIMEOUT)
+        .await;
+    let delivery = DeliveryStatus::NotSent;
     assert_eq!(late, Err(MessageError::Closed { code, delivery }));
 }
 
 #[tokio::test]
-async fn a_task_that_is_dropped_leaves_nobody_waiting() {
+async fn dropped_session_task_fails_pending_calls() {
     let (dialer, mut listener) = piped(SessionOptions::default());
-    let asking = dialer.channel.request("keep", Bytes::new(), SOON);
+    let request = dialer.channel.request("keep", Bytes::new(), TEST_TIMEOUT);
     let dropping = async {
         let call = listener.calls.recv().await.unwrap();
         dialer.task.abort();
         assert!(dialer.task.await.is_err());
         drop(call);
     };
-    let (asked, ()) = tokio::join!(asking, dropping);
-    assert_eq!(asked.unwrap_err().delivery(), Delivery::Unknown);
+    let (reply, ()) = tokio::join!(request, dropping);
+    assert_eq!(reply.unwrap_err().delivery(), DeliveryStatus::Unknown);
     assert!(!dialer.channel.is_open());
     assert!(listener.task.await.unwrap().is_loss());
 }
 
 #[tokio::test]
-async fn compressed_payloads_arrive_as_they_were() {
+async fn compressed_payloads_round_trip() {
     for compression in [Compression::Gzip, Compression::Snappy] {
         let options = SessionOptions {
             compression,
@@ -315,7 +332,10 @@ async fn compressed_payloads_arrive_as_they_were() {
         };
         let (dialer, _listener) = piped(options);
         let text = Bytes::from(vec![7; 1 << 20]);
-        let echo = dialer.channel.request("echo", text.clone(), SOON).await;
+        let echo = dialer
+            .channel
+            .request("echo", text.clone(), TEST_TIMEOUT)
+            .await;
         assert_eq!(echo, Ok(text));
         let usage = dialer.channel.usage();
         assert!(
@@ -326,7 +346,7 @@ async fn compressed_payloads_arrive_as_they_were() {
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_is_given_up_and_nothing_was_sent() {
+async fn silent_peer_fails_calls_as_not_sent() {
     let options = SessionOptions {
         heartbeat_interval: Duration::from_millis(100),
         heartbeat_timeout: Duration::from_millis(300),
@@ -335,17 +355,17 @@ async fn a_peer_that_says_nothing_is_given_up_and_nothing_was_sent() {
     let (near, _far) = tokio::io::duplex(64);
     let near = end(Box::new(near), Side::Dialer, options, Vec::new(), &[]);
     let short = Duration::from_millis(10);
-    let delivery = Delivery::NotSent;
+    let delivery = DeliveryStatus::NotSent;
     let timed_out = near.channel.request("x", pattern(10), short).await;
     assert_eq!(timed_out, Err(MessageError::TimedOut { delivery }));
-    let code = Code::Unreachable;
-    let closed = near.channel.request("x", pattern(10), SOON).await;
+    let code = RefusalCode::Unreachable;
+    let closed = near.channel.request("x", pattern(10), TEST_TIMEOUT).await;
     assert_eq!(closed, Err(MessageError::Closed { code, delivery }));
     assert!(near.task.await.unwrap().is_loss());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_callers_and_streams_at_once_lose_nothing() {
+async fn concurrent_calls_and_streams_lose_no_data() {
     let (dialer, mut listener) = piped(SessionOptions::default());
     let mut callers = tokio::task::JoinSet::new();
     for caller in 0..32 {
@@ -353,7 +373,7 @@ async fn many_callers_and_streams_at_once_lose_nothing() {
         callers.spawn(async move {
             for round in 0..10 {
                 let payload = pattern((caller * 7_919 + round * 6_007) % 100_000);
-                let echo = channel.request("echo", payload.clone(), SOON).await;
+                let echo = channel.request("echo", payload.clone(), TEST_TIMEOUT).await;
                 assert_eq!(echo, Ok(payload));
             }
         });
@@ -361,7 +381,7 @@ async fn many_callers_and_streams_at_once_lose_nothing() {
     for _ in 0..8 {
         let channel = dialer.channel.clone();
         callers.spawn(async move {
-            let mut stream = channel.open_stream("keep", SOON).await.unwrap();
+            let mut stream = channel.open_stream("keep", TEST_TIMEOUT).await.unwrap();
             stream.write_all(&pattern(1 << 20)).await.unwrap();
             stream.shutdown().await.unwrap();
             let mut back = Vec::new();
@@ -378,21 +398,24 @@ async fn many_callers_and_streams_at_once_lose_nothing() {
         done.unwrap();
     }
     dialer.channel.close();
-    assert_eq!(dialer.task.await.unwrap().ending.cause, Cause::Asked);
-    assert_eq!(listener.task.await.unwrap().ending.cause, Cause::Farewell);
+    assert_eq!(dialer.task.await.unwrap().reason.cause, CloseCause::Local);
+    assert_eq!(
+        listener.task.await.unwrap().reason.cause,
+        CloseCause::GoAway
+    );
 }
 
 /// Commands are handled before anything is read, and timers fire after that.
 #[tokio::test]
-async fn a_silent_peer_is_given_up_however_busy_its_callers_are() {
+async fn heartbeat_timeout_fires_despite_busy_callers() {
     let options = SessionOptions {
         calls_max: 1 << 20,
         heartbeat_interval: Duration::from_millis(50),
         heartbeat_timeout: Duration::from_millis(200),
         ..SessionOptions::default()
     };
-    let mut settings = Outgoing::default();
-    let mut peer = Session::new(Timestamp::ZERO, Side::Listener, options);
+    let mut settings = SendBuffer::default();
+    let mut peer = MessageSession::new(Timestamp::ZERO, Side::Listener, options);
     peer.poll_transmit(Timestamp::ZERO, &mut settings, 1);
     let mut slices = [IoSlice::new(&[])];
     settings.fill(&mut slices);
@@ -402,19 +425,19 @@ async fn a_silent_peer_is_given_up_however_busy_its_callers_are() {
     let channel = near.channel.clone();
     let calling = async {
         loop {
-            let call = channel.request("echo", Bytes::new(), SOON);
+            let call = channel.request("echo", Bytes::new(), TEST_TIMEOUT);
             let _ = timeout(Duration::ZERO, call).await;
             tokio::task::yield_now().await;
         }
     };
     tokio::select! {
-        closed = timeout(SOON, &mut near.task) => assert!(closed.unwrap().unwrap().is_loss()),
+        closed = timeout(TEST_TIMEOUT, &mut near.task) => assert!(closed.unwrap().unwrap().is_loss()),
         () = calling => {}
     }
 }
 
 #[tokio::test]
-async fn on_a_slow_network_a_message_waits_behind_little_of_a_stream() {
+async fn bulk_stream_barely_delays_request_on_slow_link() {
     let (near, mut out) = tokio::io::duplex(8 * 1024);
     let (far, mut back) = tokio::io::duplex(8 * 1024);
     let options = SessionOptions::default();
@@ -438,18 +461,21 @@ async fn on_a_slow_network_a_message_waits_behind_little_of_a_stream() {
             }
         }
     });
-    let opening = dialer.channel.open_stream("keep", SOON);
-    let taking = async { listener.streams.recv().await.unwrap().accept() };
-    let (opened, mut taken) = tokio::join!(opening, taking);
+    let opening = dialer.channel.open_stream("keep", TEST_TIMEOUT);
+    let accepting = async { listener.streams.recv().await.unwrap().accept() };
+    let (opened, mut accepted) = tokio::join!(opening, accepting);
     let mut opened = opened.unwrap();
     tokio::spawn(async move { while opened.write_bytes(pattern(64 * 1024)).await.is_ok() {} });
-    tokio::spawn(async move { while taken.read_bytes().await.is_ok() {} });
+    tokio::spawn(async move { while accepted.read_bytes().await.is_ok() {} });
     while carried.load(Ordering::Relaxed) < 200 * 1024 {
         sleep(Duration::from_millis(1)).await;
     }
     let before = carried.load(Ordering::Relaxed);
-    let answer = dialer.channel.request("echo", Bytes::new(), SOON).await;
-    assert_eq!(answer, Ok(Bytes::new()));
+    let reply = dialer
+        .channel
+        .request("echo", Bytes::new(), TEST_TIMEOUT)
+        .await;
+    assert_eq!(reply, Ok(Bytes::new()));
     let waited_for = carried.load(Ordering::Relaxed) - before;
     assert!(waited_for < 100 * 1024, "{waited_for}");
 }

@@ -1,4 +1,4 @@
-//! [`Cluster`] runs three nodes in memory and virtual time, and checks what the honest ones send.
+//! [`AttackCluster`] runs three nodes in memory and virtual time, and checks what the honest ones send.
 //! The attacker is a correct node too, so that it passes handshakes and joins. A test replaces its
 //! frames on their way, or adds others.
 
@@ -13,7 +13,7 @@ use crate::membership::tests::NOW;
 use crate::membership::*;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX};
 use phalanx_gossip::wire::hello::Side;
-use phalanx_trust::{Claim, Signature, Trust, TrustPem};
+use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 /// The honest node that runs from the beginning to the end.
 pub(super) const VICTIM: usize = 0;
@@ -27,34 +27,34 @@ const SENT_LEN_MAX: usize = PAGE_LEN_MAX + 64;
 const ENTRY_LEN_MAX: usize = 256;
 
 /// Returns the frames to send instead of a frame of the attacker, or `None` to let it pass.
-pub(super) type Replace = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
+pub(super) type FrameReplacer = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
 
-pub(super) struct Cluster {
+pub(super) struct AttackCluster {
     pub(super) now: Timestamp,
     pub(super) nodes: Vec<Membership>,
-    pub(super) trust: Option<Trust>,
+    pub(super) trust: Option<TlsContext>,
     /// It is removed when it has replaced a frame.
-    pub(super) replace: Option<Replace>,
+    pub(super) replace: Option<FrameReplacer>,
     /// The kinds of the attacker's forged frames that an honest node has taken without an error.
     pub(super) accepted: BTreeSet<&'static str>,
     /// The most memory that the process has used after an input, in bytes.
     pub(super) peak_memory: usize,
     /// True if the outputs of the victim are checked and then dropped.
     pub(super) is_victim_muted: bool,
-    queue: VecDeque<(usize, LinkId, Input)>,
+    queue: VecDeque<(usize, LinkId, QueuedInput)>,
     links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
     /// The last number for a link or a process.
     serial: u16,
 }
 
-enum Input {
+enum QueuedInput {
     Datagram(SocketAddr, Vec<u8>),
     Forged(Frame),
     Frame(Frame),
     Link(LinkChange),
 }
 
-impl Cluster {
+impl AttackCluster {
     pub(super) fn new(tls: bool) -> Self {
         let mut cluster = Self {
             now: NOW,
@@ -110,7 +110,7 @@ impl Cluster {
         self.start(n);
         let contact = self.addr(contact);
         self.nodes[n].join(self.now, &[contact.into()]);
-        self.pass(Duration::from_millis(200));
+        self.advance(Duration::from_millis(200));
     }
 
     pub(super) fn id(&self, n: usize) -> MemberId {
@@ -131,7 +131,7 @@ impl Cluster {
             if let Some((link, _)) = links.min() {
                 return link;
             }
-            self.ask_attacker(Job::Probe(0));
+            self.start_job(PeerJob::Probe(0));
             if !self.nodes[VICTIM].connections().is_connected(&attacker) {
                 self.restart(ATTACKER, VICTIM);
             }
@@ -140,12 +140,12 @@ impl Cluster {
     }
 
     /// Makes the victim begin a job with the attacker.
-    pub(super) fn ask_attacker(&mut self, job: Job) {
+    pub(super) fn start_job(&mut self, job: PeerJob) {
         let attacker = self.id(ATTACKER);
         let victim = &mut self.nodes[VICTIM];
         victim.now = self.now;
-        victim.reach(&attacker, job);
-        victim.settle();
+        victim.with_connection(&attacker, job);
+        victim.run_to_quiescence();
         self.run();
     }
 
@@ -158,12 +158,12 @@ impl Cluster {
 
     /// Sends a datagram from the attacker to the victim.
     pub(super) fn transmit(&mut self, payload: Vec<u8>) {
-        let input = Input::Datagram(self.addr(ATTACKER), payload);
+        let input = QueuedInput::Datagram(self.addr(ATTACKER), payload);
         self.queue.push_back((VICTIM, LinkId(0), input));
         self.run();
     }
 
-    pub(super) fn pass(&mut self, duration: Duration) {
+    pub(super) fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         for _ in 0..100_000 {
             self.run();
@@ -182,7 +182,7 @@ impl Cluster {
     /// Delivers everything that is on its way.
     pub(super) fn run(&mut self) {
         for n in 0..self.nodes.len() {
-            self.drain(n, None);
+            self.process_outputs(n, None);
         }
         for _ in 0..200_000 {
             let Some((n, link, input)) = self.queue.pop_front() else {
@@ -190,28 +190,30 @@ impl Cluster {
             };
             let node = &mut self.nodes[n];
             match input {
-                Input::Datagram(from, bytes) => drop(node.handle_datagram(self.now, from, &bytes)),
-                Input::Forged(frame) => {
+                QueuedInput::Datagram(from, bytes) => {
+                    drop(node.handle_datagram(self.now, from, &bytes))
+                }
+                QueuedInput::Forged(frame) => {
                     let name = frame.name();
                     // A node ignores a connection that it has closed. It has no facts about one
                     // before the first hello.
                     let is_open = self.links.contains_key(&(n, link))
-                        || node.link_facts(link) != LinkFacts::default();
+                        || node.link_info(link) != LinkInfo::default();
                     if node.handle_frame(self.now, link, frame).is_ok() && is_open {
                         self.accepted.insert(name);
                     }
                 }
-                Input::Frame(frame) => drop(node.handle_frame(self.now, link, frame)),
-                Input::Link(change) => node.handle_link(self.now, link, change),
+                QueuedInput::Frame(frame) => drop(node.handle_frame(self.now, link, frame)),
+                QueuedInput::Link(change) => node.handle_link(self.now, link, change),
             }
             self.peak_memory = self.peak_memory.max(ALLOCATOR.allocated());
-            self.drain(n, Some(link));
+            self.process_outputs(n, Some(link));
         }
         panic!("the nodes answer each other without end");
     }
 
     /// Does what a node asks for. `source` is the connection of its last input.
-    fn drain(&mut self, n: usize, source: Option<LinkId>) {
+    fn process_outputs(&mut self, n: usize, source: Option<LinkId>) {
         let mut reply_len = 0;
         loop {
             let output = self.nodes[n].poll_output();
@@ -254,25 +256,28 @@ impl Cluster {
                 self.nodes[n].handle_port(now, check, state);
             }
             Output::Close(link) => self.close(n, link),
-            Output::JudgeChain { id, .. } => self.nodes[n].handle_chain_judged(now, id, None),
+            Output::VerifyChain { id, .. } => self.nodes[n].handle_chain_verified(now, id, None),
             Output::Open { link, addr, .. } => self.open(n, link, addr),
             Output::Resolve(contact) => {
                 let addrs: Vec<_> = contact.to_string().parse().into_iter().collect();
                 self.nodes[n].handle_resolved(now, &contact, &addrs);
             }
             Output::Send(link, frame) => self.forward(n, link, frame),
-            Output::SignIntroduction(fields) => {
-                let introduction = self.sign(fields);
-                self.nodes[n].handle_signed(now, introduction);
+            Output::SignIdentity(fields) => {
+                let signed_identity = self.sign(fields);
+                self.nodes[n].handle_signed(now, signed_identity);
             }
             Output::Transmit { to, payload } => {
                 if let Some(to) = self.find(to) {
-                    let input = Input::Datagram(self.addr(n), payload);
+                    let input = QueuedInput::Datagram(self.addr(n), payload);
                     self.queue.push_back((to, LinkId(0), input));
                 }
             }
-            Output::VerifyIntroduction { id, introduction } => {
-                let outcome = self.verify(introduction);
+            Output::VerifyIdentity {
+                id,
+                signed_identity,
+            } => {
+                let outcome = self.verify(signed_identity);
                 self.nodes[n].handle_verified(now, id, outcome);
             }
             _ => {}
@@ -289,14 +294,14 @@ impl Cluster {
             self.send_forged(to, link, frames);
         } else {
             let frame = transfer(&frame).expect("a correct node sends valid frames");
-            self.queue.push_back((to, link, Input::Frame(frame)));
+            self.queue.push_back((to, link, QueuedInput::Frame(frame)));
         }
     }
 
     /// Queues those of the frames that a driver would pass to its node.
     fn send_forged(&mut self, to: usize, link: LinkId, frames: Vec<Frame>) {
         for frame in frames.into_iter().filter_map(|frame| transfer(&frame)) {
-            self.queue.push_back((to, link, Input::Forged(frame)));
+            self.queue.push_back((to, link, QueuedInput::Forged(frame)));
         }
     }
 
@@ -306,7 +311,7 @@ impl Cluster {
 
     fn open(&mut self, n: usize, link: LinkId, addr: SocketAddr) {
         let Some(to) = self.find(addr) else {
-            let failed = Input::Link(LinkChange::Failed(Code::Unreachable));
+            let failed = QueuedInput::Link(LinkChange::Failed(RefusalCode::Unreachable));
             return self.queue.push_back((n, link, failed));
         };
         self.serial += 1;
@@ -330,41 +335,51 @@ impl Cluster {
                 channel,
                 correlation: None,
             });
-            self.queue.push_back((node, link, Input::Link(opened)));
+            self.queue
+                .push_back((node, link, QueuedInput::Link(opened)));
         }
     }
 
     fn close(&mut self, n: usize, link: LinkId) {
         if let Some((to, link)) = self.links.remove(&(n, link)) {
             self.links.remove(&(to, link));
-            let ended = Input::Link(LinkChange::Ended);
+            let ended = QueuedInput::Link(LinkChange::Ended);
             self.queue.push_back((to, link, ended));
         }
     }
 
-    pub(super) fn sign(&self, fields: Vec<u8>) -> Introduction {
+    pub(super) fn sign(&self, claims: Vec<u8>) -> SignedIdentity {
         let trust = self.trust.as_ref().unwrap();
-        let Signature { scheme, bytes } = trust.sign_introduction(&fields).unwrap();
-        Introduction {
-            fields,
+        let IdentitySignature { scheme, bytes } = trust.sign_identity(&claims).unwrap();
+        SignedIdentity {
+            claims,
             chain: trust.chain().iter().map(|der| der.to_vec()).collect(),
             scheme,
             signature: bytes,
         }
     }
 
-    fn verify(&self, introduction: Introduction) -> Result<VerifiedIntroduction, Code> {
-        let chain = introduction.chain.into_iter();
+    fn verify(
+        &self,
+        signed_identity: SignedIdentity,
+    ) -> Result<VerifiedIdentitySignature, RefusalCode> {
+        let chain = signed_identity.chain.into_iter();
         let chain: Vec<_> = chain.map(CertificateDer::from).collect();
-        let signature = Signature {
-            scheme: introduction.scheme,
-            bytes: introduction.signature,
+        let signature = IdentitySignature {
+            scheme: signed_identity.scheme,
+            bytes: signed_identity.signature,
         };
         let trust = self.trust.as_ref().unwrap();
-        let claim = Claim::default();
+        let claim = PeerClaims::default();
         trust
-            .verify_introduction(&introduction.fields, &chain, &signature, &claim, self.now)
-            .map_err(|_| Code::UnknownIssuer)
+            .verify_identity(
+                &signed_identity.claims,
+                &chain,
+                &signature,
+                &claim,
+                self.now,
+            )
+            .map_err(|_| RefusalCode::UnknownIssuer)
     }
 }
 
@@ -376,16 +391,16 @@ fn transfer(frame: &Frame) -> Option<Frame> {
 }
 
 /// Returns the certificate of all nodes. Its Ed25519 key is fixed, so that runs are repeatable.
-fn trust() -> Trust {
+fn trust() -> TlsContext {
     const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     let key = rcgen::KeyPair::try_from([PKCS8_PREFIX, &[7; 32]].concat()).unwrap();
     let params = rcgen::CertificateParams::new(["node".to_owned()]).unwrap();
     let certificate = params.self_signed(&key).unwrap().pem();
     let key = key.serialize_pem();
-    let pem = TrustPem {
+    let pem = TlsPem {
         certificate_chain: certificate.as_bytes(),
         private_key: key.as_bytes(),
-        ..TrustPem::default()
+        ..TlsPem::default()
     };
-    Trust::from_pem(&pem, NOW).unwrap().0
+    TlsContext::from_pem(&pem, NOW).unwrap().0
 }

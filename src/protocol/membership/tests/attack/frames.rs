@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::cluster::{ATTACKER, Cluster, JOINER, VICTIM};
-use super::values::Values;
-use crate::admission::UNPROVEN_LEN_MAX;
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, Job, paged};
-use crate::membership::{PARKED_MAX, UNREACHED_MAX};
+use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use super::values::BoundaryValues;
+use crate::admission::UNAUTHENTICATED_LEN_MAX;
+use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, paginate};
+use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};
 use phalanx_gossip::member::{
-    Incarnation, IntroductionTag, Lineage, MemberRecord, MetadataStamp, MetadataTag,
+    ClusterOrigin, IdentityDigest, Incarnation, MemberRecord, MetadataDigest, MetadataVersion,
 };
 use phalanx_gossip::swim::RELAYS_MAX;
 use phalanx_gossip::wire::datagram::{self, TAG_LEN};
 use phalanx_gossip::wire::frame::{
-    DigestEntry, FINDINGS_MAX, FRAME_HEADER_LEN, FRAME_LEN_MAX, FRAME_MAGIC, FRAME_VERSION,
-    Finding, Frame, FrameHeader, PageEntry, WANTED_INTRODUCTIONS_MAX, WANTED_MEMBERS_MAX,
+    DigestEntry, FRAME_HEADER_LEN, FRAME_LEN_MAX, FRAME_MAGIC, FRAME_VERSION, Frame, FrameHeader,
+    PEER_CHECKS_MAX, PageEntry, PeerCheck, WANTED_IDENTITIES_MAX, WANTED_MEMBERS_MAX,
     WANTED_METADATA_MAX,
 };
 use phalanx_gossip::wire::hello::{
-    CLUSTER_NAME_LEN_MAX, Hello, Introduction, IntroductionFields, KEY_IDS_MAX, Purpose,
+    CLUSTER_NAME_LEN_MAX, Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, SignedIdentity,
 };
-use phalanx_gossip::wire::message::{Asked, GossipMessage, MessageKind, encode_message};
-use phalanx_gossip::wire::metadata::SealedMetadata;
+use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, encode_message};
+use phalanx_gossip::wire::metadata::SaltedMetadata;
 use phalanx_gossip::wire::update::decode_record;
 
 /// The most id hashes that fit into a frame.
@@ -48,37 +48,41 @@ pub(super) fn examples() -> Vec<Frame> {
 }
 
 /// Brings an honest node into the state in which it accepts this kind of frame, and sends it.
-pub(super) fn attack_with_frame(cluster: &mut Cluster, example: &Frame, mut values: Values) {
+pub(super) fn attack_with_frame(
+    cluster: &mut AttackCluster,
+    example: &Frame,
+    mut values: BoundaryValues,
+) {
     let now = cluster.now;
     match example {
         Frame::Body(_)
         | Frame::Bye
-        | Frame::Examine { .. }
-        | Frame::JudgeChain { .. }
+        | Frame::CheckPeers { .. }
+        | Frame::VerifyChain { .. }
         | Frame::Probe { .. }
         | Frame::Refused { .. }
         | Frame::Sync { .. }
         | Frame::Want(_)
-        | Frame::WantIntroductions(_)
+        | Frame::WantIdentities(_)
         | Frame::WantMetadata(_) => cluster.send(forge(example.clone(), &mut values)),
         Frame::Digest { .. } | Frame::Keys(_) | Frame::Same => {
             replace(cluster, &["Digest", "Same"], example, values);
-            cluster.ask_attacker(Job::PushPull);
+            cluster.start_job(PeerJob::Sync);
         }
-        Frame::Examined { .. } => {
+        Frame::PeerCheckReport { .. } => {
             replace(cluster, &["Examined"], example, values);
-            let _ = cluster.nodes[VICTIM].examine(now, None);
+            let _ = cluster.nodes[VICTIM].check_connectivity(now, None);
         }
         Frame::Hello { .. }
-        | Frame::Introduction(_)
+        | Frame::Identity(_)
         | Frame::JoinDone { .. }
         | Frame::JoinRequest { .. }
         | Frame::Ready
-        | Frame::WantIntroduction => {
+        | Frame::WantIdentity => {
             replace(cluster, &[example.name()], example, values);
             cluster.restart(ATTACKER, VICTIM);
         }
-        Frame::Introductions { .. } => offer_introduction(cluster, values),
+        Frame::Identities { .. } => offer_identity(cluster, values),
         Frame::JoinAccept { .. } | Frame::JoinRefused { .. } | Frame::JoinRetry { .. } => {
             replace(cluster, &["JoinAccept"], example, values);
             cluster.restart(JOINER, ATTACKER);
@@ -96,25 +100,30 @@ pub(super) fn attack_with_frame(cluster: &mut Cluster, example: &Frame, mut valu
         Frame::ProbeAck { .. } => {
             let probe = values.number(0);
             replace(cluster, &["ProbeAck"], example, values);
-            cluster.ask_attacker(Job::Probe(probe));
+            cluster.start_job(PeerJob::Probe(probe));
         }
-        Frame::Rehearse { .. } => {
+        Frame::DryRunJoin { .. } => {
             replace(cluster, &["JoinRequest"], example, values);
             cluster.restart(ATTACKER, VICTIM);
         }
-        Frame::Rehearsed { .. } => {
+        Frame::DryRunResult { .. } => {
             replace(cluster, &["Rehearsed"], example, values);
             cluster.start(JOINER);
             let addr = cluster.addr(ATTACKER);
-            cluster.nodes[JOINER].rehearse(now, vec![addr]);
+            cluster.nodes[JOINER].dry_run(now, vec![addr]);
         }
     }
-    cluster.pass(Duration::from_millis(200));
+    cluster.advance(Duration::from_millis(200));
     cluster.replace = None;
 }
 
 /// Replaces the attacker's next frame with one of these names by forged frames like `example`.
-fn replace(cluster: &mut Cluster, names: &[&'static str], example: &Frame, mut values: Values) {
+fn replace(
+    cluster: &mut AttackCluster,
+    names: &[&'static str],
+    example: &Frame,
+    mut values: BoundaryValues,
+) {
     let names = names.to_vec();
     let example = example.clone();
     cluster.replace = Some(Box::new(move |original| {
@@ -136,7 +145,7 @@ fn replace(cluster: &mut Cluster, names: &[&'static str], example: &Frame, mut v
                     token,
                 },
             ) if example.name() == "Rehearse" => {
-                frame = Frame::Rehearse {
+                frame = Frame::DryRunJoin {
                     join,
                     record,
                     token,
@@ -150,42 +159,42 @@ fn replace(cluster: &mut Cluster, names: &[&'static str], example: &Frame, mut v
 }
 
 /// Returns frames of the same kind, with extreme values.
-pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
+pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame> {
     match &mut frame {
         Frame::Body(bytes) => {
             let kind = values.pick(&MessageKind::ALL);
             let len = values.count(&[1_400, 16 * 1_024]);
             *bytes = body(kind, len, values);
         }
-        Frame::Bye | Frame::Ready | Frame::Same | Frame::WantIntroduction => {
+        Frame::Bye | Frame::Ready | Frame::Same | Frame::WantIdentity => {
             return vec![frame; values.count(&[2])];
         }
         Frame::Digest { .. } => return digest(values),
-        Frame::Examine { request } => {
+        Frame::CheckPeers { request } => {
             *request = values.number(*request);
             return vec![frame; values.count(&[4])];
         }
-        Frame::Examined {
-            fault, findings, ..
+        Frame::PeerCheckReport {
+            failure, checks, ..
         } => {
-            *fault = values.optional(Values::fault);
-            let count = values.count(&[FINDINGS_MAX]);
-            let finding = |_| Finding {
+            *failure = values.optional(BoundaryValues::fault);
+            let count = values.count(&[PEER_CHECKS_MAX]);
+            let check = |_| PeerCheck {
                 id: values.id().to_string(),
-                fault: values.optional(Values::fault),
+                failure: values.optional(BoundaryValues::fault),
             };
-            *findings = (0..count).map(finding).collect();
+            *checks = (0..count).map(check).collect();
         }
         Frame::Hello { hello, proof } => {
             if let Ok(decoded) = Hello::decode(hello) {
                 *hello = change_hello(decoded, values).encode();
             }
             if values.flip() {
-                proof.resize(values.count(&[64, UNPROVEN_LEN_MAX]), 0);
+                proof.resize(values.count(&[64, UNAUTHENTICATED_LEN_MAX]), 0);
             }
         }
-        Frame::Introduction(introduction) => change_introduction(introduction, values),
-        Frame::Introductions { entries, last } => {
+        Frame::Identity(signed_identity) => change_identity(signed_identity, values),
+        Frame::Identities { entries, last } => {
             entries.extend(entries.first().cloned().filter(|_| values.flip()));
             *last = values.flip();
         }
@@ -193,11 +202,11 @@ pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
             entries.extend(entries.first().cloned().filter(|_| values.flip()));
             *last = values.flip();
         }
-        Frame::JoinAccept { ring, lineage, .. } => {
+        Frame::JoinAccept { ring, origin, .. } => {
             if values.flip() {
                 *ring = values.ring();
             }
-            *lineage = values.lineage(*lineage);
+            *origin = values.origin(*origin);
         }
         Frame::JoinDone { ring, .. } | Frame::Keys(ring) => *ring = values.ring(),
         Frame::JoinRefused {
@@ -207,10 +216,10 @@ pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
             ..
         } => {
             *code = values.code();
-            *cause = values.optional(Values::code);
-            *address = values.optional(Values::addr);
+            *cause = values.optional(BoundaryValues::code);
+            *address = values.optional(BoundaryValues::addr);
         }
-        Frame::JoinRequest { record, token, .. } | Frame::Rehearse { record, token, .. } => {
+        Frame::JoinRequest { record, token, .. } | Frame::DryRunJoin { record, token, .. } => {
             let decoded = decode_record(record).map(|it| it.to_record());
             if let Ok(decoded) = decoded
                 && values.flip()
@@ -224,7 +233,7 @@ pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
         Frame::JoinRetry { generation, .. } => {
             *generation = values.number(values.attacker.generation.get());
         }
-        Frame::JudgeChain { request, chain } => {
+        Frame::VerifyChain { request, chain } => {
             *request = values.number(*request);
             *chain = values.chain();
         }
@@ -237,7 +246,7 @@ pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
             *code = values.code();
             *after_ms = values.small_number(0);
         }
-        Frame::Rehearsed {
+        Frame::DryRunResult {
             clock,
             code,
             cause,
@@ -245,45 +254,46 @@ pub(super) fn forge(mut frame: Frame, values: &mut Values) -> Vec<Frame> {
             ..
         } => {
             *clock = values.number(*clock);
-            *code = values.optional(Values::code);
-            *cause = values.optional(Values::code);
-            *address = values.optional(Values::addr);
+            *code = values.optional(BoundaryValues::code);
+            *cause = values.optional(BoundaryValues::code);
+            *address = values.optional(BoundaryValues::addr);
         }
         Frame::Sync {
             key_ids,
             view,
-            lineage,
+            origin,
         } => {
             let count = values.count(&[KEY_IDS_MAX, HASHES_MAX - 4]);
             *key_ids = (0..count).map(|_| values.number(0)).collect();
             *view = values.number(*view);
-            *lineage = values.lineage(*lineage);
+            *origin = values.origin(*origin);
         }
         Frame::Want(ids) => {
             let count = values.count(&[WANTED_MEMBERS_MAX, HASHES_MAX]);
-            *ids = values.list(count, Values::id_hash, |it| it.rng.random());
+            *ids = values.list(count, BoundaryValues::id_hash, |it| it.rng.random());
         }
-        Frame::WantIntroductions(tags) => {
-            let unknown = |it: &mut Values| IntroductionTag(it.rng.random());
-            let known = |it: &mut Values| it.member().introduction.unwrap_or_else(|| unknown(it));
-            *tags = values.list(values.count(&[WANTED_INTRODUCTIONS_MAX]), known, unknown);
+        Frame::WantIdentities(digests) => {
+            let unknown = |it: &mut BoundaryValues| IdentityDigest(it.rng.random());
+            let known =
+                |it: &mut BoundaryValues| it.member().identity.unwrap_or_else(|| unknown(it));
+            *digests = values.list(values.count(&[WANTED_IDENTITIES_MAX]), known, unknown);
         }
-        Frame::WantMetadata(tags) => {
-            let known = |it: &mut Values| it.members[0].0.metadata.commitment.unwrap();
+        Frame::WantMetadata(digests) => {
+            let known = |it: &mut BoundaryValues| it.members[0].0.metadata.digest.unwrap();
             let count = values.count(&[WANTED_METADATA_MAX]);
-            *tags = values.list(count, known, |it| MetadataTag(it.rng.random()));
+            *digests = values.list(count, known, |it| MetadataDigest(it.rng.random()));
         }
     }
     vec![frame]
 }
 
-fn digest(values: &mut Values) -> Vec<Frame> {
-    let known = |it: &mut Values| DigestEntry {
+fn digest(values: &mut BoundaryValues) -> Vec<Frame> {
+    let known = |it: &mut BoundaryValues| DigestEntry {
         id: it.id_hash(),
         generation: it.number(it.attacker.generation.get()),
         incarnation: it.small_number(0),
     };
-    let unknown = |it: &mut Values| DigestEntry {
+    let unknown = |it: &mut BoundaryValues| DigestEntry {
         id: it.rng.random(),
         generation: u64::MAX,
         incarnation: u32::MAX,
@@ -293,114 +303,127 @@ fn digest(values: &mut Values) -> Vec<Frame> {
 }
 
 pub(super) fn digest_frames(entries: Vec<DigestEntry>) -> Vec<Frame> {
-    paged(
+    paginate(
         entries,
         |_| 23,
         |entries, last| Frame::Digest { entries, last },
     )
 }
 
-fn page(values: &mut Values) -> Vec<Frame> {
-    let count = values.count(&[UNREACHED_MAX, PARKED_MAX]);
+fn page(values: &mut BoundaryValues) -> Vec<Frame> {
+    let count = values.count(&[UNVALIDATED_PER_KEY_MAX, PENDING_RECORDS_MAX]);
     let mut entries: Vec<_> = (0..8).map(|_| values.page_entry()).collect();
     entries = entries.into_iter().cycle().take(count).collect();
     // Each new member costs all nodes several probes, so the flood of them has its own test.
-    for entry in entries.iter_mut().take(values.size(&[UNREACHED_MAX])) {
-        entry.record = values.invented_record();
+    for entry in entries
+        .iter_mut()
+        .take(values.size(&[UNVALIDATED_PER_KEY_MAX]))
+    {
+        entry.record = values.sybil_record();
     }
     let last = values.flip();
     vec![Frame::Page { entries, last }]
 }
 
-fn change_hello(mut hello: Hello, values: &mut Values) -> Hello {
+fn change_hello(mut hello: Hello, values: &mut BoundaryValues) -> Hello {
     match values.rng.random_range(0..8) {
-        0 => hello.cluster = Values::text(values.size(&[CLUSTER_NAME_LEN_MAX])),
-        1 => hello.cluster_id = Some(Values::text(values.size(&[CLUSTER_NAME_LEN_MAX]))),
+        0 => hello.cluster = BoundaryValues::text(values.size(&[CLUSTER_NAME_LEN_MAX])),
+        1 => hello.cluster_id = Some(BoundaryValues::text(values.size(&[CLUSTER_NAME_LEN_MAX]))),
         2 => hello.generation = values.generation(hello.generation),
         3 => hello.id = values.id(),
         4 => hello.key_ids = vec![u64::MAX; values.size(&[KEY_IDS_MAX])],
-        5 => hello.lineage = Some(values.lineage(Lineage([1; 16]))),
-        6 => hello.purpose = values.pick(&[Purpose::Member, Purpose::Messages]),
+        5 => hello.origin = Some(values.origin(ClusterOrigin([1; 16]))),
+        6 => hello.purpose = values.pick(&[LinkPurpose::Member, LinkPurpose::Messages]),
         _ => {}
     }
     hello
 }
 
-fn change_introduction(introduction: &mut Introduction, values: &mut Values) {
+fn change_identity(signed_identity: &mut SignedIdentity, values: &mut BoundaryValues) {
     match values.rng.random_range(0..4) {
-        0 => introduction.chain.extend(values.chain()),
-        1 => introduction.scheme = values.pick(&[0, u16::MAX]),
-        2 => introduction.signature = vec![0; values.size(&[64, UNPROVEN_LEN_MAX])],
+        0 => signed_identity.chain.extend(values.chain()),
+        1 => signed_identity.scheme = values.pick(&[0, u16::MAX]),
+        2 => signed_identity.signature = vec![0; values.size(&[64, UNAUTHENTICATED_LEN_MAX])],
         _ => {}
     }
 }
 
 /// Announces a record with the hash of this metadata, and answers the victim's request for it.
-pub(super) fn offer_metadata(cluster: &mut Cluster, sealed: SealedMetadata, mut values: Values) {
+pub(super) fn offer_metadata(
+    cluster: &mut AttackCluster,
+    sealed: SaltedMetadata,
+    mut values: BoundaryValues,
+) {
     let record = MemberRecord {
         incarnation: values
             .attacker
             .incarnation
             .next()
             .unwrap_or(Incarnation::MAX),
-        metadata: MetadataStamp {
+        metadata: MetadataVersion {
             version: values.number(1),
-            commitment: Some(sealed.tag()),
+            digest: Some(sealed.digest()),
         },
         ..values.attacker.clone()
     };
-    let answer = Frame::Metadata {
+    let reply = Frame::Metadata {
         entries: vec![sealed],
         last: true,
     };
-    offer(cluster, &record, answer, values);
+    offer(cluster, &record, reply, values);
 }
 
 /// Announces a member with a signed introduction, and answers the victim's request for that.
-fn offer_introduction(cluster: &mut Cluster, mut values: Values) {
-    let Some(own) = cluster.nodes[ATTACKER].parts.local.introduction() else {
+fn offer_identity(cluster: &mut AttackCluster, mut values: BoundaryValues) {
+    let Some(own) = cluster.nodes[ATTACKER].parts.local.signed_identity() else {
         return;
     };
-    let mut fields = IntroductionFields::decode(&own.fields).unwrap();
+    let mut claims = IdentityClaims::decode(&own.claims).unwrap();
     if values.flip() {
-        fields.id = values.new_id();
+        claims.id = values.new_id();
     }
-    fields.generation = values.generation(fields.generation);
-    fields.serial = values.small_number(fields.serial);
-    fields.quic = values.pick(&[None, Some(1), Some(u16::MAX)]);
-    fields.agreement_key = values.pick(&[fields.agreement_key, [0; 32], [255; 32]]);
+    claims.generation = values.generation(claims.generation);
+    claims.serial = values.small_number(claims.serial);
+    claims.quic = values.pick(&[None, Some(1), Some(u16::MAX)]);
+    claims.agreement_key = values.pick(&[claims.agreement_key, [0; 32], [255; 32]]);
     if values.flip() {
-        fields.advertised = Values::text(values.count(&[255, UNPROVEN_LEN_MAX - 1_024]));
+        claims.advertised =
+            BoundaryValues::text(values.count(&[255, UNAUTHENTICATED_LEN_MAX - 1_024]));
     }
-    let mut introduction = cluster.sign(fields.encode());
+    let mut signed_identity = cluster.sign(claims.encode());
     if values.flip() {
-        change_introduction(&mut introduction, &mut values);
+        change_identity(&mut signed_identity, &mut values);
     }
     let record = MemberRecord {
-        id: fields.id,
-        generation: fields.generation,
+        id: claims.id,
+        generation: claims.generation,
         incarnation: values
             .attacker
             .incarnation
             .next()
             .unwrap_or(Incarnation::MAX),
-        introduction: Some(introduction.hash().tag()),
+        identity: Some(signed_identity.hash().digest()),
         ..values.attacker.clone()
     };
-    let answer = Frame::Introductions {
-        entries: vec![introduction],
+    let reply = Frame::Identities {
+        entries: vec![signed_identity],
         last: true,
     };
-    offer(cluster, &record, answer, values);
+    offer(cluster, &record, reply, values);
 }
 
-fn offer(cluster: &mut Cluster, record: &MemberRecord, answer: Frame, mut values: Values) {
+fn offer(
+    cluster: &mut AttackCluster,
+    record: &MemberRecord,
+    reply: Frame,
+    mut values: BoundaryValues,
+) {
     let entries = vec![PageEntry {
         record: values.sign(record),
-        verdict: None,
+        accusation: None,
     }];
     cluster.replace = Some(Box::new(move |original| {
-        (original.name() == answer.name()).then(|| forge(answer.clone(), &mut values))
+        (original.name() == reply.name()).then(|| forge(reply.clone(), &mut values))
     }));
     cluster.send(vec![Frame::Page {
         entries,
@@ -409,7 +432,7 @@ fn offer(cluster: &mut Cluster, record: &MemberRecord, answer: Frame, mut values
 }
 
 /// Returns a message, followed by updates until the body has at least `len` bytes.
-fn body(kind: MessageKind, len: usize, values: &mut Values) -> Vec<u8> {
+fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
     let id = values.id();
     let near = values.rng.random_range(0..1_000);
     let probe = values.number(near);
@@ -420,15 +443,15 @@ fn body(kind: MessageKind, len: usize, values: &mut Values) -> Vec<u8> {
             probe,
             generation,
             view,
-            proof: values.optional(|it| it.rng.random()),
+            mac: values.optional(|it| it.rng.random()),
         },
         MessageKind::Gossip => GossipMessage::Gossip,
         MessageKind::Nack => GossipMessage::Nack { probe, generation },
         MessageKind::Ping => GossipMessage::Ping {
             probe,
             view,
-            asked: values.optional(|_| Asked {
-                by: id.as_str(),
+            origin: values.optional(|_| ProbeOrigin {
+                requester: id.as_str(),
                 probe,
             }),
         },
@@ -446,16 +469,20 @@ fn body(kind: MessageKind, len: usize, values: &mut Values) -> Vec<u8> {
 }
 
 /// Sends many short datagrams with this kind of message, and then one with updates.
-pub(super) fn attack_with_datagrams(cluster: &mut Cluster, kind: MessageKind, mut values: Values) {
+pub(super) fn attack_with_datagrams(
+    cluster: &mut AttackCluster,
+    kind: MessageKind,
+    mut values: BoundaryValues,
+) {
     let short = std::iter::repeat_n(0, values.count(&[RELAYS_MAX / 4, RELAYS_MAX]));
     let victim = cluster.id(VICTIM);
     for len in short.chain([values.size(&[576, 1_400])]) {
         let body = body(kind, len, &mut values);
         let (context, parts) = cluster.nodes[ATTACKER].split();
-        let introductions = &mut parts.introductions;
+        let identities = &mut parts.identities;
         let local = &parts.local;
         let datagrams = &mut parts.datagrams;
-        let sealed = datagrams.seal(&context, local, introductions, &parts.keys, &victim, body);
+        let sealed = datagrams.seal(&context, local, identities, &parts.keys, &victim, body);
         let Some(mut payload) = sealed else {
             return;
         };
@@ -466,7 +493,7 @@ pub(super) fn attack_with_datagrams(cluster: &mut Cluster, kind: MessageKind, mu
             let mut changed = Vec::new();
             datagram::encode_header(&header, &mut changed);
             changed.extend(parsed.body);
-            if let Some((_, secret)) = introductions.secret(local, victim.as_str()) {
+            if let Some((_, secret)) = identities.pair_secret(local, victim.as_str()) {
                 let tag: [u8; TAG_LEN] = parts.keys.keyring().tag(secret, &changed);
                 changed.extend(tag);
             }

@@ -19,8 +19,8 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, Job, pages};
-use cluster::{ATTACKER, Cluster, JOINER, VICTIM};
+use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, pages};
+use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use frames::{
     HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge,
 };
@@ -29,7 +29,7 @@ use phalanx_gossip::swim::MEMBERS_MAX;
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, PageEntry, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
-use values::{ROUNDS, Values, seal_metadata};
+use values::{BoundaryValues, ROUNDS, seal_metadata};
 
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
@@ -65,7 +65,7 @@ fn seeds() -> Range<u64> {
 }
 
 /// Checks the peak memory of the process, and the memory that the victim keeps in the end.
-fn check_memory(mut cluster: Cluster, peak_max: usize, kept_max: usize) {
+fn check_memory(mut cluster: AttackCluster, peak_max: usize, kept_max: usize) {
     let before = ALLOCATOR.allocated();
     drop(cluster.nodes.remove(VICTIM));
     let kept = before - ALLOCATOR.allocated();
@@ -77,7 +77,7 @@ fn check_memory(mut cluster: Cluster, peak_max: usize, kept_max: usize) {
 fn attack(tls: bool, seed: u64) {
     println!("seed {seed}");
     let mut rng = Pcg64::seed_from_u64(seed);
-    let mut cluster = Cluster::new(tls);
+    let mut cluster = AttackCluster::new(tls);
     let mut examples = examples();
     let mut steps = Vec::new();
     for round in 0..ROUNDS {
@@ -86,7 +86,7 @@ fn attack(tls: bool, seed: u64) {
     steps.shuffle(&mut rng);
     for (kind, round) in steps {
         cluster.member_link();
-        let values = Values::new(&cluster, rng.random(), round);
+        let values = BoundaryValues::new(&cluster, rng.random(), round);
         if let Some(example) = examples.get(kind) {
             attack_with_frame(&mut cluster, example, values);
         } else {
@@ -96,10 +96,10 @@ fn attack(tls: bool, seed: u64) {
         // Frames also arrive in states in which nobody expects them.
         if rng.random_ratio(1, 4) {
             let example = examples[rng.random_range(0..examples.len())].clone();
-            let mut values = Values::new(&cluster, rng.random(), round);
+            let mut values = BoundaryValues::new(&cluster, rng.random(), round);
             cluster.send(forge(example, &mut values));
         }
-        cluster.pass(Duration::from_millis(rng.random_range(0..2_000)));
+        cluster.advance(Duration::from_millis(rng.random_range(0..2_000)));
         assert!(cluster.nodes[VICTIM].parts.local.is_running());
     }
 
@@ -117,7 +117,7 @@ fn attack(tls: bool, seed: u64) {
                 break;
             }
             cluster.restart(ATTACKER, VICTIM);
-            let values = Values::new(&cluster, rng.random(), round);
+            let values = BoundaryValues::new(&cluster, rng.random(), round);
             attack_with_frame(&mut cluster, example, values);
         }
         let name = example.name();
@@ -147,13 +147,13 @@ fn node_survives_limit_values_with_tls() {
 fn member_flood_keeps_memory_bounded() {
     in_own_process(|| {
         for tls in [false, true] {
-            let mut cluster = Cluster::new(tls);
+            let mut cluster = AttackCluster::new(tls);
             cluster.member_link();
             cluster.is_victim_muted = true;
-            let mut values = Values::new(&cluster, 0, 0);
+            let mut values = BoundaryValues::new(&cluster, 0, 0);
             let entry = |_| PageEntry {
-                record: values.invented_record(),
-                verdict: None,
+                record: values.sybil_record(),
+                accusation: None,
             };
             cluster.send(pages((0..MEMBERS_MAX + 16).map(entry).collect()));
             let victim = &cluster.nodes[VICTIM];
@@ -163,7 +163,7 @@ fn member_flood_keeps_memory_bounded() {
 
             let ids = victim.members().map(|it| id_hash(it.id().as_str()));
             let want = Frame::Want(ids.take(HASHES_MAX).collect());
-            cluster.ask_attacker(Job::PushPull);
+            cluster.start_job(PeerJob::Sync);
             cluster.send(digest_frames(unknown_entries(DIGEST_ENTRIES_MAX)));
             let sync = examples().into_iter().find(|it| it.name() == "Sync");
             cluster.send(vec![want, sync.unwrap()]);
@@ -182,11 +182,11 @@ fn unknown_entries(count: usize) -> Vec<DigestEntry> {
 }
 
 /// Answers a sync of the victim with this digest. Returns whether the connection is still open.
-fn answer_sync(tls: bool, entries: impl FnOnce(&Cluster) -> Vec<DigestEntry>) -> bool {
-    let mut cluster = Cluster::new(tls);
+fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEntry>) -> bool {
+    let mut cluster = AttackCluster::new(tls);
     let link = cluster.member_link();
     cluster.is_victim_muted = true;
-    cluster.ask_attacker(Job::PushPull);
+    cluster.start_job(PeerJob::Sync);
     cluster.send(digest_frames(entries(&cluster)));
     assert!(cluster.accepted.contains("Digest"));
     cluster.nodes[VICTIM].connections().peer(link).is_some()
@@ -195,19 +195,21 @@ fn answer_sync(tls: bool, entries: impl FnOnce(&Cluster) -> Vec<DigestEntry>) ->
 #[test]
 fn digest_of_unknown_ids_gets_bounded_want() {
     for tls in [false, true] {
-        assert!(answer_sync(tls, |_| unknown_entries(60_000)));
+        assert!(reply_to_sync(tls, |_| unknown_entries(60_000)));
     }
 }
 
 #[test]
 fn digest_above_member_limit_closes_connection() {
-    assert!(answer_sync(false, |_| unknown_entries(DIGEST_ENTRIES_MAX)));
-    assert!(!answer_sync(false, |_| unknown_entries(2 * MEMBERS_MAX)));
+    assert!(reply_to_sync(false, |_| unknown_entries(
+        DIGEST_ENTRIES_MAX
+    )));
+    assert!(!reply_to_sync(false, |_| unknown_entries(2 * MEMBERS_MAX)));
 }
 
 #[test]
 fn repeated_digest_entry_is_answered_once() {
-    assert!(answer_sync(true, |cluster| {
+    assert!(reply_to_sync(true, |cluster| {
         let outdated = DigestEntry {
             id: id_hash(cluster.id(VICTIM).as_str()),
             generation: 0,
@@ -219,31 +221,31 @@ fn repeated_digest_entry_is_answered_once() {
 
 #[test]
 fn repeated_wanted_id_is_answered_once() {
-    let mut cluster = Cluster::new(true);
+    let mut cluster = AttackCluster::new(true);
     let id = id_hash(cluster.id(VICTIM).as_str());
     cluster.send(vec![Frame::Want(vec![id; HASHES_MAX])]);
     assert!(cluster.accepted.contains("Want"));
 }
 
 #[test]
-fn repeated_metadata_tag_is_answered_once() {
-    let mut cluster = Cluster::new(true);
-    let tag = cluster.nodes[VICTIM].local().record().metadata.commitment;
-    let tags = vec![tag.unwrap(); WANTED_METADATA_MAX];
-    cluster.send(vec![Frame::WantMetadata(tags)]);
+fn repeated_metadata_digest_is_answered_once() {
+    let mut cluster = AttackCluster::new(true);
+    let digest = cluster.nodes[VICTIM].local().record().metadata.digest;
+    let digests = vec![digest.unwrap(); WANTED_METADATA_MAX];
+    cluster.send(vec![Frame::WantMetadata(digests)]);
     assert!(cluster.accepted.contains("WantMetadata"));
 }
 
 #[test]
 fn repeated_page_entry_is_answered_once() {
-    let mut cluster = Cluster::new(false);
-    let values = Values::new(&cluster, 0, 0);
+    let mut cluster = AttackCluster::new(false);
+    let values = BoundaryValues::new(&cluster, 0, 0);
     let mut outdated = values.members[0].0.clone();
     outdated.generation = Default::default();
     outdated.metadata = Default::default();
     let entry = PageEntry {
         record: values.sign(&outdated),
-        verdict: None,
+        accusation: None,
     };
     let entries = vec![entry; 15_000];
     cluster.send(vec![Frame::Page {
@@ -258,15 +260,15 @@ fn repeated_page_entry_is_answered_once() {
 fn metadata_with_repeated_keys_is_refused() {
     let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);
     let sealed = seal_metadata(&vec![entry; 7]);
-    assert!(sealed.open().is_err());
+    assert!(sealed.decode().is_err());
 
-    let mut cluster = Cluster::new(true);
+    let mut cluster = AttackCluster::new(true);
     cluster.member_link();
-    let tag = sealed.tag();
-    let values = Values::new(&cluster, 0, 0);
+    let digest = sealed.digest();
+    let values = BoundaryValues::new(&cluster, 0, 0);
     frames::offer_metadata(&mut cluster, sealed, values);
-    cluster.pass(Duration::from_secs(1));
+    cluster.advance(Duration::from_secs(1));
     assert!(cluster.replace.is_none(), "the victim asks for it");
     assert_eq!(cluster.nodes[VICTIM].metadata(&cluster.id(ATTACKER)), None);
-    cluster.send(vec![Frame::WantMetadata(vec![tag])]);
+    cluster.send(vec![Frame::WantMetadata(vec![digest])]);
 }

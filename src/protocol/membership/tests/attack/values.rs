@@ -1,4 +1,4 @@
-//! [`Values`] makes the parts of frames and datagrams, at and around their limits.
+//! [`BoundaryValues`] makes the parts of frames and datagrams, at and around their limits.
 
 use std::net::SocketAddr;
 
@@ -6,29 +6,30 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use super::cluster::{ATTACKER, Cluster, VICTIM};
+use super::cluster::{ATTACKER, AttackCluster, VICTIM};
 use crate::seal::GossipKeyPair;
 use phalanx_gossip::member::{
-    Generation, Incarnation, IntroductionTag, Lineage, MEMBER_ID_LEN_MAX, METADATA_ENTRIES_MAX,
-    METADATA_KEY_LEN_MAX, METADATA_LEN_MAX, MemberId, MemberRecord, MetadataStamp, MetadataTag,
-    Participation,
+    ClusterOrigin, Generation, IdentityDigest, Incarnation, Lifecycle, MEMBER_ID_LEN_MAX,
+    METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX, METADATA_LEN_MAX, MemberId, MemberRecord,
+    MetadataDigest, MetadataVersion,
 };
 use phalanx_gossip::swim::INCARNATION_JUMP_MAX;
 use phalanx_gossip::wire::frame::{
-    DETAIL_LEN_MAX, FRAME_LEN_MAX, Fault, PageEntry, WireKey, WireKeyring, WireVerdict,
+    DETAIL_LEN_MAX, FRAME_LEN_MAX, PageEntry, PeerCheckFailure, WireAccusationKind, WireKey,
+    WireKeyring,
 };
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::hello::{CHAIN_LEN_MAX, KEY_IDS_MAX};
-use phalanx_gossip::wire::metadata::SealedMetadata;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, encode_accusation, encode_record, record_body, record_statement,
 };
 
-/// The number of rounds in which [`Values::count`] returns each edge of up to three limits.
+/// The number of rounds in which [`BoundaryValues::count`] returns each edge of up to three limits.
 pub(super) const ROUNDS: usize = 11;
 
-pub(super) struct Values {
+pub(super) struct BoundaryValues {
     pub(super) rng: Pcg64,
     round: usize,
     /// The members in the victim's view, beginning with the victim, each with its encoded record.
@@ -38,8 +39,8 @@ pub(super) struct Values {
     epoch: u64,
 }
 
-impl Values {
-    pub(super) fn new(cluster: &Cluster, seed: u64, round: usize) -> Self {
+impl BoundaryValues {
+    pub(super) fn new(cluster: &AttackCluster, seed: u64, round: usize) -> Self {
         let victim = &cluster.nodes[VICTIM];
         let attacker = &cluster.nodes[ATTACKER];
         let members = victim.members().take(100);
@@ -50,7 +51,7 @@ impl Values {
             round,
             members: members.collect(),
             attacker: in_view.unwrap_or_else(|| attacker.local()).record().clone(),
-            key: attacker.parts.local.gossip().cloned(),
+            key: attacker.parts.local.key_pair().cloned(),
             epoch: victim.keys().keyring().epochs().1,
         }
     }
@@ -141,16 +142,21 @@ impl Values {
         self.pick(&addrs)
     }
 
-    pub(super) fn code(&mut self) -> Code {
-        Code::from_number(self.rng.random_range(0..64))
+    pub(super) fn code(&mut self) -> RefusalCode {
+        RefusalCode::from_number(self.rng.random_range(0..64))
     }
 
     pub(super) fn optional<T>(&mut self, make: impl FnOnce(&mut Self) -> T) -> Option<T> {
         self.flip().then(|| make(self))
     }
 
-    pub(super) fn lineage(&mut self, current: Lineage) -> Lineage {
-        self.pick(&[current, current, Lineage([0; 16]), Lineage([255; 16])])
+    pub(super) fn origin(&mut self, current: ClusterOrigin) -> ClusterOrigin {
+        self.pick(&[
+            current,
+            current,
+            ClusterOrigin([0; 16]),
+            ClusterOrigin([255; 16]),
+        ])
     }
 
     /// Returns a text of `len` bytes with characters of several bytes and control characters.
@@ -158,8 +164,8 @@ impl Values {
         "\u{1b}".repeat(len % 3) + &"€".repeat(len / 3)
     }
 
-    pub(super) fn fault(&mut self) -> Fault {
-        Fault {
+    pub(super) fn fault(&mut self) -> PeerCheckFailure {
+        PeerCheckFailure {
             code: self.code(),
             by_peer: self.flip(),
             detail: Self::text(self.size(&[DETAIL_LEN_MAX])),
@@ -182,7 +188,7 @@ impl Values {
     }
 
     /// Returns metadata that need not respect any limit. Its keys may all be equal.
-    pub(super) fn metadata(&mut self) -> SealedMetadata {
+    pub(super) fn metadata(&mut self) -> SaltedMetadata {
         let count = self.size(&[8, METADATA_ENTRIES_MAX]);
         let total = self.count(&[METADATA_LEN_MAX, FRAME_LEN_MAX - 2_048]);
         let width = self.pick(&[3, METADATA_KEY_LEN_MAX, METADATA_KEY_LEN_MAX + 1]);
@@ -200,11 +206,11 @@ impl Values {
     }
 
     /// Returns an unsigned record of a new member, whose introduction nobody has.
-    pub(super) fn invented_record(&mut self) -> Vec<u8> {
+    pub(super) fn sybil_record(&mut self) -> Vec<u8> {
         let record = MemberRecord {
             id: self.new_id(),
             addr: self.addr(),
-            introduction: Some(IntroductionTag(self.rng.random())),
+            identity: Some(IdentityDigest(self.rng.random())),
             ..self.attacker.clone()
         };
         encode_record(&record, &[])
@@ -217,21 +223,21 @@ impl Values {
         }
         record.incarnation = Incarnation::new(self.small_number(record.incarnation.get()));
         match self.rng.random_range(0..8) {
-            0 => record.participation = Participation::Left,
-            1 => record.participation = Participation::Retiring,
+            0 => record.lifecycle = Lifecycle::Left,
+            1 => record.lifecycle = Lifecycle::Draining,
             2 => record.addr = self.addr(),
             3 => record.udp = !record.udp,
             4 => record.protocols.max = u8::MAX,
-            5 => record.introduction = self.optional(|it| IntroductionTag(it.rng.random())),
+            5 => record.identity = self.optional(|it| IdentityDigest(it.rng.random())),
             _ => {
-                let tags = [
+                let digests = [
                     None,
-                    Some(MetadataTag(self.rng.random())),
-                    self.member().metadata.commitment,
+                    Some(MetadataDigest(self.rng.random())),
+                    self.member().metadata.digest,
                 ];
-                record.metadata = MetadataStamp {
+                record.metadata = MetadataVersion {
                     version: self.number(record.metadata.version),
-                    commitment: self.pick(&tags),
+                    digest: self.pick(&digests),
                 };
             }
         }
@@ -256,14 +262,18 @@ impl Values {
     pub(super) fn page_entry(&mut self) -> PageEntry {
         PageEntry {
             record: self.record(),
-            verdict: self.pick(&[None, Some(WireVerdict::Suspect), Some(WireVerdict::Dead)]),
+            accusation: self.pick(&[
+                None,
+                Some(WireAccusationKind::Suspect),
+                Some(WireAccusationKind::Dead),
+            ]),
         }
     }
 
     pub(super) fn update(&mut self) -> Vec<u8> {
         use AccusationKind::{Dead, Forgotten, Suspect};
         match self.rng.random_range(0..8) {
-            0 => self.invented_record(),
+            0 => self.sybil_record(),
             1 | 2 => self.record(),
             _ => {
                 let accused = self.member();
@@ -271,7 +281,7 @@ impl Values {
                     id: accused.id.as_str(),
                     generation: self.generation(accused.generation),
                     incarnation: Incarnation::new(self.small_number(accused.incarnation.get())),
-                    verdict: self.pick(&[Suspect, Dead, Forgotten]),
+                    kind: self.pick(&[Suspect, Dead, Forgotten]),
                     accuser: self.id().as_str(),
                 })
             }
@@ -280,7 +290,7 @@ impl Values {
 }
 
 /// Encodes metadata without the checks of `Metadata`.
-pub(super) fn seal_metadata(entries: &[(String, Vec<u8>)]) -> SealedMetadata {
+pub(super) fn seal_metadata(entries: &[(String, Vec<u8>)]) -> SaltedMetadata {
     let config = bincode::config::standard();
     let content = bincode::encode_to_vec(entries, config).unwrap();
     let bytes = bincode::encode_to_vec(([0_u8; 32], content), config).unwrap();

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use super::super::tls::{STEP, formed};
-use crate::input::Input;
-use crate::tests::interference::{Interference, accuses, accuses_its_recipient};
-use crate::traffic::Kind;
+use crate::input::NodeInput;
+use crate::tests::interference::{Interference, accuses, accuses_recipient};
+use crate::traffic::PacketKind;
 use crate::world::World;
 use crate::{Network, NodeId, plain_options};
 use phalanx_gossip::member::{MemberId, MemberState};
@@ -17,7 +17,7 @@ use phalanx_gossip::wire::update::AccusationKind;
 use phalanx_protocol::membership::*;
 
 /// The number of the hostile member in every cluster.
-const LIAR: usize = 1;
+const ATTACKER: usize = 1;
 /// The time between two rounds of an attack.
 const ROUND: Duration = Duration::from_millis(100);
 /// The rounds before a member dies. They last longer than a suspicion, so that a slow attack on the
@@ -25,133 +25,133 @@ const ROUND: Duration = Duration::from_millis(100);
 const ROUNDS: u32 = 150;
 
 /// One way to delay the detection.
-struct Attack {
+struct DetectionAttack {
     name: &'static str,
     /// One round of the attack. It receives the member that will die.
-    round: fn(&mut Hostile<'_>, &MemberId),
+    round: fn(&mut ByzantineNode<'_>, &MemberId),
     /// The changes to its answers when other members ask it something.
     interference: &'static [Interference],
     /// True if its connections are lost once a second.
     resets: bool,
 }
 
-const NONE: Attack = Attack {
+const NONE: DetectionAttack = DetectionAttack {
     name: "does nothing",
     round: |_, _| {},
     interference: &[],
     resets: false,
 };
 
-const ATTACKS: [Attack; 10] = [
-    Attack {
+const ATTACKS: [DetectionAttack; 10] = [
+    DetectionAttack {
         name: "accuses everybody of being suspect",
         round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Suspect),
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "accuses everybody of being dead",
         round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Dead),
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "provokes refutations and shows them later",
-        round: |liar, victim| liar.provoke(victim),
+        round: |liar, victim| liar.force_refutation(victim),
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "asks for too much",
-        round: |liar, _| liar.ask_for_too_much(),
+        round: |liar, _| liar.flood_ping_reqs(),
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "answers no ping",
-        interference: &[Interference::Output(answer_no_ping)],
+        interference: &[Interference::Output(drop_acks)],
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "is silent as a relay",
-        interference: &[Interference::Input(help_nobody)],
+        interference: &[Interference::Input(ignore_ping_reqs)],
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "says nothing of the dead",
-        interference: &[Interference::Output(accuse_nobody)],
+        interference: &[Interference::Output(drop_accusations)],
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "answers for the dead",
-        interference: &[Interference::Input(answer_for_others)],
+        interference: &[Interference::Input(forge_indirect_acks)],
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "loses its connections",
         resets: true,
         ..NONE
     },
-    Attack {
+    DetectionAttack {
         name: "does most of this",
         round: |liar, victim| {
             liar.accuse_all_but(victim, AccusationKind::Suspect);
-            liar.provoke(victim);
-            liar.ask_for_too_much();
+            liar.force_refutation(victim);
+            liar.flood_ping_reqs();
         },
         interference: &[
-            Interference::Output(answer_no_ping),
-            Interference::Input(answer_for_others),
+            Interference::Output(drop_acks),
+            Interference::Input(forge_indirect_acks),
         ],
         ..NONE
     },
 ];
 
-fn is_liar(node: NodeId) -> bool {
-    node.index() == LIAR
+fn is_attacker(node: NodeId) -> bool {
+    node.index() == ATTACKER
 }
 
-fn answer_no_ping(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn drop_acks(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let is_ack = match &output {
-        Output::Transmit { payload, .. } => Kind::of_datagram(payload) == Kind::Ack,
+        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::Ack,
         _ => false,
     };
-    (!(is_liar(node) && is_ack)).then_some(output)
+    (!(is_attacker(node) && is_ack)).then_some(output)
 }
 
-fn accuse_nobody(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn drop_accusations(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let does_accuse = match &output {
         // Its pings to the dead member have the accusation too, and they hide nothing.
         Output::Transmit { payload, .. } => {
             let body = datagram::parse(payload).ok()?.body;
-            accuses(body, None) && !accuses_its_recipient(payload)
+            accuses(body, None) && !accuses_recipient(payload)
         }
         _ => false,
     };
-    (!(is_liar(node) && does_accuse)).then_some(output)
+    (!(is_attacker(node) && does_accuse)).then_some(output)
 }
 
-fn help_nobody(_: &mut World, node: NodeId, input: Input) -> Option<Input> {
+fn ignore_ping_reqs(_: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_request = match &input {
-        Input::Datagram { payload, .. } => asked(payload).is_some(),
+        NodeInput::Datagram { payload, .. } => parse_ping_req(payload).is_some(),
         _ => false,
     };
-    (!(is_liar(node) && is_request)).then_some(input)
+    (!(is_attacker(node) && is_request)).then_some(input)
 }
 
 /// Claims to have an answer as soon as a member asks for an indirect probe.
-fn answer_for_others(world: &mut World, node: NodeId, input: Input) -> Option<Input> {
-    if let Input::Datagram { payload, .. } = &input
-        && is_liar(node)
-        && let Some((asker, probe)) = asked(payload)
+fn forge_indirect_acks(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+    if let NodeInput::Datagram { payload, .. } = &input
+        && is_attacker(node)
+        && let Some((requester, probe)) = parse_ping_req(payload)
     {
         let now = world.time_at(node);
         let core = &mut world.hosts.process_mut(node)?.membership;
-        let generation = core.member(&asker)?.record().generation;
-        let answer = |proof| GossipMessage::Ack {
+        let generation = core.member(&requester)?.record().generation;
+        let ack = |mac| GossipMessage::Ack {
             probe,
             generation,
             view: 0,
-            proof,
+            mac,
         };
-        for proof in [None, Some([7; 16])] {
-            Hostile::new(core, now).say(&asker, &answer(proof), &[]);
+        for mac in [None, Some([7; 16])] {
+            ByzantineNode::new(core, now).send_message(&requester, &ack(mac), &[]);
         }
         return None;
     }
@@ -159,39 +159,39 @@ fn answer_for_others(world: &mut World, node: NodeId, input: Input) -> Option<In
 }
 
 /// Returns the member that asks for a probe, and the number of the probe.
-fn asked(payload: &[u8]) -> Option<(MemberId, u64)> {
+fn parse_ping_req(payload: &[u8]) -> Option<(MemberId, u64)> {
     let datagram = datagram::parse(payload).ok()?;
-    let asker = MemberId::new(datagram.header.sender).ok()?;
+    let requester = MemberId::new(datagram.header.sender).ok()?;
     match GossipBody::decode(datagram.body).ok()?.message {
-        GossipMessage::PingReq { probe, .. } => Some((asker, probe)),
+        GossipMessage::PingReq { probe, .. } => Some((requester, probe)),
         _ => None,
     }
 }
 
 /// Attacks a cluster for a while, and then silences its last member. Returns how long it takes
 /// until all honest members know that.
-fn time_to_know(
-    attack: &Attack,
+fn detection_time(
+    attack: &DetectionAttack,
     lose: fn(&mut Network, NodeId),
     (count, seed): (u32, u64),
-    goes_on: bool,
+    continues: bool,
 ) -> Duration {
     let (mut network, nodes) = formed(count, seed);
     network
         .run_for(Duration::from_millis(5_000 + seed * 370))
         .unwrap();
     network.interfere(attack.interference);
-    let (victim, liar) = (*nodes.last().unwrap(), nodes[LIAR]);
+    let (victim, attacker) = (*nodes.last().unwrap(), nodes[ATTACKER]);
     let round = |network: &mut Network, number: u32| {
         let act = |core: &mut Membership, now| {
             (attack.round)(
-                &mut Hostile::new(core, now),
+                &mut ByzantineNode::new(core, now),
                 &plain_options(count - 1).local.id,
             );
         };
-        network.command(liar, act);
+        network.command(attacker, act);
         if attack.resets && number.is_multiple_of(10) {
-            network.reset_connections(liar);
+            network.reset_connections(attacker);
         }
     };
     for number in 0..ROUNDS {
@@ -203,11 +203,11 @@ fn time_to_know(
     let is_known = |network: &Network| {
         let mut honest = nodes
             .iter()
-            .filter(|node| !is_liar(**node) && **node != victim);
+            .filter(|node| !is_attacker(**node) && **node != victim);
         honest.all(|node| network.state_seen_by(*node, victim) == Some(MemberState::Dead))
     };
     for number in 0..600 {
-        if goes_on {
+        if continues {
             round(&mut network, number);
         }
         if network.run_until(ROUND, STEP, is_known).unwrap().is_some() {
@@ -219,19 +219,19 @@ fn time_to_know(
 
 /// This test prints the median for every attack.
 #[test]
-fn no_lie_delays_the_detection_of_a_silent_host_by_a_fifth() {
-    let measure = |attack: &Attack, count, goes_on| {
+fn byzantine_member_barely_delays_silent_host_detection() {
+    let measure = |attack: &DetectionAttack, count, continues| {
         // Times differ by a second from seed to seed, and by less in larger clusters.
         let seeds = if count == 4 { 11 } else { 5 };
         let times = (1..=seeds).map(|seed| {
-            let took = time_to_know(attack, Network::vanish, (count, seed), goes_on);
+            let took = detection_time(attack, Network::vanish, (count, seed), continues);
             took.as_millis()
         });
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         let median = times[times.len() / 2];
         println!(
-            "figure {count} members, the liar {}, until the end {goes_on}: {median} ms",
+            "figure {count} members, the liar {}, until the end {continues}: {median} ms",
             attack.name
         );
         median
@@ -239,19 +239,23 @@ fn no_lie_delays_the_detection_of_a_silent_host_by_a_fifth() {
     let last = &ATTACKS[ATTACKS.len() - 1];
     let in_four = ATTACKS.iter().map(|attack| (attack, 4, true));
     let others = [(&ATTACKS[0], 4, false), (last, 4, false), (last, 10, true)];
-    let usual = [4, 10].map(|count| (count, measure(&NONE, count, false)));
-    for (attack, count, goes_on) in in_four.chain(others) {
-        let took = measure(attack, count, goes_on);
-        let (_, usual) = usual[usize::from(count == 10)];
-        assert!(took <= usual * 6 / 5, "{count}, {}: {took} ms", attack.name);
+    let baseline = [4, 10].map(|count| (count, measure(&NONE, count, false)));
+    for (attack, count, continues) in in_four.chain(others) {
+        let took = measure(attack, count, continues);
+        let (_, baseline) = baseline[usize::from(count == 10)];
+        assert!(
+            took <= baseline * 6 / 5,
+            "{count}, {}: {took} ms",
+            attack.name
+        );
     }
 }
 
 #[test]
-fn no_lie_delays_the_detection_of_a_killed_process_by_a_second() {
+fn crash_detection_stays_fast_despite_byzantine_member() {
     for count in [4, 10] {
         for attack in &ATTACKS {
-            let took = time_to_know(attack, Network::crash, (count, 1), true);
+            let took = detection_time(attack, Network::crash, (count, 1), true);
             assert!(
                 took < Duration::from_secs(1),
                 "{count}, {}: {took:?}",
@@ -264,7 +268,7 @@ fn no_lie_delays_the_detection_of_a_killed_process_by_a_second() {
 /// All members are accused ten times a second, in the names of several members. One member is
 /// paused, and cannot refute.
 #[test]
-fn no_accusation_turns_a_pause_into_a_death() {
+fn false_accusations_do_not_kill_paused_member() {
     let nobody = MemberId::new("nobody").unwrap();
     for (verdict, count, seed) in [
         (AccusationKind::Dead, 4, 1),
@@ -281,9 +285,9 @@ fn no_accusation_turns_a_pause_into_a_death() {
                 _ => {}
             }
             let accuse = |core: &mut Membership, now| {
-                Hostile::new(core, now).accuse_all_but(&nobody, verdict);
+                ByzantineNode::new(core, now).accuse_all_but(&nobody, verdict);
             };
-            network.command(nodes[LIAR], accuse);
+            network.command(nodes[ATTACKER], accuse);
             network.run_for(ROUND).unwrap();
         }
         let mut changes = network.transcript().changes();

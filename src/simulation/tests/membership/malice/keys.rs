@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::super::tls::{Authority, STEP, cluster, options, was_nobody_doubted};
+use super::super::tls::{STEP, TestCa, cluster, had_no_suspicions, options};
 use super::SEED;
 use crate::tests::secs;
 use crate::{Network, NetworkOptions, NodeId, plain_options};
@@ -20,40 +20,39 @@ fn id(node: NodeId) -> MemberId {
 }
 
 /// A cluster whose last member is hostile and has a connection with each other member.
-struct Siege {
+struct KeyAttack {
     network: Network,
     honest: Vec<NodeId>,
-    liar: NodeId,
+    attacker: NodeId,
     junk: u64,
 }
 
-impl Siege {
+impl KeyAttack {
     fn new(count: u32) -> Self {
         Self::with_rules(count, false)
     }
 
     /// Like `new`, but the honest members may have rules that bind certificates to member ids.
     fn with_rules(count: u32, has_rules: bool) -> Self {
-        let authority = Authority::new(1);
+        let authority = TestCa::new(1);
         let trust = |number| match has_rules && number + 1 < count {
             true => authority.bound_trust(number, 0),
             false => authority.trust(number, 0),
         };
         let (network, mut honest) = cluster(count, SEED, trust, |_| {});
-        let liar = honest.pop().unwrap();
-        let mut siege = Self {
+        let attacker = honest.pop().unwrap();
+        let mut attack = Self {
             network,
             honest,
-            liar,
+            attacker,
             junk: 0,
         };
-        for node in siege.honest.clone() {
-            let push_pull =
-                |core: &mut Membership, now| Hostile::new(core, now).push_pull(&id(node));
-            siege.network.command(siege.liar, push_pull).unwrap();
+        for node in attack.honest.clone() {
+            let sync = |core: &mut Membership, now| ByzantineNode::new(core, now).sync(&id(node));
+            attack.network.command(attack.attacker, sync).unwrap();
         }
-        siege.run(10);
-        siege
+        attack.run(10);
+        attack
     }
 
     fn run(&mut self, seconds: u64) {
@@ -62,7 +61,7 @@ impl Siege {
 
     /// Shows one member a key that no other member has. Its epoch is as far ahead as the member
     /// accepts. The liar says that it uses another key.
-    fn show_junk(&mut self, victim: NodeId) {
+    fn advertise_junk_key(&mut self, victim: NodeId) {
         self.junk += 1;
         let mut secret = [7; 32];
         secret[..8].copy_from_slice(&self.junk.to_be_bytes());
@@ -70,25 +69,25 @@ impl Siege {
         let keys = [epoch, epoch.wrapping_add(EPOCH_JUMP_MAX)];
         let keys = keys.map(|epoch| WireKey { epoch, secret }).to_vec();
         let show =
-            |core: &mut Membership, now| Hostile::new(core, now).show_keys(&id(victim), keys);
+            |core: &mut Membership, now| ByzantineNode::new(core, now).send_keys(&id(victim), keys);
         assert!(
-            self.network.command(self.liar, show).unwrap(),
+            self.network.command(self.attacker, show).unwrap(),
             "no connection"
         );
     }
 
     /// An operator rotates the keys, while the liar repeats this lie ten times a second. Returns
     /// how long it takes until all honest members use a new key.
-    fn rotate(&mut self, mut lie: impl FnMut(&mut Self)) -> Duration {
-        let held = self.honest.iter().map(|node| held(&self.network, *node));
-        let before: Vec<_> = held.flatten().collect();
+    fn rotate(&mut self, mut step: impl FnMut(&mut Self)) -> Duration {
+        let ids = self.honest.iter().map(|node| key_ids(&self.network, *node));
+        let before: Vec<_> = ids.flatten().collect();
         let rotate = self
             .network
             .command(self.honest[0], Membership::rotate_keys);
         rotate.unwrap().unwrap();
         let pause = Duration::from_millis(100);
         for count in 1..=2_000 {
-            lie(self);
+            step(self);
             self.network.run_for(pause).unwrap();
             let used = self.honest.iter().map(|node| active(&self.network, *node));
             let used: BTreeSet<_> = used.collect();
@@ -101,7 +100,7 @@ impl Siege {
     }
 
     /// Returns the number of datagrams that honest members have dropped because of their tags.
-    fn unread(&self) -> u64 {
+    fn dropped_datagrams(&self) -> u64 {
         let stats = self
             .honest
             .iter()
@@ -111,9 +110,9 @@ impl Siege {
             .sum()
     }
 
-    fn assert_nobody_was_doubted(&self) {
+    fn assert_no_suspicions(&self) {
         let transcript = self.network.transcript();
-        assert!(was_nobody_doubted(&self.network, 0), "{transcript}");
+        assert!(had_no_suspicions(&self.network, 0), "{transcript}");
     }
 }
 
@@ -125,135 +124,136 @@ fn active(network: &Network, node: NodeId) -> KeyId {
     network.membership(node).unwrap().keys().active()
 }
 
-fn held(network: &Network, node: NodeId) -> Vec<u64> {
+fn key_ids(network: &Network, node: NodeId) -> Vec<u64> {
     network.membership(node).unwrap().keys().ids()
 }
 
 #[test]
-fn seventy_thousand_junk_keys_block_no_rotation_and_hide_nobody() {
-    let mut siege = Siege::new(4);
-    let victim = siege.honest[0];
+fn junk_key_flood_does_not_block_rotation() {
+    let mut attack = KeyAttack::new(4);
+    let victim = attack.honest[0];
     for _ in 0..700 {
-        (0..100).for_each(|_| siege.show_junk(victim));
-        siege.network.run_for(Duration::from_millis(10)).unwrap();
+        (0..100).for_each(|_| attack.advertise_junk_key(victim));
+        attack.network.run_for(Duration::from_millis(10)).unwrap();
     }
-    siege.run(1);
-    let before = siege.unread();
-    siege.run(30);
-    assert_eq!(siege.unread(), before, "all read all");
+    attack.run(1);
+    let before = attack.dropped_datagrams();
+    attack.run(30);
+    assert_eq!(attack.dropped_datagrams(), before, "all read all");
     for _ in 0..2 {
-        let took = siege.rotate(|_| {});
+        let took = attack.rotate(|_| {});
         println!("figure rotated after 70,000 junk keys in {took:?}");
         assert!(took < secs(70), "{took:?}");
     }
-    siege.assert_nobody_was_doubted();
+    attack.assert_no_suspicions();
 }
 
 #[test]
-fn other_junk_keys_for_each_member_part_nobody_and_block_no_rotation() {
+fn per_member_junk_keys_do_not_block_rotation() {
     for (count, has_rules) in [(3, false), (3, true), (4, false), (10, false)] {
-        let mut siege = Siege::with_rules(count, has_rules);
-        let lie = |siege: &mut Siege| {
-            let honest = siege.honest.clone();
-            honest.into_iter().for_each(|node| siege.show_junk(node));
+        let mut attack = KeyAttack::with_rules(count, has_rules);
+        let lie = |attack: &mut KeyAttack| {
+            let honest = attack.honest.clone();
+            honest
+                .into_iter()
+                .for_each(|node| attack.advertise_junk_key(node));
         };
-        let during = [(); 3].map(|()| siege.rotate(lie));
+        let during = [(); 3].map(|()| attack.rotate(lie));
         println!("figure {count} members: rotated during the attack in {during:?}");
         assert!(during.iter().all(|took| *took < secs(70)), "{during:?}");
-        let unread = siege.unread();
-        siege.run(5);
-        let before = siege.unread();
-        let took = siege.rotate(|_| {});
+        let dropped = attack.dropped_datagrams();
+        attack.run(5);
+        let before = attack.dropped_datagrams();
+        let took = attack.rotate(|_| {});
         println!(
-            "figure {count} members: {unread} datagrams unread during the attack, rotated after it in {took:?}"
+            "figure {count} members: {dropped} datagrams unread during the attack, rotated after it in {took:?}"
         );
         assert!(took < secs(70), "{count}: {took:?}");
         // If a member lacks the key of a datagram, it asks for the key at once.
-        let missed = siege.unread() - before;
+        let missed = attack.dropped_datagrams() - before;
         assert!(missed < u64::from(count), "{count}: {missed} unread");
-        siege.assert_nobody_was_doubted();
+        attack.assert_no_suspicions();
     }
 }
 
 /// The invented members say again and again that they have only the old key.
 #[test]
-fn invented_members_block_no_rotation() {
+fn sybils_do_not_block_key_rotation() {
     for has_rules in [false, true] {
-        let mut siege = Siege::with_rules(4, has_rules);
+        let mut attack = KeyAttack::with_rules(4, has_rules);
         // The invariants do not know members that do not exist.
-        siege.network.world.judge.set_heedless();
-        let (trust, addr) = (Authority::new(1).trust(3, 0), ([192, 0, 2, 1], 9).into());
-        let invent = |core: &mut Membership, now| {
-            let mut liar = Hostile::new(core, now);
+        attack.network.world.checker.set_unchecked();
+        let (trust, addr) = (TestCa::new(1).trust(3, 0), ([192, 0, 2, 1], 9).into());
+        let create = |core: &mut Membership, now| {
+            let mut attacker = ByzantineNode::new(core, now);
             let id = |number| MemberId::new(&format!("0-nobody-{number}")).unwrap();
-            let invented = (0..10).map(|number| liar.invent(&trust, &id(number), addr));
-            invented.collect::<Vec<_>>()
+            let sybils = (0..10).map(|number| attacker.create_sybil(&trust, &id(number), addr));
+            sybils.collect::<Vec<_>>()
         };
-        let mut invented = siege.network.command(siege.liar, invent).unwrap();
-        siege.run(1);
-        let mut heard = 0;
-        let took = siege.rotate(|siege| {
-            for victim in siege.honest.clone() {
+        let mut sybils = attack.network.command(attack.attacker, create).unwrap();
+        attack.run(1);
+        let mut accepted = 0;
+        let took = attack.rotate(|attack| {
+            for victim in attack.honest.clone() {
                 let speak = |core: &mut Membership, now| {
-                    let mut liar = Hostile::new(core, now);
-                    liar.push_pull(&id(victim));
-                    let said = invented.iter_mut().map(|invention| {
-                        liar.announce(invention);
-                        liar.speak_as(invention, &id(victim), &GossipMessage::Gossip)
+                    let mut attacker = ByzantineNode::new(core, now);
+                    attacker.sync(&id(victim));
+                    let payloads = sybils.iter_mut().map(|sybil| {
+                        attacker.announce(sybil);
+                        attacker.datagram_from(sybil, &id(victim), &GossipMessage::Gossip)
                     });
-                    said.collect::<Vec<_>>()
+                    payloads.collect::<Vec<_>>()
                 };
-                let said = siege.network.command(siege.liar, speak).unwrap();
-                for payload in said {
+                let payloads = attack.network.command(attack.attacker, speak).unwrap();
+                for payload in payloads {
                     // Members that were given up are not heard, nor are members that the rules
                     // refuse.
-                    let taken = siege.network.inject(victim, addr, &payload).unwrap();
-                    heard += u32::from(taken.is_ok());
+                    let result = attack.network.inject(victim, addr, &payload).unwrap();
+                    accepted += u32::from(result.is_ok());
                 }
             }
         });
-        println!("figure rotated in {took:?}, {heard} datagrams of invented members heard");
-        assert_eq!(heard == 0, has_rules, "{heard}");
+        println!("figure rotated in {took:?}, {accepted} datagrams of invented members heard");
+        assert_eq!(accepted == 0, has_rules, "{accepted}");
         assert!(took < secs(35), "{took:?}");
     }
 }
 
 /// The liar admits a newcomer, and gives it a key of the last epoch that no other member has.
 #[test]
-fn a_newcomer_that_a_liar_lets_in_ends_up_with_the_key_of_the_others() {
+fn joiner_via_attacker_converges_on_cluster_key() {
     for epoch in [1, 1 << 16, u64::MAX] {
-        let mut siege = Siege::new(4);
+        let mut attack = KeyAttack::new(4);
         let secret = [9; 32];
         let lie = |core: &mut Membership, now| {
-            Hostile::new(core, now).use_key(&WireKey { epoch, secret })
+            ByzantineNode::new(core, now).use_key(&WireKey { epoch, secret })
         };
-        siege.network.command(siege.liar, lie).unwrap();
+        attack.network.command(attack.attacker, lie).unwrap();
         let contact = plain_options(3).local.advertised;
-        let trust = Authority::new(1).trust(4, 0);
-        let newcomer =
-            siege
-                .network
-                .add_node(options(4, &trust), Some(trust), vec![contact.into()]);
-        siege.network.start(newcomer);
-        siege.honest.push(newcomer);
-        siege.run(60);
-        let used: Vec<_> = siege
+        let trust = TestCa::new(1).trust(4, 0);
+        let joiner = attack
+            .network
+            .add_node(options(4, &trust), Some(trust), vec![contact.into()]);
+        attack.network.start(joiner);
+        attack.honest.push(joiner);
+        attack.run(60);
+        let used: Vec<_> = attack
             .honest
             .iter()
-            .map(|node| active(&siege.network, *node))
+            .map(|node| active(&attack.network, *node))
             .collect();
         assert!(used.iter().all(|key| *key == used[0]), "{epoch}: {used:?}");
-        siege.rotate(|_| {});
-        siege.assert_nobody_was_doubted();
+        attack.rotate(|_| {});
+        attack.assert_no_suspicions();
     }
 }
 
 /// Each node is a contact point of others. Therefore most nodes have given away their own key
 /// before they are admitted.
 #[test]
-fn fifty_nodes_that_start_together_end_up_with_one_key() {
+fn concurrent_bootstrap_converges_on_one_gossip_key() {
     let mut network = Network::new(NetworkOptions::default(), SEED);
-    let authority = Authority::new(1);
+    let authority = TestCa::new(1);
     let nodes: Vec<_> = (0..50)
         .map(|number| {
             let trust = authority.trust(number, 0);
@@ -264,37 +264,45 @@ fn fifty_nodes_that_start_together_end_up_with_one_key() {
         .collect();
     network.start_all();
     let is_one = |network: &Network| {
-        let first = held(network, nodes[0]);
-        first.len() == 1 && nodes.iter().all(|node| held(network, *node) == first)
+        let first = key_ids(network, nodes[0]);
+        first.len() == 1 && nodes.iter().all(|node| key_ids(network, *node) == first)
     };
     let took = network.run_until(secs(120), STEP, is_one).unwrap();
     println!("figure 50 nodes that start together hold one key after {took:?}");
     assert!(took.is_some());
     assert!(network.views_are_complete());
-    assert!(was_nobody_doubted(&network, 0), "{}", network.transcript());
+    assert!(had_no_suspicions(&network, 0), "{}", network.transcript());
 }
 
 /// The checks of datagrams from outsiders depend on this. A tag covers every byte and the pair of
 /// members.
 #[test]
-fn no_byte_of_a_datagram_can_be_changed_and_nobody_else_can_send_it() {
-    let mut siege = Siege::new(3);
-    let (victim, other) = (siege.honest[0], siege.honest[1]);
+fn datagram_mac_rejects_tampering_and_spoofing() {
+    let mut attack = KeyAttack::new(3);
+    let (victim, other) = (attack.honest[0], attack.honest[1]);
     let mut body = Vec::new();
-    let (probe, view, asked) = (1, 2, None);
-    encode_message(&GossipMessage::Ping { probe, view, asked }, &mut body);
+    let (probe, view, origin) = (1, 2, None);
+    encode_message(
+        &GossipMessage::Ping {
+            probe,
+            view,
+            origin,
+        },
+        &mut body,
+    );
     let mut seal = |from: NodeId| {
-        let seal =
-            |core: &mut Membership, now| Hostile::new(core, now).seal_datagram(&id(victim), &body);
-        siege.network.command(from, seal).unwrap()
+        let seal = |core: &mut Membership, now| {
+            ByzantineNode::new(core, now).seal_datagram(&id(victim), &body)
+        };
+        attack.network.command(from, seal).unwrap()
     };
-    let (sound, lie) = (seal(other), seal(siege.liar));
+    let (valid, lie) = (seal(other), seal(attack.attacker));
     let from = ([127, 0, 0, 1], 9).into();
-    for at in 0..sound.len() {
-        let mut altered = sound.clone();
+    for at in 0..valid.len() {
+        let mut altered = valid.clone();
         altered[at] ^= 1;
         assert!(
-            siege
+            attack
                 .network
                 .inject(victim, from, &altered)
                 .unwrap()
@@ -307,10 +315,14 @@ fn no_byte_of_a_datagram_can_be_changed_and_nobody_else_can_send_it() {
     let mut forged = lie;
     assert_eq!(forged[name], b'2');
     forged[name] = b'1';
-    let taken = siege.network.inject(victim, from, &forged).unwrap();
+    let result = attack.network.inject(victim, from, &forged).unwrap();
     assert!(
-        matches!(taken, Err(DatagramError::Tag(_) | DatagramError::Body(_))),
-        "{taken:?}"
+        matches!(result, Err(DatagramError::Tag(_) | DatagramError::Body(_))),
+        "{result:?}"
     );
-    siege.network.inject(victim, from, &sound).unwrap().unwrap();
+    attack
+        .network
+        .inject(victim, from, &valid)
+        .unwrap()
+        .unwrap();
 }

@@ -10,43 +10,43 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use super::tls::{Authority, STEP, formed};
-use crate::{Change, Effect, Loss, Network, NodeId, Rule, plain_options};
+use super::tls::{STEP, TestCa, formed};
+use crate::{FaultEffect, FaultRule, LossModel, Network, NodeId, StateChange, plain_options};
 use phalanx_gossip::member::{
-    Generation, Incarnation, MemberId, MemberRecord, MemberState, Metadata, MetadataStamp,
-    MetadataTag, Participation, Role,
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState, Metadata,
+    MetadataDigest, MetadataVersion, Role,
 };
-use phalanx_gossip::wire::datagram::{DatagramGroup, DatagramHeader, KeyId, encode_header};
-use phalanx_gossip::wire::frame::{Frame, PageEntry, WireVerdict};
-use phalanx_gossip::wire::hello::{Introduction, IntroductionFields};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
+use phalanx_gossip::wire::frame::{Frame, PageEntry, WireAccusationKind};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
-use phalanx_gossip::wire::metadata::SealedMetadata;
-use phalanx_gossip::wire::refusal::Code;
+use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, decode_record, encode_accusation, encode_record, record_body,
     record_statement,
 };
 use phalanx_protocol::membership::*;
-use phalanx_protocol::seal::{Secrets, Seed};
+use phalanx_protocol::seal::{SecretGenerator, Seed};
 
 const SEED: u64 = 11;
 
 /// Four members. One is the owner of the attacked id, one lies, and two are its victims.
-struct Story {
+struct ByzantineFixture {
     network: Network,
     owner: NodeId,
-    liar: NodeId,
+    attacker: NodeId,
     victims: [NodeId; 2],
 }
 
-impl Story {
+impl ByzantineFixture {
     fn new() -> Self {
         let (mut network, nodes) = formed(4, SEED);
         network.run_for(Duration::from_secs(5)).unwrap();
         Self {
             network,
             owner: nodes[1],
-            liar: nodes[2],
+            attacker: nodes[2],
             victims: [nodes[0], nodes[3]],
         }
     }
@@ -56,26 +56,30 @@ impl Story {
         plain_options(number).local.id
     }
 
-    fn at(&self, node: NodeId) -> &Membership {
+    fn membership(&self, node: NodeId) -> &Membership {
         self.network.membership(node).unwrap()
     }
 
     /// Returns a node's record of the owner.
-    fn held_by(&self, node: NodeId) -> Member {
-        self.at(node).member(&self.id(self.owner)).unwrap().clone()
+    fn owner_seen_by(&self, node: NodeId) -> Member {
+        self.membership(node)
+            .member(&self.id(self.owner))
+            .unwrap()
+            .clone()
     }
 
     /// Sends these updates from the liar to both victims.
-    fn tell(&mut self, updates: &[Vec<u8>]) {
+    fn send_updates(&mut self, updates: &[Vec<u8>]) {
         let mut body = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut body);
         updates.iter().for_each(|update| body.extend(update));
         for victim in self.victims {
             let to = self.id(victim);
-            let from = self.at(self.liar).local().record().addr;
-            let seal =
-                |liar: &mut Membership, now| Hostile::new(liar, now).seal_datagram(&to, &body);
-            let payload = self.network.command(self.liar, seal).unwrap();
+            let from = self.membership(self.attacker).local().record().addr;
+            let seal = |attacker: &mut Membership, now| {
+                ByzantineNode::new(attacker, now).seal_datagram(&to, &body)
+            };
+            let payload = self.network.command(self.attacker, seal).unwrap();
             self.network
                 .inject(victim, from, &payload)
                 .unwrap()
@@ -86,25 +90,32 @@ impl Story {
     /// Returns a record with the liar's signature.
     fn sign(&mut self, record: &MemberRecord) -> Vec<u8> {
         let statement = record_statement(&plain_options(0).cluster, &record_body(record));
-        let sign = |liar: &mut Membership, now| Hostile::new(liar, now).sign(&statement);
-        let signature = self.network.command(self.liar, sign).unwrap();
+        let sign =
+            |attacker: &mut Membership, now| ByzantineNode::new(attacker, now).sign(&statement);
+        let signature = self.network.command(self.attacker, sign).unwrap();
         encode_record(record, &signature)
     }
 
     /// Sends a victim a sync page with this record from the liar. Returns `None` if that ends the
     /// sync.
-    fn show(&mut self, record: &[u8], verdict: Option<WireVerdict>) -> Option<Option<PageEntry>> {
-        let liar = self.id(self.liar);
+    fn send_sync_entry(
+        &mut self,
+        record: &[u8],
+        accusation: Option<WireAccusationKind>,
+    ) -> Option<Option<PageEntry>> {
+        let attacker = self.id(self.attacker);
         let entry = PageEntry {
             record: record.to_vec(),
-            verdict,
+            accusation,
         };
-        let take = |victim: &mut Membership, now| Hostile::new(victim, now).take_entry(liar, entry);
+        let take = |victim: &mut Membership, now| {
+            ByzantineNode::new(victim, now).receive_entry(attacker, entry)
+        };
         self.network.command(self.victims[0], take).unwrap()
     }
 
     fn records(&self, node: NodeId) -> RecordStats {
-        self.at(node).stats().records
+        self.membership(node).stats().records
     }
 
     fn run(&mut self, millis: u64) {
@@ -112,33 +123,31 @@ impl Story {
     }
 }
 
-fn accusation(of: &Member, ahead: u32, verdict: AccusationKind) -> Vec<u8> {
+fn accusation(of: &Member, ahead: u32, kind: AccusationKind) -> Vec<u8> {
     encode_accusation(&AccusationRef {
         id: of.id().as_str(),
         generation: of.record().generation,
         incarnation: Incarnation::new(of.record().incarnation.get() + ahead),
-        verdict,
+        kind,
         accuser: "3",
     })
 }
 
 /// A change that a liar makes to another member's record.
-type Lie = fn(&mut MemberRecord);
+type RecordTampering = fn(&mut MemberRecord);
 
-const LIES: [(&str, Lie); 7] = [
+const TAMPERINGS: [(&str, RecordTampering); 7] = [
     ("moves it", |record| record.addr.set_port(9)),
     ("raises its incarnation", |_| {}),
     ("takes its datagrams away", |record| record.udp = false),
     ("changes its role", |record| record.role = Role::Gateway),
     ("raises its metadata version", |record| {
-        record.metadata = MetadataStamp {
+        record.metadata = MetadataVersion {
             version: 7,
-            commitment: Some(MetadataTag([7; 16])),
+            digest: Some(MetadataDigest([7; 16])),
         };
     }),
-    ("has it leave", |record| {
-        record.participation = Participation::Left
-    }),
+    ("has it leave", |record| record.lifecycle = Lifecycle::Left),
     ("begins a life for it", |record| {
         record.generation = record.generation.next();
     }),
@@ -147,41 +156,45 @@ const LIES: [(&str, Lie); 7] = [
 /// Returns a lie about the owner in every form that a liar can give it. One is unsigned, and one
 /// has the owner's last signature. The others have the liar's signature, and name the owner's
 /// introduction, the liar's own, or none.
-fn forgeries(story: &mut Story, lie: Lie) -> [Vec<u8>; 5] {
-    let held = story.held_by(story.victims[0]);
-    let mut record = held.record().clone();
+fn forgeries(fixture: &mut ByzantineFixture, tamper: RecordTampering) -> [Vec<u8>; 5] {
+    let known = fixture.owner_seen_by(fixture.victims[0]);
+    let mut record = known.record().clone();
     record.incarnation = record.incarnation.next().unwrap();
-    lie(&mut record);
-    let mut of_liars_introduction = record.clone();
-    of_liars_introduction.introduction = story.at(story.liar).local().record().introduction;
-    let mut without_introduction = record.clone();
-    without_introduction.introduction = None;
-    let owners_signature = decode_record(held.encoded()).unwrap().signature;
+    tamper(&mut record);
+    let mut with_attacker_identity = record.clone();
+    with_attacker_identity.identity = fixture
+        .membership(fixture.attacker)
+        .local()
+        .record()
+        .identity;
+    let mut without_identity = record.clone();
+    without_identity.identity = None;
+    let owners_signature = decode_record(known.encoded()).unwrap().signature;
     [
         encode_record(&record, &[]),
         encode_record(&record, owners_signature),
-        story.sign(&record),
-        story.sign(&of_liars_introduction),
-        story.sign(&without_introduction),
+        fixture.sign(&record),
+        fixture.sign(&with_attacker_identity),
+        fixture.sign(&without_identity),
     ]
 }
 
 #[test]
-fn a_liar_cannot_speak_for_another_member() {
-    let mut story = Story::new();
-    let held = story.victims.map(|victim| story.held_by(victim));
-    for (what, lie) in LIES {
-        let forgeries = forgeries(&mut story, lie);
-        let before = story.victims.map(|victim| story.records(victim).forged);
+fn forged_record_in_gossip_is_rejected() {
+    let mut fixture = ByzantineFixture::new();
+    let known = fixture.victims.map(|victim| fixture.owner_seen_by(victim));
+    for (what, tamper) in TAMPERINGS {
+        let forgeries = forgeries(&mut fixture, tamper);
+        let before = fixture.victims.map(|victim| fixture.records(victim).forged);
         for forgery in &forgeries {
-            story.tell(std::slice::from_ref(forgery));
+            fixture.send_updates(std::slice::from_ref(forgery));
         }
-        story.run(500);
-        for (n, victim) in story.victims.into_iter().enumerate() {
-            let now = story.held_by(victim);
-            assert_eq!(now.record(), held[n].record(), "{what}");
+        fixture.run(500);
+        for (n, victim) in fixture.victims.into_iter().enumerate() {
+            let now = fixture.owner_seen_by(victim);
+            assert_eq!(now.record(), known[n].record(), "{what}");
             assert_eq!(now.state(), MemberState::Alive, "{what}");
-            let forged = story.records(victim).forged - before[n];
+            let forged = fixture.records(victim).forged - before[n];
             assert_eq!(forged, forgeries.len() as u64, "{what}");
         }
     }
@@ -189,17 +202,21 @@ fn a_liar_cannot_speak_for_another_member() {
 
 /// The same lie fails in a sync or a join, because a page with a forged record ends the exchange.
 #[test]
-fn a_liar_cannot_speak_for_another_member_in_a_page() {
-    let mut story = Story::new();
-    let held = story.held_by(story.victims[0]);
-    for (what, lie) in LIES {
-        for forgery in forgeries(&mut story, lie) {
-            for verdict in [None, Some(WireVerdict::Suspect), Some(WireVerdict::Dead)] {
-                assert_eq!(story.show(&forgery, verdict), None, "{what}");
-                let now = story.held_by(story.victims[0]);
+fn forged_record_in_sync_page_is_rejected() {
+    let mut fixture = ByzantineFixture::new();
+    let known = fixture.owner_seen_by(fixture.victims[0]);
+    for (what, tamper) in TAMPERINGS {
+        for forgery in forgeries(&mut fixture, tamper) {
+            for verdict in [
+                None,
+                Some(WireAccusationKind::Suspect),
+                Some(WireAccusationKind::Dead),
+            ] {
+                assert_eq!(fixture.send_sync_entry(&forgery, verdict), None, "{what}");
+                let now = fixture.owner_seen_by(fixture.victims[0]);
                 assert_eq!(
                     (now.record(), now.state()),
-                    (held.record(), MemberState::Alive)
+                    (known.record(), MemberState::Alive)
                 );
             }
         }
@@ -209,17 +226,17 @@ fn a_liar_cannot_speak_for_another_member_in_a_page() {
 /// The liar sends metadata in the owner's name, without a request. The victim closes the
 /// connection, and ignores the metadata.
 #[test]
-fn metadata_that_nobody_asked_for_ends_the_connection_it_came_on() {
-    let mut story = Story::new();
-    let (liar, owner) = (story.id(story.liar), story.id(story.owner));
+fn unsolicited_metadata_closes_connection() {
+    let mut fixture = ByzantineFixture::new();
+    let (attacker, owner) = (fixture.id(fixture.attacker), fixture.id(fixture.owner));
     let take = |victim: &mut Membership, now| {
         let mut links = victim
             .connections()
             .members()
-            .filter(|(_, id)| **id == liar);
+            .filter(|(_, id)| **id == attacker);
         let link = links.next().map(|(link, _)| link)?;
         drop(links);
-        let sealed = SealedMetadata::new([7; 32], &Metadata::default());
+        let sealed = SaltedMetadata::new([7; 32], &Metadata::default());
         let frame = Frame::Metadata {
             entries: vec![sealed],
             last: true,
@@ -228,50 +245,64 @@ fn metadata_that_nobody_asked_for_ends_the_connection_it_came_on() {
         let is_open = victim.connections().members().any(|(open, _)| open == link);
         Some((refused.code, is_open))
     };
-    let mut taken = Vec::new();
-    for victim in story.victims {
-        taken.extend(story.network.command(victim, take).unwrap());
+    let mut result = Vec::new();
+    for victim in fixture.victims {
+        result.extend(fixture.network.command(victim, take).unwrap());
     }
-    assert!(!taken.is_empty(), "nobody has a connection to the liar");
+    assert!(!result.is_empty(), "nobody has a connection to the liar");
     assert!(
-        taken
+        result
             .iter()
-            .all(|end| *end == (Code::ProtocolViolation, false))
+            .all(|end| *end == (RefusalCode::ProtocolViolation, false))
     );
-    assert!(story.at(story.victims[0]).metadata(&owner).is_none());
+    assert!(
+        fixture
+            .membership(fixture.victims[0])
+            .metadata(&owner)
+            .is_none()
+    );
 }
 
 #[test]
-fn a_liars_verdict_in_a_page_makes_nobody_suspect() {
-    let mut story = Story::new();
-    let held = story.held_by(story.victims[0]);
-    for verdict in [WireVerdict::Suspect, WireVerdict::Dead] {
+fn accusation_in_sync_page_causes_no_suspicion() {
+    let mut fixture = ByzantineFixture::new();
+    let known = fixture.owner_seen_by(fixture.victims[0]);
+    for verdict in [WireAccusationKind::Suspect, WireAccusationKind::Dead] {
         for _ in 0..20 {
-            assert!(story.show(held.encoded(), Some(verdict)).is_some());
-            story.run(100);
+            assert!(
+                fixture
+                    .send_sync_entry(known.encoded(), Some(verdict))
+                    .is_some()
+            );
+            fixture.run(100);
         }
     }
-    let doubts = |change: &&Change| change.to.state != MemberState::Alive;
-    assert_eq!(story.network.transcript().changes().find(doubts), None);
+    let is_not_alive = |change: &&StateChange| change.to.state != MemberState::Alive;
+    assert_eq!(
+        fixture.network.transcript().changes().find(is_not_alive),
+        None
+    );
 }
 
 #[test]
-fn a_liar_cannot_raise_the_incarnation_of_whom_it_lies_to() {
-    let mut story = Story::new();
-    let own = story.victims.map(|victim| story.at(victim).local().clone());
+fn attacker_cannot_inflate_victim_incarnation() {
+    let mut fixture = ByzantineFixture::new();
+    let own = fixture
+        .victims
+        .map(|victim| fixture.membership(victim).local().clone());
     for ahead in [1, 1 << 20, u32::MAX] {
         let updates = own.clone().map(|own| {
             let ahead = ahead.min(u32::MAX - own.record().incarnation.get());
             accusation(&own, ahead, AccusationKind::Suspect)
         });
-        story.tell(&updates);
+        fixture.send_updates(&updates);
         let mut record = own[0].record().clone();
         record.incarnation = Incarnation::new(record.incarnation.get() + 5);
-        let forged = [encode_record(&record, &[]), story.sign(&record)];
-        story.tell(&forged);
+        let forged = [encode_record(&record, &[]), fixture.sign(&record)];
+        fixture.send_updates(&forged);
     }
-    for (victim, own) in story.victims.into_iter().zip(own) {
-        assert_eq!(story.at(victim).local().record(), own.record());
+    for (victim, own) in fixture.victims.into_iter().zip(own) {
+        assert_eq!(fixture.membership(victim).local().record(), own.record());
     }
 }
 
@@ -279,10 +310,13 @@ fn a_liar_cannot_raise_the_incarnation_of_whom_it_lies_to() {
 /// other for five minutes. Each record still has only its owner's data, and all members are alive
 /// as soon as the liar stops.
 #[test]
-fn a_liar_in_a_lossy_cluster_changes_nothing_that_lasts() {
+fn lossy_cluster_recovers_from_false_accusations() {
     let (mut network, nodes) = formed(10, SEED);
-    let (liar, others) = nodes.split_last().unwrap();
-    let loss = network.impose(Rule::everywhere(None, Effect::Lose(Loss::percent(30))));
+    let (attacker, others) = nodes.split_last().unwrap();
+    let loss = network.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(30)),
+    ));
     let mut rng = Pcg64::seed_from_u64(SEED);
     for _ in 0..60 {
         let [victim, accused] = [(); 2].map(|()| others[rng.random_range(0..others.len())]);
@@ -291,19 +325,21 @@ fn a_liar_in_a_lossy_cluster_changes_nothing_that_lasts() {
         let mut body = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut body);
         body.extend(accusation(&of, 0, AccusationKind::Dead));
-        let seal = |liar: &mut Membership, now| Hostile::new(liar, now).seal_datagram(&to, &body);
-        let payload = network.command(*liar, seal).unwrap();
-        let from = network.membership(*liar).unwrap().local().record().addr;
+        let seal = |attacker: &mut Membership, now| {
+            ByzantineNode::new(attacker, now).seal_datagram(&to, &body)
+        };
+        let payload = network.command(*attacker, seal).unwrap();
+        let from = network.membership(*attacker).unwrap().local().record().addr;
         network.inject(victim, from, &payload).unwrap().unwrap();
         network.run_for(Duration::from_secs(5)).unwrap();
     }
-    network.lift(loss);
+    network.remove_rule(loss);
     // The last refutation may not have arrived yet.
     let are_records_right = |network: &Network| {
         let member = |node: &NodeId| network.membership(*node).unwrap();
         let is_known = |own: &Member, observer: &NodeId| {
-            let held = member(observer).member(own.id());
-            held.is_some_and(|held| held.record() == own.record())
+            let known = member(observer).member(own.id());
+            known.is_some_and(|known| known.record() == own.record())
         };
         let mut owners = nodes.iter().map(|owner| member(owner).local());
         owners.all(|own| nodes.iter().all(|observer| is_known(own, observer)))
@@ -315,17 +351,17 @@ fn a_liar_in_a_lossy_cluster_changes_nothing_that_lasts() {
 
 /// Returns an introduction for the owner's id with the liar's certificate, as valid as the liar can
 /// make it, and a matching record.
-fn claim_of_the_owners_id(story: &Story, later: i64) -> (Introduction, Vec<u8>) {
-    let held = story.held_by(story.victims[0]).record().clone();
-    let generation = held.generation.get().checked_add_signed(later).unwrap();
+fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Vec<u8>) {
+    let known = fixture.owner_seen_by(fixture.victims[0]).record().clone();
+    let generation = known.generation.get().checked_add_signed(later).unwrap();
     let generation = Generation::new(generation);
-    let trust = Authority::new(1).trust(2, 0);
-    let gossip = Secrets::new(Seed::new([9; 32])).gossip_key_pair();
+    let trust = TestCa::new(1).trust(2, 0);
+    let gossip = SecretGenerator::new(Seed::new([9; 32])).gossip_key_pair();
     let options = plain_options(2);
-    let fields = IntroductionFields {
+    let fields = IdentityClaims {
         cluster: options.cluster.clone(),
         cluster_id: None,
-        id: held.id.clone(),
+        id: known.id.clone(),
         generation,
         serial: 1,
         gossip_key: gossip.public(),
@@ -334,72 +370,73 @@ fn claim_of_the_owners_id(story: &Story, later: i64) -> (Introduction, Vec<u8>) 
         leaf: *trust.leaf_sha256().as_bytes(),
         quic: None,
     };
-    let introduction = sign_introduction(&trust, &fields);
+    let identity = sign_identity(&trust, &fields);
     let record = MemberRecord {
         generation,
-        incarnation: Incarnation::new(held.incarnation.get() + 1),
+        incarnation: Incarnation::new(known.incarnation.get() + 1),
         addr: options.local.advertised,
-        participation: Participation::Active,
-        introduction: Some(introduction.hash().tag()),
-        ..held
+        lifecycle: Lifecycle::Active,
+        identity: Some(identity.hash().digest()),
+        ..known
     };
     let statement = record_statement(&options.cluster, &record_body(&record));
     let record = encode_record(&record, &gossip.sign(&statement));
-    (introduction, record)
+    (identity, record)
 }
 
 /// The way in which a generation ends.
-type Ending = fn(&mut Network, NodeId);
+type StopNode = fn(&mut Network, NodeId);
 
 /// Gives the victims the introduction, as if they had fetched it.
-fn introduce(story: &mut Story, introduction: &Introduction) {
-    for victim in story.victims {
-        let introduction = introduction.clone();
-        let verify = |node: &mut Membership, now| Hostile::new(node, now).verify(introduction);
-        story.network.command(victim, verify).unwrap();
+fn verify_at_victims(fixture: &mut ByzantineFixture, identity: &SignedIdentity) {
+    for victim in fixture.victims {
+        let identity = identity.clone();
+        let verify = |node: &mut Membership, now| ByzantineNode::new(node, now).verify(identity);
+        fixture.network.command(victim, verify).unwrap();
     }
-    story.run(100);
+    fixture.run(100);
 }
 
 #[test]
-fn a_liar_cannot_take_a_members_id_with_its_own_key() {
+fn attacker_key_cannot_claim_member_id() {
     for later in [0, 1, 1_000] {
-        let mut story = Story::new();
-        let before = story.held_by(story.victims[0]);
-        let (introduction, record) = claim_of_the_owners_id(&story, later);
-        introduce(&mut story, &introduction);
-        story.tell(&[record]);
-        for victim in story.victims {
-            assert_eq!(story.held_by(victim).record(), before.record());
-            assert_eq!(story.records(victim).other_key, 1, "{later} later");
+        let mut fixture = ByzantineFixture::new();
+        let before = fixture.owner_seen_by(fixture.victims[0]);
+        let (identity, record) = claim_owner_id(&fixture, later);
+        verify_at_victims(&mut fixture, &identity);
+        fixture.send_updates(&[record]);
+        for victim in fixture.victims {
+            assert_eq!(fixture.owner_seen_by(victim).record(), before.record());
+            assert_eq!(fixture.records(victim).other_key, 1, "{later} later");
         }
     }
 }
 
 #[test]
-fn an_id_is_free_for_another_key_once_its_holder_has_been_gone_for_long_enough() {
+fn member_id_is_released_after_grace_period() {
     let wait = 2 * plain_options(0).params.failure_timeout;
-    let rows: [(Ending, MemberState, Duration, bool); 4] = [
+    let rows: [(StopNode, MemberState, Duration, bool); 4] = [
         (Network::crash, MemberState::Dead, wait * 9 / 10, false),
         (Network::crash, MemberState::Dead, wait, true),
         (Network::leave, MemberState::Left, wait * 9 / 10, false),
         (Network::leave, MemberState::Left, wait, true),
     ];
     for (end, state, waited, is_free) in rows {
-        let mut story = Story::new();
-        end(&mut story.network, story.owner);
-        let victim = story.victims[0];
-        let is_over = |network: &Network| network.state_seen_by(victim, story.owner) == Some(state);
+        let mut fixture = ByzantineFixture::new();
+        end(&mut fixture.network, fixture.owner);
+        let victim = fixture.victims[0];
+        let is_over =
+            |network: &Network| network.state_seen_by(victim, fixture.owner) == Some(state);
         let step = Duration::from_millis(10);
-        let over = story
+        let over = fixture
             .network
             .run_until(Duration::from_secs(30), step, is_over);
         assert!(over.unwrap().is_some());
-        story.network.run_for(waited).unwrap();
-        let (introduction, record) = claim_of_the_owners_id(&story, 1_000);
-        introduce(&mut story, &introduction);
-        story.tell(&[record]);
-        let state = story.held_by(victim).state();
+        fixture.network.run_for(waited).unwrap();
+        let (identity, record) = claim_owner_id(&fixture, 1_000);
+        verify_at_victims(&mut fixture, &identity);
+        fixture.send_updates(&[record]);
+        let state = fixture.owner_seen_by(victim).state();
         assert_eq!(state == MemberState::Alive, is_free, "{waited:?} later");
     }
 }
@@ -407,38 +444,41 @@ fn an_id_is_free_for_another_key_once_its_holder_has_been_gone_for_long_enough()
 /// An earlier generation has no claim, even if the id is free because its owner has begun a later
 /// one.
 #[test]
-fn an_earlier_life_of_another_key_has_no_claim_to_an_id() {
-    for (later, claim) in [(-1, IdClaim::Refused), (1, IdClaim::Granted)] {
-        let mut story = Story::new();
-        story.network.leave(story.owner);
-        story.run(25_000);
-        let (introduction, _) = claim_of_the_owners_id(&story, later);
-        introduce(&mut story, &introduction);
-        let victim = story.at(story.victims[0]);
-        assert_eq!(story.held_by(story.victims[0]).state(), MemberState::Left);
+fn earlier_generation_cannot_claim_member_id() {
+    for (later, claim) in [(-1, IdAvailability::Refused), (1, IdAvailability::Granted)] {
+        let mut fixture = ByzantineFixture::new();
+        fixture.network.leave(fixture.owner);
+        fixture.run(25_000);
+        let (identity, _) = claim_owner_id(&fixture, later);
+        verify_at_victims(&mut fixture, &identity);
+        let victim = fixture.membership(fixture.victims[0]);
+        assert_eq!(
+            fixture.owner_seen_by(fixture.victims[0]).state(),
+            MemberState::Left
+        );
         assert_eq!(
             victim
                 .certificates()
-                .claim_of_introduction(&introduction.hash().tag()),
+                .claim_of_identity(&identity.hash().digest()),
             claim
         );
     }
 }
 
 #[test]
-fn nothing_an_outsider_sends_changes_anything() {
-    let mut story = Story::new();
-    let victim = story.victims[0];
-    let view = |story: &Story| -> Vec<_> {
-        let members = story.at(victim).members();
+fn forged_and_replayed_datagrams_change_nothing() {
+    let mut fixture = ByzantineFixture::new();
+    let victim = fixture.victims[0];
+    let view = |fixture: &ByzantineFixture| -> Vec<_> {
+        let members = fixture.membership(victim).members();
         members
             .map(|member| (member.record().clone(), member.state()))
             .collect()
     };
-    let before = view(&story);
-    let key = story.at(victim).keys().active();
-    let held = story.held_by(victim);
-    let to = story.id(victim);
+    let before = view(&fixture);
+    let key = fixture.membership(victim).keys().active();
+    let known = fixture.owner_seen_by(victim);
+    let to = fixture.id(victim);
     let captured: Vec<Vec<u8>> = (0..20)
         .map(|_| {
             let mut body = Vec::new();
@@ -446,36 +486,37 @@ fn nothing_an_outsider_sends_changes_anything() {
                 &GossipMessage::Ping {
                     probe: 1,
                     view: 2,
-                    asked: None,
+                    origin: None,
                 },
                 &mut body,
             );
-            let seal =
-                |owner: &mut Membership, now| Hostile::new(owner, now).seal_datagram(&to, &body);
-            story.network.command(story.owner, seal).unwrap()
+            let seal = |owner: &mut Membership, now| {
+                ByzantineNode::new(owner, now).seal_datagram(&to, &body)
+            };
+            fixture.network.command(fixture.owner, seal).unwrap()
         })
         .collect();
-    let take = |story: &mut Story, payload: &[u8]| {
+    let take = |fixture: &mut ByzantineFixture, payload: &[u8]| {
         let from = ([127, 0, 0, 1], 9).into();
-        story.network.inject(victim, from, payload).unwrap()
+        fixture.network.inject(victim, from, payload).unwrap()
     };
     for payload in &captured {
-        take(&mut story, payload).unwrap();
+        take(&mut fixture, payload).unwrap();
     }
     let mut rng = Pcg64::seed_from_u64(SEED);
     for round in 0..500 {
-        let forged = forge(&held, &to, key, &mut rng);
+        let forged = forge(&known, &to, key, &mut rng);
         for payload in captured.iter().chain(&forged) {
-            let taken = take(&mut story, payload);
-            assert!(taken.is_err(), "round {round}: {payload:02x?}");
+            let result = take(&mut fixture, payload);
+            assert!(result.is_err(), "round {round}: {payload:02x?}");
         }
     }
-    assert_eq!(view(&story), before);
-    assert_eq!(story.records(victim).waiting, 0);
-    let stats = story.at(victim).stats().datagrams;
+    assert_eq!(view(&fixture), before);
+    assert_eq!(fixture.records(victim).waiting, 0);
+    let stats = fixture.membership(victim).stats().datagrams;
     assert_eq!(stats.replayed, 500 * 20);
-    story.run(5_000);
-    assert!(story.network.views_are_complete());
+    fixture.run(5_000);
+    assert!(fixture.network.views_are_complete());
 }
 
 /// Returns one datagram of each kind in the owner's name. The attacker has seen others, but has no
@@ -488,13 +529,13 @@ fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<
         GossipMessage::Ping {
             probe,
             view,
-            asked: None,
+            origin: None,
         },
         GossipMessage::Ack {
             probe,
             generation,
             view,
-            proof: None,
+            mac: None,
         },
         GossipMessage::Nack { probe, generation },
         GossipMessage::PingReq { probe, target: "3" },
@@ -505,13 +546,13 @@ fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<
         owner.encoded().to_vec(),
     ];
     let newest = key;
-    let plain = DatagramGroup::Plain(phalanx_gossip::wire::hash::cluster_hash("zeebe-cluster"));
+    let plain = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("zeebe-cluster"));
     let mut all = Vec::new();
-    for group in [DatagramGroup::Tagged { key, newest }, plain] {
+    for scope in [DatagramScope::Tagged { key, newest }, plain] {
         for message in &messages {
             let mut datagram = Vec::new();
             let header = DatagramHeader {
-                group,
+                scope,
                 sender: owner.id().as_str(),
                 generation,
                 recipient: to.as_str(),
