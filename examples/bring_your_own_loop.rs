@@ -16,10 +16,10 @@ use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
+use phalanx_protocol::crypto::Seed;
 use phalanx_protocol::membership::{
     ContactPoint, LocalMember, Membership, MembershipOptions, Output,
 };
-use phalanx_protocol::seal::Seed;
 use phalanx_time::Timestamp;
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -139,7 +139,7 @@ pub mod errors {
     #[doc(inline)]
     pub use phalanx_gossip::swim::SwimConfigError;
     #[doc(inline)]
-    pub use phalanx_gossip::wire::advice::RefusalHelp;
+    pub use phalanx_gossip::wire::refusal_help::RefusalHelp;
     #[doc(inline)]
     pub use phalanx_messages::StreamError;
     #[doc(inline)]
@@ -147,7 +147,7 @@ pub mod errors {
     #[doc(inline)]
     pub use phalanx_node::{ConfigField, ConfigFieldError, ReloadError, TokenLoadError};
     #[doc(inline)]
-    pub use phalanx_protocol::seal::TokenError;
+    pub use phalanx_protocol::crypto::TokenError;
     #[cfg(feature = "testing")]
     #[doc(inline)]
     pub use phalanx_trust::issue::IssueError;
@@ -172,7 +172,7 @@ pub mod members {
         Role,
     };
     #[doc(inline)]
-    pub use phalanx_gossip::wire::correlation::CorrelationId;
+    pub use phalanx_gossip::wire::correlation_id::CorrelationId;
     #[doc(inline)]
     pub use phalanx_node::{ConnectionInfo, DrainResult};
     #[doc(inline)]
@@ -238,7 +238,7 @@ pub mod tls {
     #[doc(inline)]
     pub use phalanx_node::ReloadOutcome;
     #[doc(inline)]
-    pub use phalanx_node::transport::session::TlsSession;
+    pub use phalanx_node::transport::tls::session::TlsSession;
     #[doc(inline)]
     pub use phalanx_trust::{
         CertSource, ClientAuth, Fingerprint, HostnameVerification, IdentityRuleKind, InlinePem,

@@ -11,9 +11,9 @@
 //! ratio NAME MEDIAN [P10 P90]     foca's time divided by ours, for each round: above 1, ours is faster
 //! ```
 
-mod ours;
+mod foca_node;
+mod phalanx_node;
 mod rounds;
-mod theirs;
 mod workload;
 
 use std::alloc::System;
@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use cap::Cap;
 
-use ours::PhalanxNode;
+use foca_node::FocaNode;
+use phalanx_node::PhalanxNode;
 use rounds::{Comparison, time};
-use theirs::FocaNode;
 use workload::{BATCH, DATAGRAM_LEN_MAX, Workload};
 
 #[global_allocator]
@@ -32,7 +32,7 @@ static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 
 fn main() {
-    let updates = ours::updates_per_datagram();
+    let updates = phalanx_node::updates_per_datagram();
     println!("{updates} updates a datagram");
     let comparisons: Vec<_> = SIZES
         .into_iter()
@@ -41,7 +41,7 @@ fn main() {
     let known = |size: usize| &comparisons[4 * size];
     let growth = known(2).our_median().as_secs_f64() / known(0).our_median().as_secs_f64();
     println!("growth known-updates from 100 to 10000 members: {growth:.2}");
-    ours::print_mac_cost();
+    phalanx_node::print_mac_cost();
     for members in SIZES {
         print_memory(members);
     }
@@ -72,12 +72,12 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
     let our_data: Vec<_> = workload
         .subjects
         .iter()
-        .map(|subjects| ours::gossip(subjects, 0))
+        .map(|subjects| phalanx_node::gossip(subjects, 0))
         .collect();
     let their_data: Vec<_> = workload
         .subjects
         .iter()
-        .map(|subjects| theirs::gossip(subjects, 0))
+        .map(|subjects| foca_node::gossip(subjects, 0))
         .collect();
     let (our_len, their_len) = (our_data[0].len(), their_data[0].len());
     assert!(
@@ -107,9 +107,9 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
 fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
     ours.drain_backlog();
     theirs.drain_backlog();
-    ours.handle_datagram(&ours::ping(0));
-    let view = ours::view_of_ack(&ours.take_sent()[0].1);
-    let (our_ping, their_ping) = (ours::ping(view), theirs::ping());
+    ours.handle_datagram(&phalanx_node::ping(0));
+    let view = phalanx_node::view_of_ack(&ours.take_sent()[0].1);
+    let (our_ping, their_ping) = (phalanx_node::ping(view), foca_node::ping());
     theirs.take_sent();
     let count = 64 * BATCH;
     Comparison::run(
@@ -136,14 +136,16 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
             let batch: Vec<_> = our_updates.by_ref().take(BATCH).collect();
             let data: Vec<_> = batch
                 .iter()
-                .map(|(subjects, incarnation)| ours::gossip(subjects, (*incarnation).into()))
+                .map(|(subjects, incarnation)| {
+                    phalanx_node::gossip(subjects, (*incarnation).into())
+                })
                 .collect();
             time(data.len(), |index| ours.handle_datagram(&data[index]))
         },
         &mut || {
             let batch = their_updates.by_ref().take(BATCH);
             let data: Vec<_> = batch
-                .map(|(subjects, incarnation)| theirs::gossip(subjects, incarnation))
+                .map(|(subjects, incarnation)| foca_node::gossip(subjects, incarnation))
                 .collect();
             time(data.len(), |index| theirs.handle_datagram(&data[index]))
         },
@@ -166,7 +168,7 @@ fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
                 .take(BATCH)
                 .map(|(subjects, incarnation)| {
                     ours.drain_backlog();
-                    ours.handle_datagram(&ours::gossip(subjects, incarnation.into()));
+                    ours.handle_datagram(&phalanx_node::gossip(subjects, incarnation.into()));
                     ours.time_gossip_ticks(MEASURED_TICKS)
                 });
             mean(ticks)
@@ -177,7 +179,7 @@ fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
                 .take(BATCH)
                 .map(|(subjects, incarnation)| {
                     theirs.drain_backlog();
-                    theirs.handle_datagram(&theirs::gossip(subjects, incarnation));
+                    theirs.handle_datagram(&foca_node::gossip(subjects, incarnation));
                     theirs.take_sent();
                     let elapsed = mean((0..MEASURED_TICKS).map(|_| time(1, |_| theirs.gossip())));
                     assert_eq!(theirs.take_sent(), MEASURED_TICKS * Workload::FAN_OUT);

@@ -10,13 +10,13 @@
 //! Runs use all processors. `PAPERS_JOBS` can set another number of runs at a time. Seeds are
 //! fixed, so every run gives the same figures, except for real times.
 
+mod detection_time;
 mod lifeguard;
 mod lifeguard_table;
 mod parallel;
 mod scale;
 mod swim;
 mod swim_table;
-mod verdicts;
 
 use std::process::ExitCode;
 
@@ -57,5 +57,5 @@ fn run_verdicts(args: &[String]) -> ExitCode {
             row => rows.push(row),
         }
     }
-    verdicts::run(&rows, runs, is_short)
+    detection_time::run(&rows, runs, is_short)
 }

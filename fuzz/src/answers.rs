@@ -2,7 +2,7 @@
 //! it, and serde the JSON in it.
 
 // The command line is a program, so its modules cannot be imported.
-#[path = "../../src/cli/client/parser.rs"]
+#[path = "../../src/cli/client/sse_parser.rs"]
 mod parser;
 
 use parser::SseParser;

@@ -4,7 +4,7 @@ use phalanx_gossip::member::{
     ClusterOrigin, Generation, Incarnation, Lifecycle, MemberId, MemberRecord, Metadata,
     MetadataDigest, MetadataVersion, ProtocolRange, Role,
 };
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope, KeyId, TAG_LEN};
 use phalanx_gossip::wire::frame::{
     DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PageEntry, PeerCheck, PeerCheckFailure,

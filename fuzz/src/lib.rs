@@ -2,7 +2,7 @@
 //!
 //! Each function here takes any bytes, and panics if a property does not hold. `cargo fuzz` calls
 //! them from `fuzz_targets`. The program of this package calls them with the inputs of `corpus` and
-//! with changed copies of them, and needs no nightly compiler. `tests/fuzz.sh` runs both.
+//! with changed copies of them, and needs no nightly compiler. `tests/scripts/fuzz.sh` runs both.
 //!
 //! | target | reads | besides "no panic" |
 //! |---|---|---|

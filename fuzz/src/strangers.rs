@@ -26,10 +26,10 @@ use phalanx_gossip::wire::frame::{
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
+use phalanx_protocol::crypto::Seed;
 use phalanx_protocol::membership::{
     CertExpiryPolicy, LocalMember, Membership, MembershipOptions, Output,
 };
-use phalanx_protocol::seal::Seed;
 use phalanx_time::Timestamp;
 
 /// Gives all steps in the bytes to one node.

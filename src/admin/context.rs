@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Semaphore;
 
-use super::timeline::EventLog;
+use crate::event_log::EventLog;
 use phalanx_config::ReloadableConfig;
 use phalanx_node::Node;
 use phalanx_trust::ClientHandshakeFailure;

@@ -4,17 +4,17 @@
 //! | module | owns |
 //! |---|---|
 //! | `api` | the paths, and the OpenAPI document |
-//! | `view` | the JSON answers |
+//! | `responses` | the JSON answers |
 //! | `dashboard` | the dashboard |
-//! | `access` | the token, and other rules for clients |
+//! | `auth` | the token, and other rules for clients |
 //! | `server`, `tls` | ports, connections, limits, and the certificate of the port |
-//! | `timeline` | the last events |
+//! | `event_log` | the last events |
 //! | `metrics` | the metrics |
 //! | `context` | the state that all handlers share |
 //!
 //! The server uses the public API of `phalanx_node::Node`, like any program. It makes no decisions
 //! about members. Start with `api`, which lists all paths. Tests of this package write
-//! `docs/reference/http.md` and `docs/METRICS.md`.
+//! `docs/reference/admin-api.md` and `docs/reference/metrics.md`.
 //!
 //! # Invariants
 //!
@@ -24,22 +24,22 @@
 //!   process can.
 //! * Connections, streams of events, requests and waits have limits.
 //!
-//! Run the tests with `cargo test -p phalanx-admin`. `tests/schemathesis.sh` tests the server
+//! Run the tests with `cargo test -p phalanx-admin`. `tests/scripts/schemathesis.sh` tests the server
 //! against its own OpenAPI document.
 
-mod access;
 mod api;
+mod auth;
 mod context;
 mod dashboard;
 #[cfg(test)]
-mod docs;
+mod doc_tables;
 #[cfg(test)]
-mod hold;
+mod docs_tests;
+mod event_log;
 mod metrics;
+mod responses;
 mod server;
-mod timeline;
 mod tls;
-mod view;
 
 use std::error::Error;
 use std::io;
@@ -50,7 +50,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, lookup_host};
 use tokio::time::timeout;
 
-pub use view::{
+pub use responses::{
     CertificatesView, ClusterView, ConnectionView, DistrustView, ErrorView, EventView,
     GossipKeysView, LaggedView, LinkView, MemberCertificateView, MemberView, MetadataView,
     NextCertificateView, PeerCheckView, PreviousAnchorView, ProbeStatsView, QuorumView,
@@ -60,11 +60,11 @@ pub use view::{
 
 pub use metrics::LOG_LINES_LOST;
 
-use access::{AccessPolicy, Authorizer};
+use auth::{AccessPolicy, Authorizer};
 use context::AdminState;
 use phalanx_config::{AdminConfig, ReloadableConfig};
 use phalanx_node::{EventStream, Node, TokenLoadError, TokenSource};
-use phalanx_protocol::seal::JoinToken;
+use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::{CertLoadError, CertSource};
 use tls::AdminCertificate;
 

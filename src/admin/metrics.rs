@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::access::DenyReason;
 use super::context::{AdminState, RejectionCounts};
+use crate::auth::DenyReason;
 use phalanx_node::metrics::{MetricDefinition, MetricKind, text as exposition};
 
 /// The number of lost lines of this process's log. The writer of the log counts them.
@@ -60,14 +60,14 @@ mod tests {
     use std::fmt::Write;
 
     use super::*;
-    use crate::hold::assert_doc_table;
+    use crate::doc_tables::assert_doc_table;
     use phalanx_node::metrics::METRICS as OF_NODES;
 
     /// After a change of the table, `UPDATE_DOCS=1 cargo test the_page_of_metrics` updates the
     /// page.
     #[test]
     fn metrics_docs_list_every_metric() {
-        assert_doc_table("docs/METRICS.md", "metrics", &table());
+        assert_doc_table("docs/reference/metrics.md", "metrics", &table());
     }
 
     #[test]

@@ -24,12 +24,12 @@ use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 
-use super::access::ClientInfo;
 use super::context::{AdminState, RejectionCounts};
 use super::tls::{AdminCertificate, POLL_INTERVAL};
 use super::{AdminServer, TOKEN_DESCRIPTION, api};
+use crate::auth::ClientInfo;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::transport::room::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
+use phalanx_node::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
 use phalanx_node::{AdminHandle, EventStream};
 use phalanx_trust::ClientHandshakeFailure;
 

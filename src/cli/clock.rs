@@ -1,3 +1,3 @@
 //! The clock of commands that date or judge certificates without a node.
 
-pub(super) use phalanx_node::wall_clock as now;
+pub(crate) use phalanx_node::wall_clock as now;

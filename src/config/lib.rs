@@ -4,9 +4,9 @@
 //! warnings, or a [`ConfigError`] with all problems. [`schema`] lists all names. This package does
 //! not open the files that a setting names.
 //!
-//! A text takes three steps. `reader` binds it to its key with Spring Boot's relaxed binding, and
+//! A text takes three steps. `source` binds it to its key with Spring Boot's relaxed binding, and
 //! `settings` makes a [`SettingValue`] of it. Then the key's row in `schema` writes the value into the
-//! options of the part that uses it. `check` compares the options. Therefore the configuration
+//! options of the part that uses it. `validate` compares the options. Therefore the configuration
 //! needs no types of its own for them. The only exception is [`AdminConfig`], because the management
 //! port belongs to another package.
 //!
@@ -14,45 +14,35 @@
 //!
 //! Run the tests with `cargo test -p phalanx-config`.
 
-mod check;
-mod contact;
-mod elsewhere;
-mod misplaced;
-mod names;
+mod diagnostic;
+mod lint;
 mod options;
-mod parse;
-mod placeholder;
-mod problem;
-pub mod raw;
-mod reader;
-mod running;
+mod reload;
 pub mod schema;
 mod settings;
-mod source;
-mod spring;
-mod tls;
-mod tree;
+pub mod source;
+mod validate;
 mod value;
 
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 
-pub use contact::{ContactScheme, ContactUrl};
+pub use diagnostic::{ConfigError, Diagnostic};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
-pub use problem::{ConfigError, Diagnostic};
-pub use running::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
+pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
 pub use settings::{DisplayValue, MASK, Setting, SettingEntry, Settings};
-pub use source::{FilePosition, SettingSource};
-pub use value::{SettingValue, ValueError, ValueKind};
+pub use source::origin::{FilePosition, SettingSource};
+pub use value::contact_point::{ContactScheme, ContactUrl};
+pub use value::kind::{SettingValue, ValueError, ValueKind};
 
+use diagnostic::Diagnostics;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 use phalanx_node::TokenSource;
 use phalanx_trust::TlsConfig;
-use placeholder::{EnvVars, PlaceholderResolver};
-use problem::Diagnostics;
-use raw::YamlNode;
-use reader::{RawValue, SourceReader};
+use source::placeholder::{EnvVars, PlaceholderResolver};
+use source::reader::{RawValue, SourceReader};
+use source::yaml::YamlNode;
 
 /// The management port.
 ///
@@ -219,14 +209,14 @@ fn resolve(
     variables: &EnvVars,
     mut diagnostics: Diagnostics,
 ) -> Result<LoadedConfig, ConfigError> {
-    let from_variables = reader::read_variables(variables, section, &mut diagnostics);
+    let from_variables = source::reader::read_variables(variables, section, &mut diagnostics);
     let from_json = read_json(section, variables, &mut diagnostics);
-    let from_environment = reader::overlay(from_json, from_variables);
+    let from_environment = source::reader::overlay(from_json, from_variables);
     let settings = Settings::resolve(section, from_file, &from_environment, &mut diagnostics);
-    tls::report_typos(&settings, &mut diagnostics);
-    check::check_sources(section, &mut diagnostics);
+    lint::tls_typos::report_typos(&settings, &mut diagnostics);
+    validate::check_sources(section, &mut diagnostics);
     let source_warnings = diagnostics.warnings.len();
-    let (node, admin) = check::build_config(section, &settings, &mut diagnostics);
+    let (node, admin) = validate::build_config(section, &settings, &mut diagnostics);
     let Diagnostics {
         errors,
         mut warnings,
@@ -264,15 +254,15 @@ fn read_file(
     diagnostics: &mut Diagnostics,
 ) -> Result<Vec<RawValue>, ConfigError> {
     let mut files = Vec::new();
-    spring::read(file, variables, &mut files)?;
+    source::spring::read(file, variables, &mut files)?;
     let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
-    let leaves = tree::leaves(&files[0].1);
+    let leaves = source::flatten::leaves(&files[0].1);
     let source = SettingSource::file(&files[0].0, FilePosition { line: 1, column: 1 });
     let wrong_file = |text: &str, remedy: &str| ConfigError::Settings {
         problems: vec![Diagnostic::new(None, &source, text, remedy)],
         warnings: Vec::new(),
     };
-    if tree::is_helm_or_manifest(&leaves) {
+    if source::flatten::is_helm_or_manifest(&leaves) {
         return Err(wrong_file(
             "this is a file of values for Helm, or a manifest for Kubernetes",
             "use the file that the node gets, such as application.yaml in the ConfigMap",
@@ -280,7 +270,7 @@ fn read_file(
     }
     let values = read_trees(section, &read, variables, diagnostics);
     let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_typos.is_empty();
-    if let Some(names) = tree::names_if_unknown(&leaves).filter(|_| !is_reported) {
+    if let Some(names) = source::flatten::names_if_unknown(&leaves).filter(|_| !is_reported) {
         let text = format!("it has no settings of Phalanx or Zeebe ({names})");
         return Err(wrong_file(&text, "is it the right file?"));
     }
@@ -298,13 +288,13 @@ fn read_trees(
     files.iter().fold(Vec::new(), |base, (file, root)| {
         let source = |at| SettingSource::file(file, at);
         let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
-        reader::overlay(reader.read_tree(root, source), base)
+        source::reader::overlay(reader.read_tree(root, source), base)
     })
 }
 
 /// Returns the settings in the variable with JSON, which overrides other variables, as in Spring.
 fn read_json(section: Role, variables: &EnvVars, diagnostics: &mut Diagnostics) -> Vec<RawValue> {
-    let Some((name, root)) = spring::json(variables) else {
+    let Some((name, root)) = source::spring::json(variables) else {
         return Vec::new();
     };
     let source = SettingSource::environment(name);

@@ -1,8 +1,8 @@
 //! [`ConfigDraft`]: the options that the settings change.
 
 use super::settings::Setting;
-use super::value::is_wildcard;
 use super::{AdminConfig, AdminTlsConfig};
+use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::NodeConfig;
 use phalanx_protocol::membership::VOTERS_MAX;

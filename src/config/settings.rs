@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::contact::{self, ContactUrl};
-use super::misplaced;
-use super::parse::boolean;
-use super::problem::{Diagnostic, Diagnostics};
-use super::reader::{RawValue, ValueSyntax};
 use super::schema::{self, SettingKey};
-use super::source::SettingSource;
-use super::value::{SettingValue, ValueKind, is_wildcard};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::lint::inline_secrets;
+use crate::source::origin::SettingSource;
+use crate::source::reader::{RawValue, ValueSyntax};
+use crate::value::contact_point::{self, ContactUrl};
+use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
+use crate::value::parse::boolean;
 use phalanx_gossip::member::Role;
 use phalanx_trust::Secret;
 
@@ -268,7 +268,7 @@ impl Setting {
 
     fn display_value(&self, value: &SettingValue) -> DisplayValue {
         let is_masked = match value {
-            SettingValue::Text(text) => misplaced::must_mask(self.key, text),
+            SettingValue::Text(text) => inline_secrets::must_mask(self.key, text),
             _ => self.key.spec.is_secret,
         };
         if is_masked {
@@ -462,10 +462,10 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
         return Ok(SettingValue::Secret(text.into()));
     }
     let text = text.trim();
-    if misplaced::is_file_content(key, text) {
+    if inline_secrets::is_file_content(key, text) {
         return Err((
             "this looks like the content of a file".to_owned(),
-            misplaced::remedy(key),
+            inline_secrets::remedy(key),
         ));
     }
     let is_quoted = |quote| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
@@ -492,11 +492,11 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
 
 /// Returns `value` for an error. Secrets are masked, and long values are shortened.
 fn for_error_message(key: &SettingKey, value: &str) -> String {
-    if misplaced::must_mask(key, value) {
+    if inline_secrets::must_mask(key, value) {
         return MASK.to_owned();
     }
     let value = match key.spec.kind {
-        ValueKind::ContactPoint => contact::masked(value),
+        ValueKind::ContactPoint => contact_point::masked(value),
         _ => value.to_owned(),
     };
     match value.char_indices().nth(SHOWN_LEN_MAX) {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberRecord};
-use crate::wire::correlation::CorrelationId;
+use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
 
 macro_rules! events {

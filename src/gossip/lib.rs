@@ -8,7 +8,7 @@
 //! | 3 | [`event`] | the events that a node reports to its application, and their texts |
 //! | 4 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
-//! A module imports only from floors below it. A test checks this. `sabotage` has switches with
+//! A module imports only from floors below it. A test checks this. `fault_injection` has switches with
 //! which tests break a node. It exists only with the feature `fault-injection`, which only
 //! dev-dependencies enable.
 //!
@@ -17,7 +17,7 @@
 //! members by id only.
 //!
 //! To read the code, start with [`member`], which is short, and continue with the tables of parts
-//! in [`swim`]. `swim/tests/stories.rs` has short examples with a few members. `docs/PROTOCOL.md`
+//! in [`swim`]. `swim/tests/scenarios.rs` has short examples with a few members. `docs/reference/protocol.md`
 //! specifies the bytes.
 //!
 //! # Invariants
@@ -31,9 +31,9 @@
 //! Run the tests with `cargo test -p phalanx-gossip`.
 
 pub mod event;
-pub mod member;
 #[cfg(feature = "fault-injection")]
 #[doc(hidden)]
-pub mod sabotage;
+pub mod fault_injection;
+pub mod member;
 pub mod swim;
 pub mod wire;

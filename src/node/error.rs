@@ -5,14 +5,14 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use super::token::TokenLoadError;
+use crate::security::join_token::TokenLoadError;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::member::MemberIdError;
 use phalanx_gossip::member::{ContactPointError, MetadataError};
 use phalanx_gossip::swim::SwimConfigError;
-use phalanx_gossip::wire::advice::RefusalHelp;
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::refusal_help::RefusalHelp;
 use phalanx_protocol::membership::ConnectivityCheckError;
 use phalanx_time::ErrorChain;
 use phalanx_trust::CertLoadError;

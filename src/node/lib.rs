@@ -7,29 +7,29 @@
 //! # Where to start
 //!
 //! `driver` has the only loop. It waits, gives the state machine one input, and carries out all
-//! outputs. Its documentation has a picture. `start` shows everything that happens before, and
-//! `handle` everything that an application can ask for.
+//! outputs. Its documentation has a picture. `startup` shows everything that happens before, and
+//! `api::node` everything that an application can ask for.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `builder`, `options`, `start`, `advertise`, `token` | the way from settings to a running node |
-//! | [`surroundings`], `system` | the interface to sockets, names, clock, randomness and threads, and its implementation with the system |
-//! | `clock` | the time of a node, and the only reader of the system's clock and randomness |
+//! | `startup::builder`, `config`, `startup::start`, `transport::advertise`, `security::join_token` | the way from settings to a running node |
+//! | [`runtime::traits`], `transport::system` | the interface to sockets, names, clock, randomness and threads, and its implementation with the system |
+//! | `runtime::clock` | the time of a node, and the only reader of the system's clock and randomness |
 //! | `driver` | the loop |
-//! | `command`, `shared` | the requests of handles to the loop, and the data that handles read without it |
-//! | `work` | tasks that take time: accept, dial, resolve, sign, verify |
-//! | `quic` | whether a member is dialled over QUIC or TCP |
+//! | `state::command`, `state::shared` | the requests of handles to the loop, and the data that handles read without it |
+//! | `driver::tasks` | tasks that take time: accept, dial, resolve, sign, verify |
+//! | `transport::quic_fallback` | whether a member is dialled over QUIC or TCP |
 //! | [`transport`] | sockets, TLS, frames, and the task of a message connection |
 //! | `messenger` | [`Messenger`]: messages and streams between members, and HTTP over streams |
-//! | `handle`, `events`, `error` | [`Node`], [`EventStream`], and the reasons why a node does not start, does not join or has ended |
-//! | `live` | the members that an application can give work to, and how a node retires |
-//! | `standing` | whether the node is with the majority |
-//! | `connections`, `handshakes`, `operating` | facts and actions for operators that an application does not need |
+//! | `api::node`, `api::events`, `error` | [`Node`], [`EventStream`], and the reasons why a node does not start, does not join or has ended |
+//! | `api::live_view` | the members that an application can give work to, and how a node retires |
+//! | `api::quorum` | whether the node is with the majority |
+//! | `state::connections`, `telemetry::handshake_stats`, `api::admin` | facts and actions for operators that an application does not need |
 //! | `metrics` | all metrics of a node in one table, and the formats of Prometheus |
-//! | [`rehearsal`] | a check for `phalanx doctor`: joins without joining |
-//! | [`succession`] | the certificates that a node trusts and presents while its files change |
-//! | `reload`, `expiry` | certificates that change or expire while the node runs |
-//! | `log`, `limiter` | the log, and a limit on lines that strangers can cause |
+//! | [`startup::dry_run`] | a check for `phalanx doctor`: joins without joining |
+//! | [`security::rotation`] | the certificates that a node trusts and presents while its files change |
+//! | `driver::cert_reload`, `security::expiry` | certificates that change or expire while the node runs |
+//! | `telemetry::log`, `telemetry::log_limiter` | the log, and a limit on lines that strangers can cause |
 //!
 //! # Invariants
 //!
@@ -45,64 +45,45 @@
 
 pub mod transport;
 
-mod advertise;
-mod builder;
-mod clock;
-mod command;
-mod company;
-mod connections;
+mod api;
+mod config;
 mod driver;
 mod error;
-mod events;
-mod expiry;
-mod handle;
-mod handshakes;
-mod limiter;
-mod live;
-mod log;
 mod messenger;
 #[cfg(feature = "metrics")]
 pub mod metrics;
-mod operating;
-mod options;
-mod quic;
-pub mod rehearsal;
-mod reload;
-mod shared;
-mod standing;
-mod start;
-pub mod succession;
-pub mod surroundings;
-mod system;
+pub mod runtime;
+pub mod security;
+pub mod startup;
+mod state;
+mod telemetry;
 #[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests;
-mod token;
-mod work;
 
-pub use builder::NodeBuilder;
-pub use clock::wall_clock;
-pub use command::ReloadOutcome;
-pub use connections::ConnectionInfo;
+pub use api::admin::{AdminHandle, NodeStats};
+pub use api::events::{EventStream, StreamItem};
+pub use api::live_view::{DrainResult, LiveViewReceiver};
+pub use api::node::Node;
+pub use config::{
+    DEFAULT_CLUSTER, DEFAULT_HANDSHAKE_TIMEOUT, DEFAULT_KEY_ROTATION, DEFAULT_PORT,
+    DEFAULT_RELOAD_INTERVAL, DEFAULT_TRUST_AGE_MAX, DEFAULT_TRUST_OVERLAP, NodeConfig,
+    NodeSecurity, membership_options,
+};
 pub use error::{
     CertCheckError, ConfigField, ConfigFieldError, NodeStopped, ReloadError, StartError, StopReason,
 };
-pub use events::{EventStream, StreamItem};
-pub use expiry::{CertificateStatus, NextCertificate};
-pub use handle::Node;
-pub use handshakes::HandshakeCount;
-pub use live::{DrainResult, LiveViewReceiver};
 #[cfg(feature = "http")]
 pub use messenger::http;
 pub use messenger::{
     HandlerError, HandlerGuard, IncomingStream, IntoReply, MESSAGE_LEN_MAX, MessageError,
     MessagingConfig, MessagingStats, Messenger, Request, RequestStats,
 };
-pub use operating::{AdminHandle, NodeStats};
-pub use options::{
-    DEFAULT_CLUSTER, DEFAULT_HANDSHAKE_TIMEOUT, DEFAULT_KEY_ROTATION, DEFAULT_PORT,
-    DEFAULT_RELOAD_INTERVAL, DEFAULT_TRUST_AGE_MAX, DEFAULT_TRUST_OVERLAP, NodeConfig,
-    NodeSecurity, membership_options,
-};
-pub use shared::EVENTS_MAX;
-pub use token::{TokenLoadError, TokenSource};
+pub use runtime::clock::wall_clock;
+pub use security::expiry::{CertificateStatus, NextCertificate};
+pub use security::join_token::{TokenLoadError, TokenSource};
+pub use startup::builder::NodeBuilder;
+pub use state::command::ReloadOutcome;
+pub use state::connections::ConnectionInfo;
+pub use state::shared::EVENTS_MAX;
+pub use telemetry::handshake_stats::HandshakeCount;

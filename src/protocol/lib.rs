@@ -4,7 +4,7 @@
 //!
 //! | floor | module | owns |
 //! |---|---|---|
-//! | 1 | [`seal`] | the gossip keys, the tag of a datagram, replay windows |
+//! | 1 | [`crypto`] | the gossip keys, the tag of a datagram, replay windows |
 //! | 2 | [`admission`] | the handshake that proves both ends of a connection, and joins |
 //! | 3 | [`membership`] | the state machine, with failure detection from `phalanx-gossip` |
 //!
@@ -25,10 +25,10 @@
 //! * Every table has a limit, and every wait has a deadline.
 //!
 //! Run the tests with `cargo test -p phalanx-protocol`. `phalanx-simulation` tests whole clusters.
-//! `tests/mutants.sh` shows which changes of this package no test notices.
+//! `tests/scripts/mutants.sh` shows which changes of this package no test notices.
 
 pub mod admission;
+pub mod crypto;
 #[cfg(test)]
-mod hold;
+mod doc_tables;
 pub mod membership;
-pub mod seal;

@@ -66,22 +66,22 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `nodes`, `chance`, `latency` with `fixed`, `link`, `rule`, `clock`, `traffic`, `violation` | values: nodes and sets of them, probabilities, distributions, links, faults, clocks, counters, invariants |
+//! | `model::nodes`, `model::rng`, `model::latency` with `model::fixed_point`, `model::link`, `model::fault_rule`, `engine::clock`, `model::traffic`, `model::violation` | values: nodes and sets of them, probabilities, distributions, links, faults, clocks, counters, invariants |
 //! | `transcript` | `Transcript`: what has happened, and the trace hash |
-//! | `input` | the events of a run, and the inputs of nodes |
-//! | `queue` | `EventQueue`: the events to come, and the virtual time |
-//! | `options` | `NetworkOptions`, and default options for nodes |
-//! | `tls` | `Credentials`: certificates, key and truststore of a node |
-//! | `process` | `Process`: one life of a node, with its core |
-//! | `hosts` | `HostTable`: what outlives processes, with addresses and member ids |
-//! | `fabric` | `Fabric`: links, active rules, and the fate of each packet |
-//! | `udp` | `Datagrams`: datagrams on their way, and the forgeries of an attacker |
-//! | `connections`, `tcp` | `TcpConnections`: the state of both ends of each; `Tcp`: handshakes, segments, cuts and resets |
-//! | `ports` | how hosts answer a connection that only shows whether a process listens |
-//! | `views`, `invariants` | `Views`: what nodes were told of others; `InvariantChecker`: the checks, and what they remember |
-//! | `world` | `World`: all parts, and the loop |
-//! | `network` | `Network`: what tests call |
-//! | `authority` | certificates for virtual nodes |
+//! | `engine::input` | the events of a run, and the inputs of nodes |
+//! | `engine::event_queue` | `EventQueue`: the events to come, and the virtual time |
+//! | `engine::options` | `NetworkOptions`, and default options for nodes |
+//! | `engine::tls` | `Credentials`: certificates, key and truststore of a node |
+//! | `engine::process` | `Process`: one life of a node, with its core |
+//! | `engine::hosts` | `HostTable`: what outlives processes, with addresses and member ids |
+//! | `model::fabric` | `Fabric`: links, active rules, and the fate of each packet |
+//! | `engine::udp` | `Datagrams`: datagrams on their way, and the forgeries of an attacker |
+//! | `engine::tcp_table`, `engine::tcp` | `TcpConnections`: the state of both ends of each; `Tcp`: handshakes, segments, cuts and resets |
+//! | `engine::port_check` | how hosts answer a connection that only shows whether a process listens |
+//! | `engine::views`, `engine::invariants` | `Views`: what nodes were told of others; `InvariantChecker`: the checks, and what they remember |
+//! | `engine::world` | `World`: all parts, and the loop |
+//! | `engine::network` | `Network`: what tests call |
+//! | `model::ca` | certificates for virtual nodes |
 //! | `testbed` | [`Testbed`]: real nodes and programs on the same `Fabric` |
 //! | `scenario`, `report` | scenarios in YAML; the page that a run writes |
 //!
@@ -96,67 +96,44 @@
 //! add a row:
 //!
 //! 1. Choose a fault that breaks the new promise before it breaks any other one.
-//!    `tests/interference.rs` has faults that several tests use. An interference sees the inputs
+//!    `tests/fault_injection.rs` has faults that several tests use. An interference sees the inputs
 //!    and outputs of each core, and can drop, change, add or repeat them.
-//! 2. Add a row for an invariant to `FAULTS` in `invariants/tests.rs`, with the story in which the
-//!    fault shows. Add a row for a scenario to `TABLE` in `scenario/seen_to_fail.rs`. A test
+//! 2. Add a row for an invariant to `FAULTS` in `engine/invariants/tests.rs`, with the story in which the
+//!    fault shows. Add a row for a scenario to `TABLE` in `scenario/mutation_tests.rs`. A test
 //!    reports an invariant or a scenario without a row.
-//! 3. Run `cargo test -p phalanx-simulation --features scenarios --lib seen_to_fail`.
+//! 3. Run `cargo test -p phalanx-simulation --features scenarios --lib mutation_tests`.
 //!
 //! If only a fault inside the core can break an invariant, the core needs a switch
-//! (`phalanx_gossip::sabotage`). There are four switches, and there should be no more than ten,
+//! (`phalanx_gossip::fault_injection`). There are four switches, and there should be no more than ten,
 //! because every reader of the core must know that they are off.
 
-mod authority;
-mod chance;
-mod clock;
-mod connections;
-mod fabric;
-mod fixed;
-mod hosts;
-mod input;
-mod invariants;
-mod latency;
-mod link;
-mod network;
-mod nodes;
-mod options;
-mod ports;
-mod process;
-mod queue;
+mod engine;
+mod model;
 #[cfg(feature = "scenarios")]
 pub mod report;
-mod rule;
 #[cfg(feature = "scenarios")]
 pub mod scenario;
-mod tcp;
 mod testbed;
 #[cfg(test)]
 mod tests;
-mod tls;
-mod traffic;
 mod transcript;
-mod udp;
-mod views;
-mod violation;
-mod world;
 
-pub use authority::{CertValidity, CertificateAuthority, NodeCertificate};
-pub use chance::Probability;
-pub use clock::{ClockChange, ClockSelection};
-pub use invariants::RecoveryOptions;
-pub use latency::Latency;
-pub use link::{Bandwidth, LinkConfig, LossModel};
-pub use network::Network;
-pub use nodes::{LinkSet, NodeGroups, NodeId, NodeSet};
-pub use options::{NetworkOptions, plain_options, tls_options};
-pub use rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+pub use engine::clock::{ClockChange, ClockSelection};
+pub use engine::invariants::RecoveryOptions;
+pub use engine::network::Network;
+pub use engine::options::{NetworkOptions, plain_options, tls_options};
+pub use engine::tls::TlsFlights;
+pub use engine::udp::ForgeryKind;
+pub use model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
+pub use model::fault_rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+pub use model::latency::Latency;
+pub use model::link::{Bandwidth, LinkConfig, LossModel};
+pub use model::nodes::{LinkSet, NodeGroups, NodeId, NodeSet};
+pub use model::rng::Probability;
+pub use model::traffic::{NodeTraffic, PacketKind, TrafficCount};
+pub use model::violation::{Invariant, InvariantViolation};
 pub use testbed::{Testbed, for_each_seed};
-pub use tls::TlsFlights;
-pub use traffic::{NodeTraffic, PacketKind, TrafficCount};
 pub use transcript::{
     ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
     StateChange, Transcript, TranscriptDetail, TranscriptEntry,
 };
-pub use udp::ForgeryKind;
-pub use violation::{Invariant, InvariantViolation};

@@ -15,7 +15,7 @@
 //! The package depends on no other. Arithmetic saturates and never panics. Run its tests with
 //! `cargo test -p phalanx-time`.
 
-mod report;
+mod error_chain;
 mod utc;
 mod wall_clock;
 
@@ -23,7 +23,7 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-pub use report::ErrorChain;
+pub use error_chain::ErrorChain;
 pub use utc::UtcDateTime;
 pub use wall_clock::WallClock;
 

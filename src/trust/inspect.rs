@@ -6,17 +6,18 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
-use super::certificate::ParsedCertificate;
-use super::contents::is_pkcs12;
-use super::credentials::{presented_chain, read_pair};
-use super::fingerprint::Fingerprint;
-use super::identity::IdentityRules;
-use super::load::{CertInput, CertLoadError, CertSource};
-use super::names::CertNames;
-use super::truststore::{AnchorOrigin, Truststore, check_anchor_ca, is_self_signed};
-use super::verify::{check_end_entity, check_issuer};
-use super::verify_error::{PeerRole, VerifyError};
-use super::{Passphrase, signature};
+use super::Passphrase;
+use crate::load::error::{CertInput, CertLoadError, CertSource};
+use crate::load::format::is_pkcs12;
+use crate::store::credentials::{presented_chain, read_pair};
+use crate::verify::error::{PeerRole, VerifyError};
+use crate::verify::identity::IdentityRules;
+use crate::verify::path::{check_end_entity, check_issuer};
+use crate::verify::truststore::{AnchorOrigin, Truststore, check_anchor_ca, is_self_signed};
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::fingerprint::Fingerprint;
+use crate::x509::names::CertNames;
+use crate::x509::signature;
 use phalanx_time::Timestamp;
 
 /// The contents of a certificate.

@@ -22,18 +22,18 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `options`, `load`, `input`, `pem`, `key`, `decrypt`, `contents` | the way from files and settings to certificates and a key; each error names the file and its format |
-//! | `credentials`, `truststore`, `system_roots` | the node's own certificate, and the trusted ones |
-//! | `revocation` | the public keys whose certificates are refused |
-//! | `certificate`, `distinguished_name`, `names`, `der` | the facts of one certificate |
-//! | `verify`, `constraints`, `identity` | the two decisions: whether a path leads to a trusted certificate, and which member may use the certificate |
-//! | `former` | the trusted certificates of former files, while certificates change |
-//! | `tls` | the configurations of rustls, which ask `verify` |
-//! | `introduction`, `signature`, `good_signatures` | signed introductions, and signatures that need no second check |
-//! | `candidate`, `issue`, `dev`, `inspect`, `exposure`, `clients` | certificates that are not in use yet, and functions for the command line |
-//! | `verified_peer`, `verify_error`, `warning`, `fingerprint`, `secret` | small types that the API returns or takes |
+//! | `store::options`, `load::error`, `load::input`, `x509::pem`, `load::key`, `load::decrypt`, `load::format` | the way from files and settings to certificates and a key; each error names the file and its format |
+//! | `store::credentials`, `verify::truststore`, `store::system_roots` | the node's own certificate, and the trusted ones |
+//! | `verify::revocation` | the public keys whose certificates are refused |
+//! | `x509::certificate`, `x509::distinguished_name`, `x509::names`, `x509::der` | the facts of one certificate |
+//! | `verify::path`, `x509::name_constraints`, `verify::identity` | the two decisions: whether a path leads to a trusted certificate, and which member may use the certificate |
+//! | `store::previous_anchors` | the trusted certificates of former files, while certificates change |
+//! | `tls::config` | the configurations of rustls, which ask `verify` |
+//! | `tls::signed_identity`, `x509::signature`, `verify::signature_cache` | signed introductions, and signatures that need no second check |
+//! | `store::candidate_chain`, `issue`, `issue::dev`, `inspect`, `store::ca_key_scan`, `tls::client_auth` | certificates that are not in use yet, and functions for the command line |
+//! | `verify::verified_peer`, `verify::error`, `store::warning`, `x509::fingerprint`, `load::secret` | small types that the API returns or takes |
 //!
-//! Begin with `verify`, which is a pure function of truststore, certificates, role and time.
+//! Begin with `verify::path`, which is a pure function of truststore, certificates, role and time.
 //!
 //! # Invariants
 //!
@@ -47,53 +47,17 @@
 //!
 //! The sources are RFC 5280 (paths), RFC 8446 §4.4 (handshakes) and RFC 7468 (PEM).
 
-mod candidate;
-mod certificate;
-#[cfg(feature = "issue")]
-mod clients;
-mod constraints;
-mod contents;
-mod credentials;
-#[cfg(feature = "pkcs12")]
-mod decrypt;
-#[cfg(not(feature = "pkcs12"))]
-#[path = "decrypt_absent.rs"]
-mod decrypt;
-mod der;
-#[cfg(feature = "issue")]
-mod dev;
-mod distinguished_name;
-#[cfg(feature = "issue")]
-mod exposure;
-mod fingerprint;
-#[cfg(test)]
-mod forge;
-mod former;
-mod good_signatures;
-mod identity;
-mod input;
 #[cfg(feature = "issue")]
 mod inspect;
-mod introduction;
 #[cfg(feature = "issue")]
 pub mod issue;
-mod key;
 mod load;
-mod names;
-mod options;
-mod pem;
-mod revocation;
-mod secret;
-mod signature;
-mod system_roots;
+mod store;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod truststore;
-mod verified_peer;
 mod verify;
-mod verify_error;
-mod warning;
+mod x509;
 
 use std::fmt;
 use std::path::Path;
@@ -105,49 +69,49 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::{ClientConfig, ServerConfig};
 
-pub use candidate::CandidateChain;
-pub use certificate::{CertificateError, DEV_ORGANIZATION};
-#[cfg(feature = "issue")]
-pub use clients::{ClientHandshakeFailure, client_verifier};
-pub use contents::is_inline_pem_or_der;
-#[cfg(feature = "issue")]
-pub use dev::{DevCertificates, DevNodeFiles, write_shared};
-#[cfg(feature = "issue")]
-pub use exposure::{ExposedCaKey, find_exposed_ca_keys};
-pub use fingerprint::Fingerprint;
-pub use former::PreviousAnchor;
-pub use good_signatures::SignatureCache;
-pub use identity::{
-    HostnameVerification, IdentityRuleError, IdentityRuleKind, PeerClaims, PeerIdentityConfig,
-};
 #[cfg(feature = "issue")]
 pub use inspect::{CertFileInspection, CertificateInfo};
-pub use introduction::{IdentitySignature, SignError, VerifiedIdentitySignature};
-pub use load::{CertLoadError, CertLoadErrorKind, CertSource};
-pub use options::{
+#[cfg(feature = "issue")]
+pub use issue::dev::{DevCertificates, DevNodeFiles, write_shared};
+pub use load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+pub use load::format::is_inline_pem_or_der;
+pub use load::secret::Secret;
+#[cfg(feature = "issue")]
+pub use store::ca_key_scan::{ExposedCaKey, find_exposed_ca_keys};
+pub use store::candidate_chain::CandidateChain;
+pub use store::options::{
     ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,
 };
-pub use pem::PemError;
+pub use store::previous_anchors::PreviousAnchor;
+pub use store::system_roots::SystemRoots;
+pub use store::warning::TlsWarning;
+#[cfg(feature = "issue")]
+pub use tls::client_auth::{ClientHandshakeFailure, client_verifier};
+pub use tls::config::{ALPN, ALPN_QUIC};
+pub use tls::signed_identity::{IdentitySignature, SignError, VerifiedIdentitySignature};
+pub use verify::error::{NotCaReason, PeerRole, VerifyError};
+pub use verify::identity::{
+    HostnameVerification, IdentityRuleError, IdentityRuleKind, PeerClaims, PeerIdentityConfig,
+};
+pub use verify::signature_cache::SignatureCache;
+pub use verify::truststore::AnchorOrigin;
+pub use verify::verified_peer::{MatchedAnchor, PeerVerdict, VerifiedPeer};
+pub use x509::certificate::{CertificateError, DEV_ORGANIZATION};
+pub use x509::fingerprint::Fingerprint;
+pub use x509::pem::PemError;
 #[cfg(any(test, feature = "issue"))]
-pub use pem::certificates_to_pem;
-pub use secret::Secret;
-pub use signature::fill_random;
-pub use system_roots::SystemRoots;
-pub use tls::{ALPN, ALPN_QUIC};
-pub use truststore::AnchorOrigin;
-pub use verified_peer::{MatchedAnchor, PeerVerdict, VerifiedPeer};
-pub use verify_error::{NotCaReason, PeerRole, VerifyError};
-pub use warning::TlsWarning;
+pub use x509::pem::certificates_to_pem;
+pub use x509::signature::fill_random;
 
-use certificate::ParsedCertificate;
-use credentials::NodeCredentials;
-use identity::IdentityRules;
-use load::CertInput;
-use names::{CertNames, server_name};
-use revocation::RevokedKeys;
-use system_roots::SystemRootsSelector;
-use tls::{PeerVerifier, TlsTransport};
-use truststore::Truststore;
+use load::error::CertInput;
+use store::credentials::NodeCredentials;
+use store::system_roots::SystemRootsSelector;
+use tls::config::{PeerVerifier, TlsTransport};
+use verify::identity::IdentityRules;
+use verify::revocation::RevokedKeys;
+use verify::truststore::Truststore;
+use x509::certificate::ParsedCertificate;
+use x509::names::{CertNames, server_name};
 
 use phalanx_time::Timestamp;
 
@@ -246,7 +210,7 @@ impl TlsContext {
         let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
         let (credentials, chain) = read;
         if options.client_auth != ClientAuth::None {
-            let cause = verify::check_end_entity(credentials.leaf(), PeerRole::Client, now);
+            let cause = verify::path::check_end_entity(credentials.leaf(), PeerRole::Client, now);
             cause.map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         }
         let trusted = inputs
@@ -268,7 +232,7 @@ impl TlsContext {
             is_restricted: !contact_hosts.is_empty() || !identity.is_empty(),
         }
         .load(&mut warnings)?;
-        warnings.extend(warning::rule_warnings(&identity));
+        warnings.extend(store::warning::rule_warnings(&identity));
         let mut truststore = Truststore::new(identity, contact_hosts);
         truststore.add(chain, AnchorOrigin::ChainFile);
         truststore.add(
@@ -281,9 +245,17 @@ impl TlsContext {
             truststore.set_revocations(revocations);
             warnings.extend(revocation_warnings);
         }
-        warnings.extend(warning::own_issuer_warnings(&credentials, &truststore, now));
-        warnings.extend(warning::development_warning(&truststore));
-        warnings.extend(warning::expiry_warnings(&credentials, &truststore, now));
+        warnings.extend(store::warning::own_issuer_warnings(
+            &credentials,
+            &truststore,
+            now,
+        ));
+        warnings.extend(store::warning::development_warning(&truststore));
+        warnings.extend(store::warning::expiry_warnings(
+            &credentials,
+            &truststore,
+            now,
+        ));
         let inner = Arc::new(TlsContextInner {
             credentials,
             truststore: Arc::new(truststore),
@@ -439,7 +411,7 @@ impl TlsContext {
             _ => Some(Arc::new(verifier)),
         };
         let provider = transport.provider(self.inner.random);
-        let mut config = tls::server_config(
+        let mut config = tls::config::server_config(
             &self.inner.credentials,
             client_verifier,
             transport,
@@ -482,7 +454,8 @@ impl TlsContext {
     ) -> (Arc<ClientConfig>, PeerVerdict) {
         let (verifier, verdict) = self.verifier(hosts);
         let provider = transport.provider(self.inner.random);
-        let mut config = tls::client_config(&self.inner.credentials, verifier, transport, provider);
+        let mut config =
+            tls::config::client_config(&self.inner.credentials, verifier, transport, provider);
         config.time_provider = Arc::clone(&self.inner.clock);
         (Arc::new(config), verdict)
     }
@@ -526,7 +499,7 @@ impl TlsContext {
         claims: &PeerClaims<'_>,
         now: Timestamp,
     ) -> Result<VerifiedPeer, VerifyError> {
-        let verified = verify::verify(&self.inner.truststore, chain, role, claims, now);
+        let verified = verify::path::verify(&self.inner.truststore, chain, role, claims, now);
         verified.map(|verified| verified.peer)
     }
 
@@ -559,7 +532,7 @@ impl TlsContext {
     ///
     /// [`SignError`] if the key cannot sign.
     pub fn sign_identity(&self, fields: &[u8]) -> Result<IdentitySignature, SignError> {
-        introduction::sign(&self.inner.credentials, fields)
+        tls::signed_identity::sign(&self.inner.credentials, fields)
     }
 
     /// Verifies an introduction. First its certificates are verified as those of a server that may
@@ -577,7 +550,7 @@ impl TlsContext {
         now: Timestamp,
     ) -> Result<VerifiedIdentitySignature, VerifyError> {
         let statement = (fields, signature);
-        introduction::verify_signed(&self.inner.truststore, statement, chain, claims, now)
+        tls::signed_identity::verify_signed(&self.inner.truststore, statement, chain, claims, now)
     }
 }
 

@@ -9,7 +9,7 @@ use std::alloc::System;
 use std::time::Duration;
 
 use cap::Cap;
-use peers::site::{BenchFixture, TransportMode, check_transport, id};
+use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
 use peers::{BenchArgs, BoxError};
 use phalanx::{HandlerError, Node, Request};
 

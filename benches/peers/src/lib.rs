@@ -3,14 +3,14 @@
 //! | module | owns |
 //! |---|---|
 //! | `args` | the chosen measures, and their length |
-//! | `bare` | the same sockets without Phalanx: TCP, TLS, QUIC |
+//! | `baseline` | the same sockets without Phalanx: TCP, TLS, QUIC |
 //! | `ratio` | rounds in which two sides take turns, and their results |
-//! | `site` | certificates, and nodes that know each other |
+//! | `fixture` | certificates, and nodes that know each other |
 
 mod args;
-pub mod bare;
+pub mod baseline;
+pub mod fixture;
 pub mod ratio;
-pub mod site;
 
 pub use args::BenchArgs;
 pub use bytes::Bytes;

@@ -1,4 +1,4 @@
-# Alerts for the metrics in docs/METRICS.md. `promtool test rules alerts_test.yml` tests them.
+# Alerts for the metrics in docs/reference/metrics.md. `promtool test rules alerts_test.yml` tests them.
 # Scrape each cluster under its own job, because some alerts count the nodes of a job.
 groups:
   - name: phalanx

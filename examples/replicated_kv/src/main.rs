@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `network` | Raft's calls and snapshots between members |
 //! | `voters` | Raft's voters, which follow the members that Phalanx sees |
-//! | `job` | a job that only the leader does |
+//! | `leader_job` | a job that only the leader does |
 //! | `store` | log, vote and snapshot on the disk |
-//! | `machine` | the values |
+//! | `state_machine` | the values |
 //! | `service` | the port for clients |
 //!
 //! Phalanx finds the members, proves their identity, encrypts their messages, and reports which
@@ -14,10 +14,10 @@
 //! member ids, which are numbers here. Raft needs no addresses. The first node of a new cluster is
 //! started with `--found`. All others join it, and the leader makes them voters.
 
-mod job;
-mod machine;
+mod leader_job;
 mod network;
 mod service;
+mod state_machine;
 mod store;
 mod voters;
 
@@ -36,9 +36,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 
-use machine::StateMachine;
 use network::NetworkFactory;
 use service::KvService;
+use state_machine::StateMachine;
 use store::LogStore;
 
 /// A member id of Phalanx. It is a number here, because openraft needs ids that can be copied.
@@ -157,7 +157,7 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let mut interrupted = signal(SignalKind::interrupt())?;
     tokio::select! {
         () = voters::reconcile_loop(node.clone(), raft.clone(), id) => {}
-        () = job::run(raft.clone(), id) => {}
+        () = leader_job::run(raft.clone(), id) => {}
         failed = service.serve_clients(clients) => failed?,
         _ = terminated.recv() => {}
         _ = interrupted.recv() => {}

@@ -21,7 +21,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::machine::StateMachine;
+use crate::state_machine::StateMachine;
 use crate::voters::voters;
 use crate::{Put, Raft, RaftNodeId};
 

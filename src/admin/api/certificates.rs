@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 
 use super::BODY_LEN_MAX;
-use super::answer::ApiError;
+use super::error::ApiError;
 use crate::context::AdminState;
-use crate::view::{
+use crate::responses::{
     CertificatesView, GossipKeysView, MemberCertificateView, PeerCheckView, ReloadView,
 };
 use phalanx_config::ConfigReloadError;

@@ -24,10 +24,10 @@ use futures_util::stream::unfold;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::answer::ApiError;
+use super::error::ApiError;
 use crate::context::AdminState;
-use crate::timeline::Backlog;
-use crate::view::{LaggedView, RecentEventsView};
+use crate::event_log::Backlog;
+use crate::responses::{LaggedView, RecentEventsView};
 
 /// The interval at which an idle stream sends a comment.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);

@@ -9,9 +9,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 
-use super::answer::ApiError;
+use super::error::ApiError;
 use crate::context::AdminState;
-use crate::view::{
+use crate::responses::{
     ConnectionView, LinkView, MemberView, PeerCheckView, ProbeStatsView, QuorumView, RefusalView,
     SuspicionView, TopologyView, UntrustedMemberView,
 };

@@ -9,9 +9,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 
-use super::answer::ApiError;
+use super::error::ApiError;
 use crate::context::AdminState;
-use crate::view::MetadataView;
+use crate::responses::MetadataView;
 use phalanx_gossip::member::MetadataError;
 
 /// The parameters of a path with a key.

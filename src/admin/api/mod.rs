@@ -1,11 +1,11 @@
 //! The paths of the management port, and the OpenAPI document that describes them.
 //!
 //! To add a path, add it to [`routes`] and to `openapi.json`. Tests compare the paths, methods and
-//! types of both, and `tests/schemathesis.sh` compares the answers of a running node with the
+//! types of both, and `tests/scripts/schemathesis.sh` compares the answers of a running node with the
 //! document.
 
-mod answer;
 mod certificates;
+mod error;
 mod events;
 mod members;
 mod metadata;
@@ -23,10 +23,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 use tokio::time::timeout;
 
-use super::access::{Authorizer, ClientInfo, DenyReason};
 use super::context::AdminState;
 use super::dashboard;
-use answer::ApiError;
+use crate::auth::{Authorizer, ClientInfo, DenyReason};
+use error::ApiError;
 
 /// The longest time until an answer begins. It is longer than the node waits for members.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);

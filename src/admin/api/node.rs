@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::context::AdminState;
 use crate::metrics;
-use crate::view::SettingView;
+use crate::responses::SettingView;
 
 /// The longest wait until other members acknowledge that this node leaves.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

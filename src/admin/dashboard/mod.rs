@@ -15,10 +15,10 @@ use base64ct::{Base64, Encoding};
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = concat!(
-    include_str!("ask.js"),
-    include_str!("words.js"),
-    include_str!("verdict.js"),
-    include_str!("pairs.js"),
+    include_str!("api.js"),
+    include_str!("format.js"),
+    include_str!("summary.js"),
+    include_str!("connectivity.js"),
     include_str!("panels.js"),
     include_str!("page.js"),
 );

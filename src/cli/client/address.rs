@@ -4,7 +4,7 @@ use hyper::Uri;
 use hyper::http::uri::Scheme;
 
 /// Reads `http://host:port`, `https://host:port`, or `host:port`, which means the first form.
-pub(in crate::cli) fn parse_admin_url(text: &str) -> Result<Uri, String> {
+pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let text = text.trim();
     let url = match text.contains("://") {
         true => text.to_owned(),

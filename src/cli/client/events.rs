@@ -7,10 +7,10 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Uri};
 use tokio::time::{sleep, timeout};
 
-use super::super::escape;
-use super::super::output::OutputFormat;
-use super::parser::{SseMessage, SseParser};
+use super::sse_parser::{SseMessage, SseParser};
 use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, send, with_timeout};
+use crate::cli::term::escape;
+use crate::cli::term::output::OutputFormat;
 
 /// The pause before it connects again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The state of a reader.
 #[derive(Debug)]
-pub(in crate::cli) struct SseClient<'a> {
+pub(crate) struct SseClient<'a> {
     base: &'a Uri,
     format: OutputFormat,
     body: Option<Incoming>,
@@ -32,10 +32,7 @@ impl<'a> SseClient<'a> {
     /// # Errors
     ///
     /// [`ClientError`] if the node does not answer at once.
-    pub(in crate::cli) async fn open(
-        base: &'a Uri,
-        format: OutputFormat,
-    ) -> Result<Self, ClientError> {
+    pub(crate) async fn open(base: &'a Uri, format: OutputFormat) -> Result<Self, ClientError> {
         let mut client = Self {
             base,
             format,
@@ -48,7 +45,7 @@ impl<'a> SseClient<'a> {
 
     /// Returns the next message. If the connection breaks, it connects again and goes on after the
     /// last message.
-    pub(in crate::cli) async fn next(&mut self) -> SseMessage {
+    pub(crate) async fn next(&mut self) -> SseMessage {
         loop {
             if let Some(mut message) = self.parser.messages.pop_front() {
                 if self.format == OutputFormat::Human {

@@ -10,11 +10,11 @@
 mod address;
 mod connection;
 mod events;
-mod parser;
+mod sse_parser;
 
-pub(super) use address::parse_admin_url;
-pub(super) use events::SseClient;
-pub(super) use parser::SseMessage;
+pub(crate) use address::parse_admin_url;
+pub(crate) use events::SseClient;
+pub(crate) use sse_parser::SseMessage;
 
 use std::fmt;
 use std::time::Duration;
@@ -29,9 +29,10 @@ use serde_json::Value;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use super::output::{OutputFormat, print_result};
-use super::terminal::ProgressLine;
-use super::{ExitStatus, escape};
+use super::ExitStatus;
+use super::term::escape;
+use super::term::output::{OutputFormat, print_result};
+use super::term::terminal::ProgressLine;
 use phalanx_admin::ErrorView;
 
 /// The longest time for a connection and an answer.
@@ -43,19 +44,19 @@ const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// The node to ask, and the form of the answer.
 #[derive(Debug, clap::Args)]
-pub(super) struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// The management port of the node.
     #[arg(long, value_name = "URL", env = "PHALANX_ADMIN", hide_env_values = true, default_value = "http://127.0.0.1:9600", value_parser = parse_admin_url)]
-    pub(super) admin: Uri,
+    pub(crate) admin: Uri,
     /// The form of the answer.
     #[arg(long, default_value = "human")]
-    pub(super) format: OutputFormat,
+    pub(crate) format: OutputFormat,
 }
 
 /// The node did not answer, or its answer was an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {uri}: {cause}", if .cause.is_answer() { "answer from" } else { "no answer from" })]
-pub(super) struct ClientError {
+pub(crate) struct ClientError {
     uri: Uri,
     cause: ClientErrorKind,
 }
@@ -96,12 +97,12 @@ impl From<hyper::Error> for ClientErrorKind {
 
 impl ClientError {
     /// Returns the cause without the address of the node.
-    pub(super) fn reason(&self) -> String {
+    pub(crate) fn reason(&self) -> String {
         self.cause.to_string()
     }
 
     /// Returns whether it is useless to repeat the request.
-    pub(super) fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         matches!(
             self.cause,
             ClientErrorKind::InvalidRequest(_)
@@ -110,7 +111,7 @@ impl ClientError {
     }
 
     /// Returns whether the node answered that it is not ready or not healthy.
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         matches!(
             self.cause,
             ClientErrorKind::ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, _)
@@ -119,7 +120,7 @@ impl ClientError {
 }
 
 /// Waits for answers, on its own thread.
-pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a thread of its own needs nothing but an event queue");
     let output = runtime.block_on(future);
@@ -129,7 +130,7 @@ pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Runs a command that asks a node, and prints errors.
-pub(super) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>) -> ExitStatus {
+pub(crate) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>) -> ExitStatus {
     block_on(future).unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ExitStatus::CheckFailed
@@ -137,7 +138,7 @@ pub(super) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>)
 }
 
 /// Prints the answer to a request for `path`.
-pub(super) async fn show<T: DeserializeOwned + Serialize>(
+pub(crate) async fn show<T: DeserializeOwned + Serialize>(
     target: &ClientArgs,
     path: &str,
     human: impl FnOnce(&T) -> String,
@@ -148,12 +149,12 @@ pub(super) async fn show<T: DeserializeOwned + Serialize>(
 
 /// Returns the answer to a request for `path` at the management port `base`. Its texts are
 /// escaped.
-pub(super) async fn get<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
+pub(crate) async fn get<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
     request(base, Method::GET, path, Bytes::new(), OutputFormat::Human).await
 }
 
 /// Like [`get`], for an answer that is only printed in the format of `target`.
-pub(super) async fn get_for_output<T: DeserializeOwned>(
+pub(crate) async fn get_for_output<T: DeserializeOwned>(
     target: &ClientArgs,
     path: &str,
 ) -> Result<T, ClientError> {
@@ -168,7 +169,7 @@ pub(super) async fn get_for_output<T: DeserializeOwned>(
 }
 
 /// Returns the answer to a command, for printing in the format of `target`.
-pub(super) async fn post<T: DeserializeOwned>(
+pub(crate) async fn post<T: DeserializeOwned>(
     target: &ClientArgs,
     path: &str,
 ) -> Result<T, ClientError> {
@@ -183,7 +184,7 @@ pub(super) async fn post<T: DeserializeOwned>(
 }
 
 /// Sends a request that has only a status as its answer. Every status except success is an error.
-pub(super) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), ClientError> {
+pub(crate) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), ClientError> {
     let response = send(base, method, path, Bytes::new());
     with_timeout(base, REQUEST_TIMEOUT, response)
         .await
@@ -192,7 +193,7 @@ pub(super) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), 
 
 /// Sends a request that needs all members, and shows that it waits. If there is a `body`, the
 /// request is a POST.
-pub(super) async fn request_cluster_wide<T: DeserializeOwned>(
+pub(crate) async fn request_cluster_wide<T: DeserializeOwned>(
     base: &Uri,
     path: &str,
     body: Option<Bytes>,
@@ -213,7 +214,7 @@ pub(super) async fn request_cluster_wide<T: DeserializeOwned>(
 }
 
 /// Returns the answer to a request.
-pub(super) async fn request<T: DeserializeOwned>(
+pub(crate) async fn request<T: DeserializeOwned>(
     base: &Uri,
     method: Method,
     path: &str,

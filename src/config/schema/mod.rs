@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use super::options::ConfigDraft;
 use super::settings::Setting;
-use super::value::ValueKind;
+use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 use table::{ALIASES, GROUPS, SettingGroup};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::SettingSpec;
 use crate::options::ConfigDraft;
 use crate::settings::Setting;
-use crate::value::ValueKind;
+use crate::value::kind::ValueKind;
 use crate::{ClientCertConfig, MetricsPort};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_messages::Compression;

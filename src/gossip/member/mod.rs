@@ -3,21 +3,21 @@
 //!
 //! All higher floors use these types. This module sends, stores and verifies nothing.
 
-pub mod contact;
+pub mod contact_point;
 mod generation;
 mod id;
-mod lineage;
 mod metadata;
+mod origin;
 mod record;
 mod state;
 
-pub use contact::{ContactPoint, ContactPointError, HostError};
+pub use contact_point::{ContactPoint, ContactPointError, HostError};
 pub use generation::{Generation, Incarnation};
 pub use id::{MEMBER_ID_LEN_MAX, MemberId, MemberIdError};
-pub use lineage::{ClusterInfo, ClusterOrigin};
 pub use metadata::{
     METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX, METADATA_LEN_MAX, Metadata, MetadataError,
 };
+pub use origin::{ClusterInfo, ClusterOrigin};
 pub use record::{
     IdentityDigest, Lifecycle, MemberRecord, MetadataDigest, MetadataVersion, ProtocolRange, Role,
 };

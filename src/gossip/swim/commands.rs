@@ -1,7 +1,7 @@
 //! The commands of [`Swim`], which are the wishes of the layers above.
 
-use super::farewell::LeaveAnnouncer;
-use super::untrusted::UntrustedMembers;
+use super::spread::leave::LeaveAnnouncer;
+use super::state::untrusted::UntrustedMembers;
 use super::{BROADCAST_FANOUT, ForgetError, Swim};
 use crate::member::{MemberId, MemberRecord};
 use crate::wire::update::{RecordRef, UpdateRef};

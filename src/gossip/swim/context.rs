@@ -7,25 +7,25 @@ use rand_pcg::Pcg64;
 
 use super::{Event, SwimAction, SwimConfig, SwimStats, SwimTimer};
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::FaultSwitch;
+use crate::fault_injection::FaultSwitch;
 
 /// The number of actions for which memory is kept while no action waits.
 const ACTIONS_SPARE: usize = 8;
 
 /// Settings, randomness, counters, and the actions that [`Swim::poll`](super::Swim::poll) returns.
 #[derive(Debug)]
-pub(super) struct SwimContext {
-    pub(super) config: SwimConfig,
-    pub(super) rng: Pcg64,
-    pub(super) stats: SwimStats,
-    pub(super) blocked_timers: BlockedTimers,
+pub(crate) struct SwimContext {
+    pub(crate) config: SwimConfig,
+    pub(crate) rng: Pcg64,
+    pub(crate) stats: SwimStats,
+    pub(crate) blocked_timers: BlockedTimers,
     #[cfg(feature = "fault-injection")]
-    pub(super) fault_switch: Option<FaultSwitch>,
+    pub(crate) fault_switch: Option<FaultSwitch>,
     actions: VecDeque<SwimAction>,
 }
 
 impl SwimContext {
-    pub(super) fn new(config: SwimConfig, seed: u64) -> Self {
+    pub(crate) fn new(config: SwimConfig, seed: u64) -> Self {
         Self {
             config,
             rng: Pcg64::seed_from_u64(seed),
@@ -38,25 +38,25 @@ impl SwimContext {
     }
 
     /// Asks the caller of [`Swim`](super::Swim) to do something.
-    pub(super) fn push(&mut self, action: SwimAction) {
+    pub(crate) fn push(&mut self, action: SwimAction) {
         self.actions.push_back(action);
     }
 
     /// Reports a change of the view.
-    pub(super) fn report(&mut self, event: Event) {
+    pub(crate) fn report(&mut self, event: Event) {
         self.push(SwimAction::Event(event));
     }
 
     /// Returns the next action. If there is none and no update waits either, this frees the memory
     /// that a burst of updates took.
-    pub(super) fn next_action(&mut self, has_updates: bool) -> Option<SwimAction> {
+    pub(crate) fn next_action(&mut self, has_updates: bool) -> Option<SwimAction> {
         if self.actions.is_empty() && !has_updates {
             self.actions.shrink_to(ACTIONS_SPARE);
         }
         self.actions.pop_front()
     }
 
-    pub(super) fn has_actions(&self) -> bool {
+    pub(crate) fn has_actions(&self) -> bool {
         !self.actions.is_empty()
     }
 }
@@ -69,13 +69,13 @@ impl SwimContext {
 /// syncs each stop at their first send, like a thread, and continue from there. A probe that waits
 /// for a blocked send still has the same deadline, so later answers come too late.
 #[derive(Debug, Default)]
-pub(super) struct BlockedTimers {
+pub(crate) struct BlockedTimers {
     stopped: Option<Vec<SwimTimer>>,
 }
 
 impl BlockedTimers {
     /// Begins or ends the blocking, and returns whether that is a change.
-    pub(super) fn set(&mut self, blocked: bool) -> bool {
+    pub(crate) fn set(&mut self, blocked: bool) -> bool {
         let is_change = blocked != self.is_blocked();
         if is_change {
             self.stopped = blocked.then(Vec::new);
@@ -84,7 +84,7 @@ impl BlockedTimers {
     }
 
     /// Returns whether the work of this timer may start. While sends block, it may start only once.
-    pub(super) fn try_start(&mut self, timer: SwimTimer) -> bool {
+    pub(crate) fn try_start(&mut self, timer: SwimTimer) -> bool {
         match &mut self.stopped {
             Some(stopped) if stopped.contains(&timer) => false,
             Some(stopped) => {
@@ -96,13 +96,13 @@ impl BlockedTimers {
     }
 
     /// Returns whether this timer has stopped.
-    pub(super) fn is_stopped(&self, timer: SwimTimer) -> bool {
+    pub(crate) fn is_stopped(&self, timer: SwimTimer) -> bool {
         let stopped = self.stopped.as_ref();
         stopped.is_some_and(|stopped| stopped.contains(&timer))
     }
 
     /// Returns whether sends block.
-    pub(super) const fn is_blocked(&self) -> bool {
+    pub(crate) const fn is_blocked(&self) -> bool {
         self.stopped.is_some()
     }
 }

@@ -11,28 +11,28 @@
 //!
 //! | part | files | owns |
 //! |---|---|---|
-//! | `MembershipView` | `view` | this node's view of all members; it consists of the next four parts |
-//! | `LocalRecord` | `local` | this node's own record, and its refutations |
-//! | `MemberTable` | `members`, `memory` | the other members, including tombstones |
-//! | `Suspicions` | `suspicion` | the accusers of each suspect, and when each suspicion ends |
-//! | `Untrusted` | `untrusted` | members that other nodes trust and this node does not |
-//! | `ProbeOrder` | `order` | the live members that this node has reached, and which one to probe next |
-//! | `UnvalidatedMembers` | `newcomers` | the live members that it has not reached yet |
-//! | `Prober` | `probing`, `probe`, `relay`, `awareness`, `round_trip` | this node's probes, those for others, and local health |
-//! | `PortChecks` | `ports` | the evidence that the process of a member has ended |
-//! | `ProbeBurst` | `roll_call` | a test of many members at once, which shows whether they are gone or this node is at fault |
-//! | `Dissemination` | `dissemination`, `queue` | the updates that wait to be sent |
-//! | `SyncScheduler` | `exchange` | the schedule of syncs |
-//! | `LeaveAnnouncer` | `farewell` | the goodbye of this node |
-//! | `SwimContext` | `context`, `params`, `output` | settings, randomness, counters, and the actions for the caller |
+//! | `MembershipView` | `state::view` | this node's view of all members; it consists of the next four parts |
+//! | `LocalRecord` | `state::local_record` | this node's own record, and its refutations |
+//! | `MemberTable` | `state::members`, `state::intern` | the other members, including tombstones |
+//! | `Suspicions` | `state::suspicion` | the accusers of each suspect, and when each suspicion ends |
+//! | `Untrusted` | `state::untrusted` | members that other nodes trust and this node does not |
+//! | `ProbeOrder` | `probe::order` | the live members that this node has reached, and which one to probe next |
+//! | `UnvalidatedMembers` | `probe::unvalidated` | the live members that it has not reached yet |
+//! | `Prober` | `probe::prober`, `probe::in_flight`, `probe::relay`, `probe::awareness`, `probe::rtt` | this node's probes, those for others, and local health |
+//! | `PortChecks` | `probe::port_check` | the evidence that the process of a member has ended |
+//! | `ProbeBurst` | `probe::burst` | a test of many members at once, which shows whether they are gone or this node is at fault |
+//! | `Dissemination` | `spread::dissemination`, `spread::queue` | the updates that wait to be sent |
+//! | `SyncScheduler` | `spread::sync` | the schedule of syncs |
+//! | `LeaveAnnouncer` | `spread::leave` | the goodbye of this node |
+//! | `SwimContext` | `context`, `config`, `output` | settings, randomness, counters, and the actions for the caller |
 //!
 //! | handler | file | does |
 //! |---|---|---|
-//! | `UpdateHandler` | `apply` | applies an update about another member |
-//! | `ProbeHandler` | `probing` | starts, relays and concludes probes |
-//! | `MessageSender` | `dissemination` | composes the body of every message that this node sends |
+//! | `UpdateHandler` | `state::apply` | applies an update about another member |
+//! | `ProbeHandler` | `probe::prober` | starts, relays and concludes probes |
+//! | `MessageSender` | `spread::dissemination` | composes the body of every message that this node sends |
 //!
-//! The file `commands` has the commands of [`Swim`]. The file `steps` has the steps that several
+//! The file `commands` has the commands of [`Swim`]. The file `transitions` has the steps that several
 //! parts take after a change.
 //!
 //! Sources: SWIM (Das, Gupta, Motivala, DSN 2002); Lifeguard (Dadgar, Phillips, Currey,
@@ -53,68 +53,51 @@
 //! * The same inputs and the same seed give the same outputs. For this reason, no map with a random
 //!   order is iterated.
 
-mod apply;
-mod awareness;
 mod commands;
+mod config;
 mod context;
-mod dissemination;
-mod exchange;
-mod farewell;
-mod local;
-mod members;
-mod memory;
-mod newcomers;
-mod order;
 mod output;
-mod params;
-mod ports;
 mod probe;
-mod probing;
-mod queue;
-mod relay;
-mod roll_call;
-mod round_trip;
-mod steps;
-mod suspicion;
-mod untrusted;
-mod view;
+mod spread;
+mod state;
+mod transitions;
 
 use std::time::Duration;
 
 use rand::RngExt;
 
 use self::context::SwimContext;
-use self::dissemination::Dissemination;
-use self::exchange::SyncScheduler;
-use self::farewell::LeaveAnnouncer;
-use self::members::MemberIndex;
-use self::order::ProbeOrder;
-use crate::member::{Generation, MemberId, MemberRecord};
+use self::probe::order::ProbeOrder;
+use self::spread::dissemination::Dissemination;
+use self::spread::leave::LeaveAnnouncer;
+use self::spread::sync::SyncScheduler;
+use self::state::members::MemberIndex;
 #[cfg(feature = "fault-injection")]
-use crate::sabotage::FaultSwitch;
+use crate::fault_injection::FaultSwitch;
+use crate::member::{Generation, MemberId, MemberRecord};
 use crate::wire::message::{AckMac, GossipBody, GossipMessage, UpdateIter};
 use crate::wire::update::UpdateRef;
 use phalanx_time::Timestamp;
 
-pub use dissemination::{GOSSIP_DATAGRAMS_MAX, REMOTE_ACCUSATIONS_MAX};
-pub use exchange::SYNCS_MAX;
-pub use farewell::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
-pub use local::{INCARNATION_JUMP_MAX, RecordSigner};
-pub use members::{MEMBERS_MAX, Member, TOMBSTONES_EXTRA_MAX};
-pub use memory::RecordStore;
-pub use order::KeyGroup;
+pub use config::{DATAGRAM_LEN_MIN, SwimConfig, SwimConfigError};
 pub use output::{
     BodyError, Event, FallbackOutcome, ForgetError, LinkEnd, PORT_CHECK_TIMEOUT, PortState,
     SwimAction, SwimStats, SwimTimer, SyncOutcome,
 };
-pub use params::{DATAGRAM_LEN_MIN, SwimConfig, SwimConfigError};
-pub use probing::Prober;
-pub use queue::{UpdateQueue, transmissions_max};
-pub use relay::RELAYS_MAX;
-pub use round_trip::{PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram};
-pub use suspicion::CONFIRMATIONS_MAX;
-pub use untrusted::UNTRUSTED_MAX;
-pub use view::{MembershipView, ViewDiff};
+pub use probe::order::KeyGroup;
+pub use probe::prober::Prober;
+pub use probe::relay::RELAYS_MAX;
+pub use probe::rtt::{PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram};
+pub use spread::dissemination::{GOSSIP_DATAGRAMS_MAX, REMOTE_ACCUSATIONS_MAX};
+pub use spread::leave::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
+pub use spread::queue::{UpdateQueue, transmissions_max};
+pub use spread::sync::SYNCS_MAX;
+pub use state::intern::RecordStore;
+pub use state::local_record::{INCARNATION_JUMP_MAX, RecordSigner};
+pub use state::members::{MEMBERS_MAX, Member, TOMBSTONES_EXTRA_MAX};
+pub use state::suspicion::CONFIRMATIONS_MAX;
+pub use state::untrusted::UNTRUSTED_MAX;
+pub use state::view::{MembershipView, ViewDiff};
 
 /// The largest cluster in which a broadcast goes to all members at once.
 pub const BROADCAST_MEMBERS_MAX: usize = 64;

@@ -4,7 +4,7 @@
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
-use super::correlation::CorrelationId;
+use super::correlation_id::CorrelationId;
 use super::hash::sha256;
 use crate::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, ProtocolRange};
 

@@ -8,27 +8,26 @@
 //! | [`metadata`] | the metadata of nodes, with a hash that records contain |
 //! | [`update`] | records and accusations, which borrow the received bytes |
 //! | [`frame`] | the messages of a connection, each with a length |
-//! | [`correlation`] | the id of a connection in the logs of both ends |
+//! | [`correlation_id`] | the id of a connection in the logs of both ends |
 //! | [`hello`] | the messages in which the two ends of a connection say who they are |
-//! | [`advice`] | the meaning of each refusal code for people, and a remedy |
+//! | [`refusal_help`] | the meaning of each refusal code for people, and a remedy |
 //! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
 //! | [`hash`] | the hashes that all nodes must calculate in the same way |
 //!
 //! Decoding never panics, allocates memory only in proportion to the input, and refuses additional
-//! bytes at the end. Datagrams have no field for data of the application. `docs/PROTOCOL.md`
+//! bytes at the end. Datagrams have no field for data of the application. `docs/reference/protocol.md`
 //! specifies every byte.
 
-pub mod advice;
 pub mod codec;
-pub mod correlation;
+pub mod correlation_id;
 pub mod datagram;
 pub mod frame;
+#[cfg(test)]
+mod golden;
 pub mod hash;
 pub mod hello;
 pub mod message;
 pub mod metadata;
 pub mod refusal;
+pub mod refusal_help;
 pub mod update;
-
-#[cfg(test)]
-mod recorded;

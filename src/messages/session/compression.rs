@@ -29,8 +29,8 @@ pub enum Compression {
 /// The payload of a request or reply, as it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncodedPayload {
-    pub(super) encoding: PayloadEncoding,
-    pub(super) len: u32,
+    pub(crate) encoding: PayloadEncoding,
+    pub(crate) len: u32,
     /// The bytes, as they are sent.
     pub bytes: Bytes,
 }
@@ -118,7 +118,7 @@ impl EncodedPayload {
         self.len == 0
     }
 
-    pub(super) fn wire_len(&self) -> usize {
+    pub(crate) fn wire_len(&self) -> usize {
         self.bytes.len()
     }
 }
@@ -126,10 +126,10 @@ impl EncodedPayload {
 impl Compression {
     /// The compressions that this build can read, as other nodes learn them.
     #[cfg(feature = "compression")]
-    pub(super) const SUPPORTED: u8 = COMPRESSION_GZIP | COMPRESSION_SNAPPY;
+    pub(crate) const SUPPORTED: u8 = COMPRESSION_GZIP | COMPRESSION_SNAPPY;
     /// The compressions that this build can read, as other nodes learn them.
     #[cfg(not(feature = "compression"))]
-    pub(super) const SUPPORTED: u8 = 0;
+    pub(crate) const SUPPORTED: u8 = 0;
 
     #[cfg_attr(
         not(feature = "compression"),

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use super::options::SessionOptions;
-use super::outgoing::SendBuffer;
+use super::send_buffer::SendBuffer;
 use crate::error::ProtocolViolationError;
 use crate::wire::SessionFrame;
 use phalanx_time::Timestamp;
 
 #[derive(Debug)]
-pub(super) struct Heartbeat {
+pub(crate) struct Heartbeat {
     interval: Duration,
     timeout: Duration,
     last_received: Timestamp,
@@ -28,7 +28,7 @@ pub(super) struct Heartbeat {
 
 impl Heartbeat {
     /// Sends a first ping at once, to measure the round trip.
-    pub(super) fn new(now: Timestamp, options: &SessionOptions) -> Self {
+    pub(crate) fn new(now: Timestamp, options: &SessionOptions) -> Self {
         Self {
             interval: options.heartbeat_interval,
             timeout: options.heartbeat_timeout,
@@ -43,7 +43,7 @@ impl Heartbeat {
     }
 
     /// Records that bytes have arrived.
-    pub(super) fn record_received(&mut self, now: Timestamp) {
+    pub(crate) fn record_received(&mut self, now: Timestamp) {
         // Carried streams go on during a pause. They must not delay the keepalive.
         if !self.is_paused {
             self.last_received = now;
@@ -51,14 +51,14 @@ impl Heartbeat {
     }
 
     /// Records that the waiting bytes are handled.
-    pub(super) fn resume(&mut self, now: Timestamp) {
+    pub(crate) fn resume(&mut self, now: Timestamp) {
         self.is_paused = false;
         self.last_received = now;
     }
 
     /// Records that bytes wait unhandled. A ping may be among them, so the peer gets a keepalive in
     /// each interval.
-    pub(super) fn pause(&mut self, now: Timestamp) {
+    pub(crate) fn pause(&mut self, now: Timestamp) {
         self.is_paused = true;
         if now >= self.last_received + self.interval.min(self.timeout) {
             self.last_received = now;
@@ -66,12 +66,12 @@ impl Heartbeat {
         }
     }
 
-    pub(super) const fn is_paused(&self) -> bool {
+    pub(crate) const fn is_paused(&self) -> bool {
         self.is_paused
     }
 
     /// Prepares a ping if one is due. Returns whether the peer has sent nothing for too long.
-    pub(super) fn handle_timeout(&mut self, now: Timestamp) -> bool {
+    pub(crate) fn handle_timeout(&mut self, now: Timestamp) -> bool {
         if now >= self.last_received + self.timeout {
             return true;
         }
@@ -81,11 +81,11 @@ impl Heartbeat {
         false
     }
 
-    pub(super) fn handle_ping(&mut self, token: u64) {
+    pub(crate) fn handle_ping(&mut self, token: u64) {
         self.pong = Some(token);
     }
 
-    pub(super) fn handle_pong(
+    pub(crate) fn handle_pong(
         &mut self,
         now: Timestamp,
         token: u64,
@@ -98,7 +98,7 @@ impl Heartbeat {
     }
 
     /// Sends the ping and the pong that are due.
-    pub(super) fn transmit(&mut self, now: Timestamp, out: &mut SendBuffer) {
+    pub(crate) fn transmit(&mut self, now: Timestamp, out: &mut SendBuffer) {
         if std::mem::take(&mut self.is_ping_due) {
             self.ping_sent_at = Some(now);
             out.push_frame(0, &SessionFrame::Ping(now.as_micros()));
@@ -117,11 +117,11 @@ impl Heartbeat {
         }
     }
 
-    pub(super) const fn has_output(&self) -> bool {
+    pub(crate) const fn has_output(&self) -> bool {
         self.is_ping_due || self.is_keepalive_due || self.pong.is_some()
     }
 
-    pub(super) fn next_timeout(&self) -> Timestamp {
+    pub(crate) fn next_timeout(&self) -> Timestamp {
         let awaits_pong = !self.is_paused && (self.ping_sent_at.is_some() || self.is_ping_due);
         let silence = match awaits_pong {
             false => self.interval.min(self.timeout),
@@ -131,7 +131,7 @@ impl Heartbeat {
     }
 
     /// Returns the last round trip that was measured.
-    pub(super) const fn rtt(&self) -> Option<Duration> {
+    pub(crate) const fn rtt(&self) -> Option<Duration> {
         self.rtt
     }
 }

@@ -2,34 +2,30 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `agenda` | the work that the parts leave for later: frames, turns, timers, events |
-//! | `calling`, `serving` | calls of this end, and of the peer |
-//! | `lines` | calls that wait for room, and the share of each subject |
-//! | `streams`, `stream` | all byte streams, and a single one |
-//! | `chunks`, `outgoing` | bytes that wait, and bytes on their way out |
-//! | `budget` | the memory that all connections of one key may use |
-//! | `gauge` | sums of buffered bytes |
+//! | `pending_work` | the work that the parts leave for later: frames, turns, timers, events |
+//! | `outbound_calls`, `inbound_calls` | calls of this end, and of the peer |
+//! | `flow_control::fair_queue` | calls that wait for room, and the share of each subject |
+//! | `streams`, `streams::state` | all byte streams, and a single one |
+//! | `streams::buffer`, `send_buffer` | bytes that wait, and bytes on their way out |
+//! | `flow_control::memory_budget` | the memory that all connections of one key may use |
+//! | `flow_control::byte_gauge` | sums of buffered bytes |
 //! | `compression` | payloads as they are sent |
 //! | `heartbeat` | the test whether the peer still answers |
-//! | `draining` | the regular end of a connection |
-//! | `incoming` | the way from frames to the parts |
+//! | `shutdown` | the regular end of a connection |
+//! | `dispatch` | the way from frames to the parts |
 //! | `event`, `options` | the events of a session, and its options |
 
-mod agenda;
-mod budget;
-mod calling;
-mod chunks;
 mod compression;
-mod draining;
+mod dispatch;
 mod event;
-mod gauge;
+mod flow_control;
 mod heartbeat;
-mod incoming;
-mod lines;
+mod inbound_calls;
 mod options;
-mod outgoing;
-mod serving;
-mod stream;
+mod outbound_calls;
+mod pending_work;
+mod send_buffer;
+mod shutdown;
 mod streams;
 
 use std::collections::VecDeque;
@@ -38,28 +34,28 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use budget::MemoryBudget;
 pub use compression::{COMPRESSED_LEN_MIN, Compression, DecompressError, EncodedPayload};
 pub use event::{CallId, CallReceived, InboundCallId, SessionEvent, StreamId};
+pub use flow_control::memory_budget::MemoryBudget;
 pub use options::SessionOptions;
-pub use outgoing::SendBuffer;
-pub use stream::{ReadOutcome, WriteOutcome};
+pub use send_buffer::SendBuffer;
+pub use streams::state::{ReadOutcome, WriteOutcome};
 
 use crate::error::{
     CloseCause, CloseReason, DeliveryStatus, MessageError, ProtocolViolationError, StreamError,
 };
 use crate::wire::{RemoteFailure, SUBJECT_LEN_MAX, SessionFrame, SessionSettings};
-use agenda::{PendingWork, SendSlot, SessionTimer};
-use budget::{BudgetAccount, BudgetPermit};
-use calling::{CallPhase, OutboundCall, OutboundCalls};
-use draining::GracefulShutdown;
+use flow_control::memory_budget::{BudgetAccount, BudgetPermit};
 use heartbeat::Heartbeat;
+use inbound_calls::InboundCalls;
+use outbound_calls::{CallPhase, OutboundCall, OutboundCalls};
+use pending_work::{PendingWork, SendSlot, SessionTimer};
 use phalanx_gossip::wire::hello::Side;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
-use serving::InboundCalls;
-use stream::BUFFER_LEN_MIN;
+use shutdown::GracefulShutdown;
 use streams::StreamTable;
+use streams::state::BUFFER_LEN_MIN;
 
 /// The least round trip of a distant peer.
 const HIGH_RTT: Duration = Duration::from_millis(1);

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use tokio::task::AbortHandle;
 
 use super::Driver;
-use super::spans::ConnectionSpans;
-use crate::quic::is_allowed_over_quic;
-use crate::transport::door::SecuredStream;
+use super::log_spans::ConnectionSpans;
+use crate::transport::handshake::SecuredStream;
 use crate::transport::link::{self, LinkEvent, LinkHandle, LinkSendError};
-use crate::transport::room::HandshakePermit;
+use crate::transport::pending_handshakes::HandshakePermit;
+use crate::transport::quic_fallback::is_allowed_over_quic;
 use crate::transport::{Transport, quic};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};

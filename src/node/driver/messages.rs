@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Driver;
+use crate::driver::tasks::TaskResult;
 use crate::messenger::VerifiedSender;
 use crate::transport::link::DetachedStream;
 use crate::transport::messages::{ChannelClosed, MessageIo};
-use crate::work::TaskResult;
 use phalanx_gossip::swim::KeyGroup;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::Side;

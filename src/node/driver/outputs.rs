@@ -5,8 +5,8 @@ use tracing::Instrument;
 
 use super::Driver;
 use super::links::PendingDial;
+use crate::driver::tasks;
 use crate::error::{StopReason, unknown_issuer_detail};
-use crate::work;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{Event, Membership, Output};
 
@@ -17,7 +17,7 @@ impl Driver {
             Output::CheckPort { check, addr } => {
                 let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
                 self.tasks
-                    .spawn(work::check_port(check, addr, config, results));
+                    .spawn(tasks::check_port(check, addr, config, results));
             }
             Output::Close(id) => {
                 self.remove_link(id);
@@ -44,7 +44,7 @@ impl Driver {
                 let tls = self.shared.tls().expect("only a TLS node judges");
                 let results = self.result_sender.clone();
                 self.tasks
-                    .spawn(work::verify_chain(self.runtime(), tls, id, chain, results));
+                    .spawn(tasks::verify_chain(self.runtime(), tls, id, chain, results));
             }
             Output::Open {
                 link,
@@ -57,7 +57,7 @@ impl Driver {
                 let target = (addr, self.host_names(addr));
                 let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
                 let spans = self.dial_spans(core, link, addr);
-                let task = work::dial(link, target, transport, config, results);
+                let task = tasks::dial(link, target, transport, config, results);
                 let task = self.tasks.spawn(task.instrument(spans.innermost().clone()));
                 self.dials.insert(link, PendingDial { addr, task, spans });
             }
@@ -68,7 +68,7 @@ impl Driver {
                 }
             }
             Output::Resolve(contact) => {
-                self.tasks.spawn(work::resolve(
+                self.tasks.spawn(tasks::resolve(
                     self.runtime(),
                     contact,
                     self.result_sender.clone(),
@@ -82,7 +82,7 @@ impl Driver {
                     .as_mut()
                     .map(|rotation| rotation.signer(&claims));
                 let tls = signer.expect("only a TLS node signs");
-                self.tasks.spawn(work::sign(
+                self.tasks.spawn(tasks::sign(
                     self.runtime(),
                     tls,
                     claims,
@@ -101,7 +101,7 @@ impl Driver {
                 let tls = self.shared.tls().expect("only a TLS node verifies");
                 let results = self.result_sender.clone();
                 self.tasks
-                    .spawn(work::verify(self.runtime(), tls, id, identity, results));
+                    .spawn(tasks::verify(self.runtime(), tls, id, identity, results));
             }
             Output::SuppressedEvent(event) => {
                 self.record_unknown_issuer(&event);

@@ -6,10 +6,10 @@
 //! | `http` | servers and clients of HTTP and gRPC over streams |
 //! | `pool` | the open connections, and the callers that wait for one |
 //! | `registry` | the handler of each subject |
-//! | `handling` | one handler, its work, and the messages that wait for it |
+//! | `handler_queue` | one handler, its work, and the messages that wait for it |
 //! | `request` | the data that a handler receives, and the possible answers |
-//! | `options` | the options of messages |
-//! | `tally` | the results of this node's requests |
+//! | `config` | the options of messages |
+//! | `stats` | the results of this node's requests |
 //!
 //! ```text
 //! request(member) ── Pool ──┬── an open channel ─────────────────────────────────────┐
@@ -23,14 +23,14 @@
 //! memory, with the same code and the same limits.
 
 mod calls;
-mod handling;
+mod config;
+mod handler_queue;
 #[cfg(feature = "http")]
 pub mod http;
-mod options;
 mod pool;
 mod registry;
 mod request;
-mod tally;
+mod stats;
 #[cfg(test)]
 mod tests;
 
@@ -41,14 +41,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
-pub use options::{MESSAGE_LEN_MAX, MessagingConfig};
+pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
 pub use pool::MessagingStats;
 pub use registry::HandlerGuard;
 pub use request::{HandlerError, IncomingStream, IntoReply, Request};
-pub use tally::RequestStats;
+pub use stats::RequestStats;
 
-use crate::clock::NodeClock;
 use crate::error::StopReason;
+use crate::runtime::clock::NodeClock;
 use crate::transport::messages::{
     self, ByteStream, Inbox, IncomingCall, MessageChannel, RemoteFailure,
 };
@@ -60,7 +60,7 @@ use phalanx_messages::{CertFingerprint, ConnectionPool, PoolConnectionId, PoolNo
 use pool::ChannelPool;
 use registry::{HandlerRegistry, is_application_subject};
 pub(crate) use request::VerifiedSender;
-use tally::RequestRecorder;
+use stats::RequestRecorder;
 
 /// The time for which a leaving node still accepts new work, because the other members need some
 /// time to learn that it leaves.
@@ -124,7 +124,7 @@ impl Messenger {
         let boxed = Box::new(move |request| {
             let handler = Arc::clone(&handler);
             let future = async move { handler(request).await.into_reply() };
-            Box::pin(future) as handling::HandlerFuture
+            Box::pin(future) as handler_queue::HandlerFuture
         });
         self.0.registry.handle(subject, boxed)
     }
@@ -396,7 +396,7 @@ impl MessagingState {
         debug_assert!(subject.starts_with(RESERVED_SUBJECTS), "{subject}");
         let handler = Box::new(move |request: Request| {
             let respond = respond(request.sender(), request.payload());
-            Box::pin(std::future::ready(Ok(respond.into()))) as handling::HandlerFuture
+            Box::pin(std::future::ready(Ok(respond.into()))) as handler_queue::HandlerFuture
         });
         self.registry.handle(subject, handler).forever();
     }

@@ -10,8 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::tally::RequestStats;
-use crate::clock::NodeClock;
+use super::stats::RequestStats;
+use crate::runtime::clock::NodeClock;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{

@@ -8,8 +8,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Wea
 
 use tokio::sync::watch;
 
-use super::handling::{Handler, HandlerQueue};
-use super::options::MessagingConfig;
+use super::config::MessagingConfig;
+use super::handler_queue::{Handler, HandlerQueue};
 use super::request::{HandlerError, IncomingStream, VerifiedSender};
 use crate::transport::messages::{self, IncomingCall, RemoteFailure};
 use phalanx_messages::wire::{RESERVED_SUBJECTS, SUBJECT_LEN_MAX};

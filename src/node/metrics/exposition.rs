@@ -11,9 +11,9 @@ use prometheus::{TEXT_FORMAT, TextEncoder};
 use tokio::sync::mpsc;
 
 use super::{METRICS, Metric, MetricValue};
-use crate::command::DriverCommand;
-use crate::handle::Node;
-use crate::shared::NodeState;
+use crate::api::node::Node;
+use crate::state::command::DriverCommand;
+use crate::state::shared::NodeState;
 
 /// The content type of the text format, version 0.0.4.
 pub const CONTENT_TYPE: &str = TEXT_FORMAT;

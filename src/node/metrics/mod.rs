@@ -2,24 +2,24 @@
 //!
 //! The core counts in plain integers, and returns them on request. Therefore metrics delay no
 //! datagram. One table, [`METRICS`], has the name, the meaning and the reading of each metric. The
-//! management port adds its own [`MetricDefinition`]s, and a test writes `docs/METRICS.md` from both.
+//! management port adds its own [`MetricDefinition`]s, and a test writes `docs/reference/metrics.md` from both.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `catalogue` | the table |
-//! | `reading` | the data for all metrics, read at one time |
+//! | `table` | the table |
+//! | `snapshot` | the data for all metrics, read at one time |
 //! | `exposition` | the formats of Prometheus |
 
-mod catalogue;
 mod exposition;
-mod reading;
+mod snapshot;
+mod table;
 
 use phalanx_protocol::membership::{RTT_BUCKET_BOUNDS, RttHistogram};
 
-use super::handle::Node;
-pub use catalogue::METRICS;
+use crate::api::node::Node;
 pub use exposition::{CONTENT_TYPE, PrometheusCollector, text};
-pub use reading::MetricsSnapshot;
+pub use snapshot::MetricsSnapshot;
+pub use table::METRICS;
 
 /// One value of a metric of a node.
 #[derive(Clone, Debug, PartialEq)]
@@ -128,7 +128,7 @@ impl From<RttHistogram> for MetricValue {
 }
 
 impl Node {
-    /// Returns all metrics, for a program with its own metrics library. `docs/METRICS.md` has their
+    /// Returns all metrics, for a program with its own metrics library. `docs/reference/metrics.md` has their
     /// table.
     pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
         let snapshot = MetricsSnapshot::capture(self);

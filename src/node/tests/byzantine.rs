@@ -15,10 +15,10 @@ use phalanx_gossip::wire::datagram::parse;
 use phalanx_gossip::wire::frame::WireKey;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, MessageKind, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, encode_record, record_body, record_statement};
+use phalanx_protocol::crypto::{EPOCH_JUMP_MAX, GossipKey};
 use phalanx_protocol::membership::{
     ByzantineNode, Event, MembershipStats, SybilMember, UNVALIDATED_PER_KEY_MAX,
 };
-use phalanx_protocol::seal::{EPOCH_JUMP_MAX, GossipKey};
 
 /// The pause before an attack is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

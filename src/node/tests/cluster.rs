@@ -9,8 +9,8 @@ use rcgen::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::tap::CapturingProxy;
-use crate::clock::wall_clock;
+use super::recording_proxy::CapturingProxy;
+use crate::runtime::clock::wall_clock;
 use crate::{AdminHandle, Node};
 use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;

@@ -2,8 +2,8 @@
 
 mod byzantine;
 mod cluster;
-mod connections;
-mod datagrams;
-mod injector;
-mod strangers;
-mod tap;
+mod forged_connections;
+mod forged_datagrams;
+mod packet_injection;
+mod recording_proxy;
+mod unauthenticated;

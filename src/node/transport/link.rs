@@ -28,7 +28,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::door::BoxedStream;
+use super::handshake::BoxedStream;
 use super::{LINGER, LinkError, drain, tls};
 use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::frame::{EncodeError, FRAME_HEADER_LEN, Frame, FrameHeader};

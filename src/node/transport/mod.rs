@@ -5,14 +5,14 @@
 //! |---|---|
 //! | [`tcp`] | TCP and UDP on the same port number, accepting, dialling |
 //! | [`udp`] | the datagram socket, whose errors never stop the node |
-//! | `beginning` | the first bytes of a dialled connection, which give it its id in the logs |
-//! | [`sniff`] | the first byte of an accepted connection, and the two fixed refusals |
+//! | `tls::hello_tap` | the first bytes of a dialled connection, which give it its id in the logs |
+//! | [`tls::sniff`] | the first byte of an accepted connection, and the two fixed refusals |
 //! | [`quic`] | the alternative transport for messages, over UDP |
 //! | [`tls`] | the two TLS handshakes, and the [`RefusalCode`] for each of their errors |
-//! | [`introduction`] | the verification of introductions, with a code as its result |
-//! | [`session`] | the encryption of a TLS connection |
-//! | [`room`] | places for connections of strangers |
-//! | [`door`] | a raw connection becomes a secured one, or is refused, within a time limit |
+//! | [`signed_identity`] | the verification of introductions, with a code as its result |
+//! | [`tls::session`] | the encryption of a TLS connection |
+//! | [`pending_handshakes`] | places for connections of strangers |
+//! | [`handshake`] | a raw connection becomes a secured one, or is refused, within a time limit |
 //! | [`link`] | frames in and out of one secured connection |
 //! | [`messages`] | requests and streams on a proven connection |
 //!
@@ -25,19 +25,19 @@
 //! `membership` do. A node with TLS never acts on a plaintext byte, and answers it only with the
 //! fixed refusal. The same holds for a plaintext node and TLS.
 
-mod beginning;
-pub mod door;
-pub mod introduction;
+pub(crate) mod advertise;
+pub mod handshake;
 pub mod link;
 pub mod messages;
+pub mod pending_handshakes;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(not(feature = "quic"))]
-#[path = "quic_absent.rs"]
+#[path = "quic_disabled.rs"]
 pub mod quic;
-pub mod room;
-pub mod session;
-pub mod sniff;
+pub(crate) mod quic_fallback;
+pub mod signed_identity;
+mod system;
 pub mod tcp;
 pub mod tls;
 pub mod udp;
@@ -50,7 +50,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{TlsContext, VerifyError};
 

@@ -10,9 +10,9 @@ use std::net::{IpAddr, SocketAddr};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use super::room::{HandshakePermit, PendingHandshakes};
+use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::udp::GossipSocket;
-use crate::surroundings::{AsyncTcpListener, BoxedTcpStream as Stream, NodeRuntime};
+use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream as Stream, NodeRuntime};
 
 /// The most accepted connections that may be open before their other ends are proven. A further one
 /// takes the place of another.
@@ -46,7 +46,7 @@ pub struct SocketOptions {
 impl SocketOptions {
     /// Sets the buffers. This must happen before the socket connects or listens, because the window
     /// scale is agreed at that time.
-    pub(super) fn apply(&self, socket: &Socket) -> io::Result<()> {
+    pub(crate) fn apply(&self, socket: &Socket) -> io::Result<()> {
         if let Some(len) = self.send_buffer {
             socket.set_send_buffer_size(len)?;
         }
@@ -186,7 +186,7 @@ pub(crate) fn listen(addr: SocketAddr, options: &SocketOptions) -> io::Result<Tc
 /// node with one bound address at that address.
 ///
 /// # Errors
-/// The error of the system. [`super::door::dial`] adds a deadline.
+/// The error of the system. [`super::handshake::dial`] adds a deadline.
 pub async fn connect(
     addr: SocketAddr,
     source: IpAddr,
@@ -244,7 +244,7 @@ fn can_reach(source: IpAddr, target: IpAddr) -> bool {
 }
 
 /// Makes a socket at `[::]` accept IPv4 too, whatever the system's default is.
-pub(super) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
+pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
     match addr {
         SocketAddr::V6(v6) => socket.set_only_v6(!v6.ip().is_unspecified()),
         SocketAddr::V4(_) => Ok(()),

@@ -19,7 +19,7 @@ use tokio::net::UdpSocket;
 
 use super::canonical;
 use super::tcp::{SocketOptions, set_dual_stack};
-use crate::surroundings::{AsyncUdpSocket, NodeRuntime};
+use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 
 /// The longest payload of UDP over IPv4. A buffer for received datagrams has this length.
 pub const DATAGRAM_LEN_MAX: usize = 65_507;

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::introductions::VerificationId;
+use super::identities::VerificationId;
 use super::link::{AuthenticatedLink, LinkId};
 use phalanx_gossip::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, MemberRecord};
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure, WireKeyring};
 use phalanx_gossip::wire::hello::{
     IdentityClaims, IdentityHash, JoinId, LinkPurpose, Side, SignedIdentity,

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::action::AdmissionAction;
 use super::link::{AuthenticatedLink, LinkId};
-use super::local::LocalIdentity;
-use crate::seal::SecretGenerator;
+use super::local_identity::LocalIdentity;
+use crate::crypto::SecretGenerator;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_time::Timestamp;
 

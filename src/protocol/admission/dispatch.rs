@@ -2,9 +2,9 @@
 
 use super::Admission;
 use super::action::AdmissionAction;
-use super::connection::LinkHandshake;
+use super::handshake::LinkHandshake;
 use super::link::{LinkClosure, LinkId, LinkTask};
-use super::links::LinkInput;
+use super::link_table::LinkInput;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::LinkPurpose;
 use phalanx_gossip::wire::refusal::RefusalCode;

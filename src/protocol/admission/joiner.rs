@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::action::{AcceptedJoin, AdmissionAction, JoinOutcome, PeerInfo};
-use super::connection::LinkHandshake;
 use super::context::AdmissionContext;
+use super::handshake::LinkHandshake;
 use super::link::{ClosedLink, LinkClosure, LinkId, LinkTask};
-use super::links::LinkTable;
-use super::local::LocalIdentity;
+use super::link_table::LinkTable;
+use super::local_identity::LocalIdentity;
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
 use phalanx_gossip::wire::hello::{Hello, JoinId};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::acceptor::DIAL_BACK_TIMEOUT;
 use phalanx_gossip::member::{IdentityDigest, MemberId};
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;

@@ -2,17 +2,17 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `links` | `LinkTable`: all connections, one entry each, with their deadlines |
+//! | `link_table` | `LinkTable`: all connections, one entry each, with their deadlines |
 //! | `handshake` | `Connection`: one handshake, after which both ends are proven |
-//! | `introductions` | `IdentityCache`: the introductions that are verified or wait for that |
+//! | `identities` | `IdentityCache`: the introductions that are verified or wait for that |
 //! | `joiner` | `Joiner`: this node's own attempts to join |
 //! | `acceptor` | `Acceptor`: other nodes that join through this one |
-//! | `local` | `LocalIdentity`: this node's hello and proofs, and the checks of each peer |
+//! | `local_identity` | `LocalIdentity`: this node's hello and proofs, and the checks of each peer |
 //! | `link` | the id of a connection, its work, and its end |
 //! | `context` | `Context`: the shared state, which the parts borrow for the length of a call |
 //! | `dispatch` | chooses the part that continues after an input, or cleans up after a connection |
 //! | `deadlines` | `DeadlineQueue`: at most one for each connection or join |
-//! | `allowance` | `AmplificationLimit`: limits datagrams and dials to addresses that have never answered |
+//! | `amplification` | `AmplificationLimit`: limits datagrams and dials to addresses that have never answered |
 //! | `options`, `action` | the settings from the parent, and the actions for it |
 //!
 //! The parent is `Membership`. It owns the view and the keys, and decides which refusal ends the
@@ -42,16 +42,16 @@
 
 mod acceptor;
 mod action;
-mod allowance;
-mod connection;
+mod amplification;
 mod context;
 mod deadlines;
 mod dispatch;
-mod introductions;
+mod handshake;
+mod identities;
 mod joiner;
 mod link;
-mod links;
-mod local;
+mod link_table;
+mod local_identity;
 mod options;
 #[cfg(test)]
 mod tests;
@@ -68,27 +68,27 @@ pub use acceptor::{
 pub use action::{
     AcceptedJoin, AdmissionAction, JoinOutcome, JoinVerdict, LinkRefusal, OldAddressCheck, PeerInfo,
 };
-pub(crate) use allowance::AmplificationLimit;
-pub use connection::UNAUTHENTICATED_LEN_MAX;
-pub use introductions::{
+pub(crate) use amplification::AmplificationLimit;
+pub use handshake::UNAUTHENTICATED_LEN_MAX;
+pub use identities::{
     CACHED_IDENTITIES_MAX, IdentityInterner, VERIFICATIONS_MAX, VerificationId, VerifiedIdentity,
 };
 pub use joiner::{ATTEMPTS_MAX, JOIN_REPLY_TIMEOUT, RETRIES_MAX};
 pub use link::{AuthenticatedLink, LinkChange, LinkId, LinkInfo, OpenedLink};
-pub use links::UNAUTHENTICATED_MAX;
+pub use link_table::UNAUTHENTICATED_MAX;
 pub use options::{AdmissionOptions, DialBackPolicy, GossipCredentials, NodeIdentity};
 
 use acceptor::Acceptor;
 use context::AdmissionState;
-use introductions::{IdentityCache, VerifyResult, VerifyWaiter};
+use identities::{IdentityCache, VerifyResult, VerifyWaiter};
 use joiner::Joiner;
 use link::{LinkClosure, LinkTask};
-use links::{LinkInput, LinkTable};
-use local::LocalIdentity;
+use link_table::{LinkInput, LinkTable};
+use local_identity::LocalIdentity;
 
-use crate::seal::{JoinToken, SecretGenerator};
+use crate::crypto::{JoinToken, SecretGenerator};
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, MemberId};
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
 pub use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, SignedIdentity};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::seal::{GossipKeyPair, JoinToken};
+use crate::crypto::{GossipKeyPair, JoinToken};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::hello::SignedIdentity;
 

@@ -9,9 +9,9 @@ use super::{
 };
 #[cfg(doc)]
 use super::{Event, Output, Swim};
-use crate::seal::JoinToken;
+use crate::crypto::JoinToken;
 use phalanx_gossip::member::{MemberId, MemberRecord, MetadataError};
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_time::{Timestamp, WallClock};
 
 /// A change in the surroundings of a running node.

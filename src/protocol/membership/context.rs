@@ -10,7 +10,7 @@ use rand_pcg::Pcg64;
 use super::options::MembershipOptions;
 use super::output::{Event, Output};
 use crate::admission::{Admission, LinkId};
-use crate::seal::SecretGenerator;
+use crate::crypto::SecretGenerator;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Member, Swim};
 use phalanx_gossip::wire::frame::Frame;

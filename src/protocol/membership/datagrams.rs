@@ -14,15 +14,15 @@ use std::net::SocketAddr;
 
 use super::JoinDeps;
 use super::context::MembershipContext;
-use super::introductions::Identities;
-use super::keys::KeyManager;
-use super::local::LocalNode;
+use super::identities::Identities;
+use super::local_member::LocalNode;
 use super::output::Output;
+use super::replication::gossip_keys::KeyManager;
 use crate::admission::AmplificationLimit;
-use crate::seal::{AdvertisedKeys, MacError, ReplayWindows, SequenceCounter};
-use phalanx_gossip::member::{Generation, MemberId};
+use crate::crypto::{AdvertisedKeys, MacError, ReplayWindows, SequenceCounter};
 #[cfg(any(test, feature = "fault-injection"))]
-use phalanx_gossip::sabotage::FaultSwitch;
+use phalanx_gossip::fault_injection::FaultSwitch;
+use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::BodyError;
 use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};

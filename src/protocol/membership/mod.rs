@@ -21,52 +21,45 @@
 //!
 //! | part | owns |
 //! |---|---|
-//! | `local` | this node's generation, stage and introduction |
+//! | `local_member` | this node's generation, stage and introduction |
 //! | `connections` | all proven connections, each with its unfinished work |
-//! | `introductions` | the signatures of records, and the certificates of members |
-//! | `keys` | the gossip keys, and their rotation |
+//! | `identities` | the signatures of records, and the certificates of members |
+//! | `replication::gossip_keys` | the gossip keys, and their rotation |
 //! | `datagrams` | the checks of received datagrams, and the headers and tags of sent ones |
-//! | `metadata` | the metadata of all members |
+//! | `replication::metadata` | the metadata of all members |
 //! | `joining` | joins of this node and of others, and the search for members after a partition |
-//! | `survey` | a test for operators, in which all members connect to each other |
-//! | `stability` | the decision which deaths and returns the application hears of |
-//! | `standing` | the voters and their answers |
+//! | `connections::connectivity` | a test for operators, in which all members connect to each other |
+//! | `status::flapping` | the decision which deaths and returns the application hears of |
+//! | `status::quorum` | the voters and their answers |
 //!
 //! A part uses only parts that stand above it in this table.
 //!
 //! | module | contains |
 //! |---|---|
 //! | `commands` | the commands of `Membership` |
-//! | `dispatch`, `frames` | the choice of the part for each action of `Swim` and `Admission`, and for each frame |
+//! | `dispatch`, `dispatch::frames` | the choice of the part for each action of `Swim` and `Admission`, and for each frame |
 //! | `context` | the state that a part may use during a call |
-//! | `fetcher` | requests for contents of which records have only the hash |
+//! | `replication::fetcher` | requests for contents of which records have only the hash |
 //! | `options`, `output` | the settings of the application, and the requests to the driver |
-//! | `common` | data that the nodes of one process share |
-//! | `notice` | news that all live members must know before a node continues |
-//! | `live` | the members that an application can give work to, and which of them owns a key |
+//! | `interned` | data that the nodes of one process share |
+//! | `replication::barrier` | news that all live members must know before a node continues |
+//! | `status::live_view` | the members that an application can give work to, and which of them owns a key |
 
+#[cfg(any(test, feature = "fault-injection"))]
+mod byzantine;
 mod commands;
-mod common;
 mod connections;
 mod context;
 mod datagrams;
 mod dispatch;
-mod fetcher;
-mod frames;
-#[cfg(any(test, feature = "fault-injection"))]
-mod hostile;
-mod introductions;
+mod identities;
+mod interned;
 mod joining;
-mod keys;
-mod live;
-mod local;
-mod metadata;
-mod notice;
+mod local_member;
 mod options;
 mod output;
-mod stability;
-mod standing;
-mod survey;
+mod replication;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -76,37 +69,37 @@ use std::net::SocketAddr;
 use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
+#[cfg(any(test, feature = "fault-injection"))]
+#[doc(hidden)]
+pub use byzantine::{ByzantineNode, SybilMember, sign_identity, signed_identity_of};
 pub use commands::EnvironmentChange;
-pub use common::Interned;
+pub use connections::connectivity::ConnectivityCheckError;
 pub use connections::{
     ConnectError, FailedHandshake, MESSAGE_LINKS_MAX, PeerConnections, RefusalStats, SyncStats,
 };
 pub use datagrams::{DatagramError, DatagramStats, TrafficStats};
-pub use fetcher::FETCHES_MAX;
 #[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
-pub use hostile::{ByzantineNode, SybilMember, sign_identity, signed_identity_of};
-#[cfg(any(test, feature = "fault-injection"))]
-#[doc(hidden)]
-pub use introductions::IdAvailability;
-pub use introductions::{
+pub use identities::IdAvailability;
+pub use identities::{
     CertificateOffer, FETCH_ATTEMPTS_MAX, MemberCertificates, PENDING_PAGE_RECORDS_MAX,
     PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX, PendingCertificate, RecordStats, SoonestExpiry,
     UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
+pub use interned::Interned;
 pub use joining::{ADDRESS_BOOK_LEN_MAX, DryRunOutcome, JoinCoordinator};
-pub use keys::{KeyManager, KeyStatus, RotateError};
-pub use live::{LiveMember, LiveView};
-pub use metadata::MemberMetadata;
-pub use notice::{BARRIER_SUBJECT, PropagationBarrier};
 pub use options::{CertExpiryPolicy, LocalCertificate, LocalMember, MembershipOptions};
 pub use output::{
     ChainId, ChainToVerify, Event, MembershipTimer, Output, PeerCheckReport, TransportChoice,
     Wakeup,
 };
 pub use phalanx_gossip::member::ContactPoint;
-pub use standing::{QuorumCount, QuorumStatus, QuorumTracker, VOTERS_MAX};
-pub use survey::ConnectivityCheckError;
+pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};
+pub use replication::fetcher::FETCHES_MAX;
+pub use replication::gossip_keys::{KeyManager, KeyStatus, RotateError};
+pub use replication::metadata::MemberMetadata;
+pub use status::live_view::{LiveMember, LiveView};
+pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VOTERS_MAX};
 
 use crate::admission::Admission;
 pub use crate::admission::VerifiedIdentity;
@@ -114,11 +107,11 @@ pub use crate::admission::{
     DialBackPolicy, FrameError, LinkChange, LinkId, LinkInfo, LinkSecurity, OpenedLink, PeerInfo,
     VerificationId,
 };
-use crate::seal::{SecretGenerator, Seed};
+use crate::crypto::{SecretGenerator, Seed};
 use connections::PeerJob;
-use phalanx_gossip::member::{Generation, MemberId};
 #[cfg(any(test, feature = "fault-injection"))]
-use phalanx_gossip::sabotage::FaultSwitch;
+use phalanx_gossip::fault_injection::FaultSwitch;
+use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::{self, LinkEnd, PortState, Swim};
 pub use phalanx_gossip::swim::{
     ForgetError, Member, PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram, SwimConfig,
@@ -151,13 +144,13 @@ pub struct Membership {
 struct Parts {
     connections: PeerConnections,
     datagrams: datagrams::DatagramCodec,
-    identities: introductions::Identities,
+    identities: identities::Identities,
     joining: JoinCoordinator,
     keys: KeyManager,
-    local: local::LocalNode,
-    metadata: metadata::MetadataStore,
-    flap_damper: stability::FlapDamper,
-    connectivity: survey::ConnectivityCheck,
+    local: local_member::LocalNode,
+    metadata: replication::metadata::MetadataStore,
+    flap_damper: status::flapping::FlapDamper,
+    connectivity: connections::connectivity::ConnectivityCheck,
     quorum: QuorumTracker,
 }
 
@@ -165,7 +158,7 @@ struct Parts {
 #[derive(Debug)]
 struct JoinDeps<'a> {
     connections: &'a mut PeerConnections,
-    identities: &'a mut introductions::Identities,
+    identities: &'a mut identities::Identities,
     keys: &'a mut KeyManager,
 }
 
@@ -268,7 +261,7 @@ impl Membership {
     pub fn new(now: Timestamp, options: MembershipOptions, seed: Seed) -> Self {
         let mut secrets = SecretGenerator::new(seed);
         let generation = Generation::new(now.as_millis());
-        let record = local::local_record(&options, generation, None);
+        let record = local_member::local_record(&options, generation, None);
         let rng = Pcg64::seed_from_u64(secrets.random_seed("membership"));
         let swim = Swim::new(
             now,
@@ -276,19 +269,19 @@ impl Membership {
             record,
             secrets.random_seed("swim"),
         );
-        let admission_options = local::admission_options(&options);
+        let admission_options = local_member::admission_options(&options);
         let admission = Admission::new(admission_options, secrets.fork("admission"));
         let random = secrets.random_seed("cluster").to_be_bytes();
         let parts = Parts {
             connections: PeerConnections::default(),
             datagrams: datagrams::DatagramCodec::new(&options.cluster, generation),
-            identities: introductions::Identities::new(now),
+            identities: identities::Identities::new(now),
             joining: JoinCoordinator::new(now, &options, random),
             keys: KeyManager::new(now, &options, secrets.gossip_key()),
-            local: local::LocalNode::new(generation),
-            metadata: metadata::MetadataStore::new(options.local.id.clone()),
-            flap_damper: stability::FlapDamper::default(),
-            connectivity: survey::ConnectivityCheck::default(),
+            local: local_member::LocalNode::new(generation),
+            metadata: replication::metadata::MetadataStore::new(options.local.id.clone()),
+            flap_damper: status::flapping::FlapDamper::default(),
+            connectivity: connections::connectivity::ConnectivityCheck::default(),
             quorum: QuorumTracker::new(now, &options.voters, &options.local.id),
         };
         let mut membership = Self {

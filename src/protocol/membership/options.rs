@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::admission::DialBackPolicy;
-use crate::seal::JoinToken;
+use crate::crypto::JoinToken;
 use phalanx_gossip::member::{ContactPoint, MemberId, Metadata, Role};
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_time::Timestamp;

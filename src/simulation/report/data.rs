@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::steps::ChartSeries;
+use super::timeline::ChartSeries;
 use super::{FaultSpan, ReportMeta, micros};
-use crate::nodes::NodeId;
+use crate::model::nodes::NodeId;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
 /// The most lines in the list of a page. The page says if some are missing.

@@ -8,18 +8,18 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `steps` | the step from entries to drawn values: states, lanes, the curve |
+//! | `timeline` | the step from entries to drawn values: states, lanes, the curve |
 //! | `data` | the data of the page, as JSON |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
-mod steps;
+mod timeline;
 
 use std::time::Duration;
 
-use super::nodes::NodeId;
 use super::scenario::ScenarioFailure;
 use super::transcript::Transcript;
+use crate::model::nodes::NodeId;
 use data::data;
 
 /// The parts of a page that do not come from the transcript.

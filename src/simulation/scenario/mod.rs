@@ -3,36 +3,26 @@
 //!
 //! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a seed. Its [`RunPlan`]
 //! has steps at fixed times. [`run`] carries out the plan on a [`Runner`], and judges the
-//! expectations. `docs/SIMULATION.md` describes the files, and `schema.json` is their JSON Schema.
+//! expectations. `docs/reference/scenarios.md` describes the files, and `schema.json` is their JSON Schema.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `scalar`, `who`, `timed` | the syntax of numbers with units, sets of nodes, and mappings with a time |
-//! | `spec`, `link`, `certificate`, `fault`, `chaos`, `timeline`, `expect` | the keys of a file |
-//! | `check`, `settings` | checks of a whole file, and the settings of each node |
-//! | `plan`, `director` | the timeline at fixed times, for one seed |
-//! | `runner`, `verdict` | the run, and the judgement |
-//! | `sim` | the runner on the virtual network |
-//! | `shrink` | the search for a smaller scenario that fails in the same way |
+//! | `spec::units`, `spec::selector`, `spec::timed` | the syntax of numbers with units, sets of nodes, and mappings with a time |
+//! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
+//! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
+//! | `execution::plan`, `execution::expand` | the timeline at fixed times, for one seed |
+//! | `execution::runner`, `execution::evaluate` | the run, and the judgement |
+//! | `execution::sim_runner` | the runner on the virtual network |
+//! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
 
-mod certificate;
-mod chaos;
-mod check;
-mod director;
-mod expect;
-mod fault;
-mod link;
-mod plan;
-mod runner;
-mod scalar;
-mod settings;
-mod shrink;
-mod sim;
+#[cfg(test)]
+mod cost_tests;
+#[cfg(test)]
+mod docs_tests;
+mod execution;
+#[cfg(test)]
+mod mutation_tests;
 mod spec;
-mod timed;
-mod timeline;
-mod verdict;
-mod who;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -41,34 +31,36 @@ use std::{fmt, fs, io};
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
-pub use certificate::{CertificateChange, CertificateSpec};
-pub use chaos::ChaosSpec;
-pub use expect::{
+pub use execution::evaluate::RunOutcome;
+pub use execution::plan::{EntrySpan, FaultAction, PlanStep, RunPlan};
+pub use execution::runner::{GossipKeyState, Observation, Runner, run};
+pub use execution::shrink::{ShrinkResult, shrink};
+pub use execution::sim_runner::SimRunner;
+pub use spec::certificate::{CertificateChange, CertificateSpec};
+pub use spec::chaos::ChaosSpec;
+pub use spec::expectations::{
     AlwaysExpectation, EventPredicate, EventuallyExpectation, Expectations, ExpectedMetadata,
     ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews, FinallyExpectation,
     ObservedState, SettleTime, StatePredicate, TimeLimit, TimeWindow, TrafficLimit,
 };
-pub use fault::{
+pub use spec::fault::{
     ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, ReaddressSpec,
     RestartSpec, RollingRestartSpec, SetMetadata, SlowdownSpec,
 };
-pub use link::{DistributionSpec, LatencyRange, LatencySpec, LinkSpec, LossSpec};
-pub use plan::{EntrySpan, FaultAction, PlanStep, RunPlan};
-pub use runner::{GossipKeyState, Observation, Runner, run};
-pub use scalar::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
-pub use settings::ConfigOverrides;
-pub use shrink::{ShrinkResult, shrink};
-pub use sim::SimRunner;
-pub use spec::{GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule};
-pub use timed::TimedEntry;
-pub use timeline::{FaultSchedule, TimeRef, TimelineEntry};
-pub use verdict::RunOutcome;
-pub use who::{NodeSelector, NodeSpec};
+pub use spec::link::{DistributionSpec, LatencyRange, LatencySpec, LinkSpec, LossSpec};
+pub use spec::scenario::{
+    GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule,
+};
+pub use spec::selector::{NodeSelector, NodeSpec};
+pub use spec::settings::ConfigOverrides;
+pub use spec::timed::TimedEntry;
+pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
+pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
 use crate::NodeId;
 use crate::report::FaultSpan;
 use phalanx_config::ConfigError;
-use who::NodeTable;
+use spec::selector::NodeTable;
 
 /// The reason why a scenario cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -155,7 +147,7 @@ impl fmt::Display for ScenarioFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "seed {}, after {:?}", self.seed, self.at)?;
         if let Some(node) = self.node {
-            write!(f, ", at n{}", who::node_number(node))?;
+            write!(f, ", at n{}", spec::selector::node_number(node))?;
         }
         write!(f, ": {}: {}", self.rule, self.message)
     }
@@ -226,7 +218,7 @@ impl LoadedScenario {
         let file = file.to_owned();
         let scenario = serde_saphyr::from_str(text).map_err(|error| explain(&error));
         let checked = scenario.and_then(|scenario: Scenario| {
-            let node_table = check::check(&scenario, text, &file)?;
+            let node_table = spec::validate::check(&scenario, text, &file)?;
             Ok((scenario, node_table))
         });
         let (scenario, node_table) = match checked {
@@ -278,7 +270,7 @@ impl LoadedScenario {
 }
 
 /// Returns the line of an error, and an explanation.
-fn explain(error: &YamlError) -> check::CheckError {
+fn explain(error: &YamlError) -> spec::validate::CheckError {
     let error = error.without_snippet();
     let line = error.location().map_or(1, |location| location.line());
     let message = match error {
@@ -320,11 +312,5 @@ fn suggest(word: &str, choices: &[&str]) -> String {
 /// The JSON Schema of scenarios. A test writes it from the types.
 pub const SCHEMA: &str = include_str!("schema.json");
 
-#[cfg(test)]
-mod cost;
-#[cfg(test)]
-mod docs;
-#[cfg(test)]
-mod seen_to_fail;
 #[cfg(test)]
 mod tests;

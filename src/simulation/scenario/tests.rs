@@ -2,9 +2,9 @@ use std::path::Path;
 
 use super::*;
 use crate::NodeId;
-use crate::input::NodeInput;
-use crate::tests::interference::{Interference, change_metadata_forever};
-use crate::world::World;
+use crate::engine::input::NodeInput;
+use crate::engine::world::World;
+use crate::tests::fault_injection::{Interference, change_metadata_forever};
 use phalanx_protocol::membership::Output;
 
 const FILE: &str = "halves.yaml";

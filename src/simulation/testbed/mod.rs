@@ -2,7 +2,7 @@
 //! time.
 //!
 //! The nodes use TLS with certificates that the testbed makes. Only their
-//! [`NodeRuntime`](phalanx_node::surroundings::NodeRuntime) differ from production.
+//! [`NodeRuntime`](phalanx_node::runtime::traits::NodeRuntime) differ from production.
 //!
 //! | module | owns |
 //! |---|---|
@@ -11,10 +11,10 @@
 //! | `run` | [`for_each_seed`], and the time of all programs |
 //! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
 
+mod net;
 mod processes;
 mod run;
 mod sockets;
-mod wires;
 
 use std::sync::{Arc, Mutex};
 
@@ -22,11 +22,11 @@ use tokio::task::JoinHandle;
 
 pub use run::for_each_seed;
 
-use super::authority::NodeCertificate;
-use super::chance::SimRng;
-use super::nodes::NodeId;
-use super::rule::{FaultRule, RuleId};
 use super::transcript::ProcessState;
+use crate::model::ca::NodeCertificate;
+use crate::model::fault_rule::{FaultRule, RuleId};
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeBuilder};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance, sleep};
 
-use crate::nodes::NodeId;
+use crate::model::nodes::NodeId;
 
 /// The time between two steps of a runtime's clock.
 const TICK: Duration = Duration::from_millis(1);

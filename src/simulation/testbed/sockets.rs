@@ -15,11 +15,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};
 use tokio::time::sleep;
 
-use super::wires::{ChunkReceiver, SimNet, SocketId};
-use crate::chance::SimRng;
-use crate::nodes::NodeId;
-use crate::tcp::SYN_RETRANSMIT_TIMEOUT;
-use phalanx_node::surroundings::{
+use super::net::{ChunkReceiver, SimNet, SocketId};
+use crate::engine::tcp::SYN_RETRANSMIT_TIMEOUT;
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
+use phalanx_node::runtime::traits::{
     AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
 };
 use phalanx_time::Timestamp;

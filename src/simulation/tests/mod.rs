@@ -1,34 +1,28 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
-mod clocks;
 #[cfg(feature = "scenarios")]
-mod everything;
-mod handshakes;
-mod identity;
-pub(crate) mod interference;
-mod live;
+mod all_faults;
+mod cluster_origin;
+#[cfg(feature = "scenarios")]
+mod concurrent_start;
+mod detection_time;
+pub(crate) mod fault_injection;
+mod live_view;
 #[cfg(feature = "scenarios")]
 mod membership;
 mod metadata;
-mod nodes;
-mod packets;
-mod ports;
-mod slowness;
-mod standing;
-#[cfg(feature = "scenarios")]
-mod starting;
-mod streams;
+mod network;
+mod quorum;
 mod testbed;
-mod verdicts;
 
 use std::time::Duration;
 
-use super::network::Network;
-use super::options::{NetworkOptions, plain_options};
 use super::transcript::{TranscriptDetail, TranscriptEntry};
 #[cfg(feature = "scenarios")]
 use super::{CertValidity, CertificateAuthority, tls_options};
 use super::{Latency, LinkConfig, NodeId};
+use crate::engine::network::Network;
+use crate::engine::options::{NetworkOptions, plain_options};
 use phalanx_gossip::event::Event;
 use phalanx_time::Timestamp;
 

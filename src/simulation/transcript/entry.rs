@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::super::nodes::NodeId;
-use super::super::rule::RuleId;
-use super::super::traffic::PacketKind;
-use super::super::violation::InvariantViolation;
+use crate::model::fault_rule::RuleId;
+use crate::model::nodes::NodeId;
+use crate::model::traffic::PacketKind;
+use crate::model::violation::InvariantViolation;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -207,7 +207,7 @@ pub enum RefusalKind {
 }
 
 impl PacketOutcome {
-    pub(in super::super) const fn of_copies(copies: [Option<Duration>; 2]) -> Self {
+    pub(crate) const fn of_copies(copies: [Option<Duration>; 2]) -> Self {
         match copies {
             [Some(first), Some(second)] => Self::ArrivesTwice(first, second),
             [Some(only), None] | [None, Some(only)] => Self::Arrives(only),

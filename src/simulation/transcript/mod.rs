@@ -20,8 +20,8 @@ pub use entry::{
 use std::time::Duration;
 
 use self::hash::{EventKind, TraceHash};
-use super::nodes::NodeId;
-use super::traffic::PacketKind;
+use crate::model::nodes::NodeId;
+use crate::model::traffic::PacketKind;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;

@@ -126,11 +126,11 @@ fn format_event(event: &Event) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::super::TranscriptDetail;
     use super::*;
-    use crate::nodes::NodeId;
-    use crate::rule::RuleId;
-    use crate::traffic::PacketKind;
+    use crate::model::fault_rule::RuleId;
+    use crate::model::nodes::NodeId;
+    use crate::model::traffic::PacketKind;
+    use crate::transcript::TranscriptDetail;
     use phalanx_gossip::member::{Generation, Incarnation, MemberId, MemberVersion};
 
     #[test]

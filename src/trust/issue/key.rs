@@ -12,12 +12,12 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
-use super::super::Passphrase;
-use super::super::key;
-use super::super::load::{CertInput, CertLoadError, CertSource};
-use super::super::pem;
-use super::super::secret::Secret;
 use super::{IssueError, SigningRequest};
+use crate::Passphrase;
+use crate::load::error::{CertInput, CertLoadError, CertSource};
+use crate::load::key;
+use crate::load::secret::Secret;
+use crate::x509::pem;
 
 /// A kind of key that can be created. All kinds can sign TLS 1.3 handshakes and certificates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

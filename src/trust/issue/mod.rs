@@ -6,10 +6,11 @@
 //!
 //! The sources are RFC 5280 §4.1 and §4.2, and X509-SVID §2 (one URI).
 
-mod authority;
+mod ca;
+pub(crate) mod dev;
 mod files;
 mod key;
-mod request;
+mod node_request;
 mod signing_request;
 
 use std::io;
@@ -17,15 +18,15 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-pub(super) use authority::self_signed;
-pub use authority::{Ca, CaRequest, IssuedCertificate};
+pub(super) use ca::self_signed;
+pub use ca::{Ca, CaRequest, IssuedCertificate};
 pub use files::NewFiles;
 pub use key::{KeyKind, NodeKey};
-pub use request::NodeCertRequest;
+pub use node_request::NodeCertRequest;
 pub use signing_request::{NewSigningRequest, SigningRequest};
 
-use super::load::CertLoadError;
-use super::verify_error::{NotCaReason, VerifyError};
+use crate::load::error::CertLoadError;
+use crate::verify::error::{NotCaReason, VerifyError};
 
 /// The reason why a certificate could not be issued or written. No file is left.
 #[derive(Error)]

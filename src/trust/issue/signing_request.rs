@@ -11,13 +11,13 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 use zeroize::Zeroizing;
 
-use super::super::certificate::SignedData;
-use super::super::der::{DerFields, SEQUENCE};
-use super::super::load::{CertInput, CertSource};
-use super::super::names::CertNames;
-use super::super::pem;
-use super::super::signature::{self, SignatureError};
 use super::{IssueError, NodeCertRequest, NodeKey, key};
+use crate::load::error::{CertInput, CertSource};
+use crate::x509::certificate::SignedData;
+use crate::x509::der::{DerFields, SEQUENCE};
+use crate::x509::names::CertNames;
+use crate::x509::pem;
+use crate::x509::signature::{self, SignatureError};
 
 /// A certificate signing request, read from a file. Its signature proves that the sender has the
 /// private key. It proves none of the names.

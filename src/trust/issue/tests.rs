@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::super::forge::{CertBuilder, TestKey, chain_file, permitted_dns};
-use super::super::{Passphrase, PeerRole, TlsContext, TlsPem, pem};
 use super::*;
+use crate::tests::cert_builder::{CertBuilder, TestKey, chain_file, permitted_dns};
+use crate::x509::pem;
+use crate::{Passphrase, PeerRole, TlsContext, TlsPem};
 use phalanx_time::Timestamp;
 
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use super::super::pem::certificates_to_pem;
 use super::*;
+use crate::x509::pem::certificates_to_pem;
 
 /// A node with a CA and a revocation file.
 struct RevocationFixture {

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::super::system_roots::SystemRootsSelector;
-use super::super::truststore::is_self_signed;
 use super::*;
+use crate::store::system_roots::SystemRootsSelector;
+use crate::verify::truststore::is_self_signed;
 
 struct SystemRootsFixture {
     directory: tempfile::TempDir,

@@ -3,6 +3,8 @@
 
 #[cfg(feature = "daemon")]
 pub(crate) mod browser;
+#[cfg(feature = "simulation")]
+pub(crate) mod doc_tables;
 mod ports;
 mod process;
 mod wait;

@@ -3,9 +3,9 @@
 //! Both sides write the same buffer until they have written enough bytes, and read into a buffer of
 //! the same length. The time ends when the reader confirms that it has all bytes.
 
-use peers::bare::{self, Duplex};
+use peers::baseline::{self, Duplex};
+use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
 use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal};
-use peers::site::{BenchFixture, TransportMode, check_transport, id};
 use peers::{BenchArgs, BoxError};
 use phalanx::{HandlerGuard, IncomingStream, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -150,7 +150,7 @@ struct BareConnection {
 
 impl BareConnection {
     async fn start(fixture: &BenchFixture, mode: TransportMode) -> Result<Self, BoxError> {
-        let (dialer, listener) = bare::connect(fixture, mode).await?;
+        let (dialer, listener) = baseline::connect(fixture, mode).await?;
         Ok(Self {
             dialer: Some(dialer),
             listener: Some(listener),

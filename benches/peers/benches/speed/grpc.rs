@@ -11,8 +11,8 @@ use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use peers::BoxError;
-use peers::bare;
-use peers::site::BenchFixture;
+use peers::baseline;
+use peers::fixture::BenchFixture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -35,7 +35,7 @@ pub(crate) struct EchoClient(Grpc<Channel>);
 
 impl EchoClient {
     pub(crate) async fn connect(fixture: &BenchFixture) -> Result<Self, BoxError> {
-        let (dialer, listener) = bare::tls(fixture, b"h2").await?;
+        let (dialer, listener) = baseline::tls(fixture, b"h2").await?;
         let incoming = tokio_stream::once(Ok::<_, io::Error>(ServerStream(listener)));
         let server = Server::builder()
             .initial_connection_window_size(WINDOW)

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use peers::fixture::{BenchFixture, TransportMode};
 use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
-use peers::site::{BenchFixture, TransportMode};
 use peers::{BenchArgs, BoxError};
 
 use crate::{bulk, requests};

@@ -2,9 +2,9 @@
 //! request with a bare exchange of frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use peers::bare::{self, Duplex};
+use peers::baseline::{self, Duplex};
+use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
 use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
-use peers::site::{BenchFixture, TransportMode, check_transport, id};
 use peers::{BenchArgs, BoxError};
 use phalanx::{HandlerError, HandlerGuard, Messenger, Node, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
@@ -233,7 +233,7 @@ struct FramedConnection {
 
 impl FramedConnection {
     async fn start(fixture: &BenchFixture) -> Result<Self, BoxError> {
-        let (dialer, listener) = bare::connect(fixture, TransportMode::Tls).await?;
+        let (dialer, listener) = baseline::connect(fixture, TransportMode::Tls).await?;
         let mut listening = Self::on(listener);
         tokio::spawn(async move {
             while listening.read().await.is_ok() {

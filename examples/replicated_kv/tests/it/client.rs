@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::history::{ClientCall, Operation, Time};
+use crate::linearizability::{ClientCall, Operation, Time};
 
 /// A time that is longer than a node tries to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);

@@ -6,7 +6,7 @@
 
 mod client;
 mod cluster;
-mod history;
+mod linearizability;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use client::{CallLog, KvClient, elapsed_nanos, run_client};
 use cluster::{KvCluster, until};
-use history::{ClientCall, Operation, check_linearizable};
+use linearizability::{ClientCall, Operation, check_linearizable};
 
 /// The number of leaders that are killed.
 const KILLS: usize = 4;

@@ -2,14 +2,14 @@
 
 mod cluster;
 mod detection;
-mod forgetting;
-mod local;
-mod newcomers;
-mod ports;
+mod dissemination;
+mod local_record;
+mod port_check;
 mod precedence;
-mod push_pull;
-mod sending;
-mod stories;
+mod scenarios;
+mod sync;
+mod tombstones;
+mod unvalidated;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

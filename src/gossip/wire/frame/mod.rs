@@ -2,8 +2,8 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `finding` | the results of a member's tests of other members |
-//! | `parts` | the entries of digests and pages, and gossip keys |
+//! | `peer_check` | the results of a member's tests of other members |
+//! | `payloads` | the entries of digests and pages, and gossip keys |
 //! | `tests` | an example of each frame |
 //!
 //! | offset | bytes | field | meaning |
@@ -17,15 +17,15 @@
 //! The layout of `Refused` never changes, so that all versions can read it. It has two bytes for a
 //! code and four bytes for a delay in milliseconds, big endian. It has no name, id or address.
 
-mod finding;
-mod parts;
+mod payloads;
+mod peer_check;
 
 use std::net::SocketAddr;
 
 use bincode::{BorrowDecode, Encode};
 
-pub use finding::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
-pub use parts::{DigestEntry, PageEntry, WireAccusationKind, WireKey, WireKeyring};
+pub use payloads::{DigestEntry, PageEntry, WireAccusationKind, WireKey, WireKeyring};
+pub use peer_check::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
 
 use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};

@@ -146,7 +146,10 @@ fn every_frame_round_trips() {
 
 #[test]
 fn every_frame_is_documented() {
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/PROTOCOL.md");
+    let manual = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/protocol.md"
+    );
     let Ok(manual) = std::fs::read_to_string(manual) else {
         return println!("skipped: the manual is not a part of this package");
     };

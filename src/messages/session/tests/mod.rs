@@ -1,10 +1,10 @@
 //! Two sessions that are connected in virtual time.
 
-mod bounds;
 mod budget;
 mod calls;
-mod random;
-mod shares;
+mod fairness;
+mod memory_limits;
+mod randomized;
 mod streams;
 
 use bytes::{Bytes, BytesMut};

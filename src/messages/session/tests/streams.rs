@@ -1,4 +1,5 @@
 use super::*;
+use crate::session::streams::state;
 
 fn opened(pair: &mut SessionPair) -> StreamId {
     let id = pair.dialer.session.open_stream(pair.now, "log", LATER);
@@ -107,7 +108,7 @@ fn blocked_writer_gets_writable_event() {
         }
     };
     assert_eq!(outcome, WriteOutcome::Blocked(bytes));
-    assert!(total < (1 << 20) + 2 * stream::UNSENT_LEN_MAX, "{total}");
+    assert!(total < (1 << 20) + 2 * state::UNSENT_LEN_MAX, "{total}");
     assert_eq!(pair.dialer.session.write_slice(id, b"x"), Ok(0));
     while let Ok(ReadOutcome::Bytes(_)) = read(&mut pair.listener, id) {
         pair.deliver();
@@ -118,7 +119,7 @@ fn blocked_writer_gets_writable_event() {
 
 #[test]
 fn stream_window_doubles_to_target_and_shrinks() {
-    let mut stream = stream::StreamState::new(stream::StreamOpenState::Open, 10, None);
+    let mut stream = state::StreamState::new(state::StreamOpenState::Open, 10, None);
     let mut window = 10;
     for (wanted, expected) in [(50, 20), (50, 40), (50, 50), (50, 50), (20, 20), (20, 20)] {
         let bytes = Bytes::from(vec![1; window as usize]);

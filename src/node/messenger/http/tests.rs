@@ -18,8 +18,8 @@ use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus};
 
-use super::super::tests::{TEST_TIMEOUT, cluster, id, node};
 use super::*;
+use crate::messenger::tests::{TEST_TIMEOUT, cluster, id, node};
 use crate::{MessagingConfig, Node, StopReason};
 
 /// Serves a router at a node. The path `/who` returns the id of the client.

@@ -4,9 +4,9 @@
 //! | module | owns |
 //! |---|---|
 //! | `budget` | the memory budget of each foreign key |
-//! | `call` | a request of the peer on its way to a handler, and the answer |
+//! | `incoming_call` | a request of the peer on its way to a handler, and the answer |
 //! | `channel` | the handle, with the requests and streams that this end begins |
-//! | `packing` | compression that does not delay other messages |
+//! | `compression` | compression that does not delay other messages |
 //! | `shared` | the data that handles and the task share, behind one lock |
 //! | `stream` | a byte stream's two halves |
 //! | `task` | reading, writing and flushing, and the callers to wake |
@@ -21,9 +21,9 @@
 //! [`Inbox`] nor a waker of the application.
 
 mod budget;
-mod call;
 mod channel;
-mod packing;
+mod compression;
+mod incoming_call;
 mod shared;
 mod stream;
 mod task;
@@ -35,13 +35,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 pub use budget::KeyBudgets;
-pub use call::{IncomingCall, Responder};
 pub use channel::MessageChannel;
+pub use incoming_call::{IncomingCall, Responder};
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
 
-use super::door::BoxedStream;
+use super::handshake::BoxedStream;
 use super::quic;
-use crate::surroundings::NodeRuntime;
+use crate::runtime::traits::NodeRuntime;
 use phalanx_gossip::wire::hello::Side;
 pub use phalanx_messages::wire::RemoteFailure;
 use phalanx_messages::wire::SessionFrame;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::packing;
+use super::compression;
 use super::{IncomingCall, MessageError, OfferedStream, RemoteFailure, SessionOptions};
-use crate::surroundings::NodeRuntime;
+use crate::runtime::traits::NodeRuntime;
 use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::wire::SessionFrame;
 use phalanx_messages::{
@@ -182,7 +182,7 @@ impl SharedSession {
             }
             received.await;
         };
-        packing::compress(&*self.runtime, payload, self.compression, supported).await
+        compression::compress(&*self.runtime, payload, self.compression, supported).await
     }
 
     /// Returns the payload of a message. A long decompression does not delay others.
@@ -190,7 +190,7 @@ impl SharedSession {
         &self,
         message: EncodedPayload,
     ) -> Result<Bytes, DecompressError> {
-        packing::decompress(&*self.runtime, message).await
+        compression::decompress(&*self.runtime, message).await
     }
 
     /// Returns the message for a payload. The peer's settings are known, because it has already

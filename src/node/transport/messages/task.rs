@@ -24,7 +24,7 @@ use tokio::time::{Sleep, sleep_until, timeout};
 
 use super::shared::{DeferredAction, SharedSession};
 use super::{ChannelClosed, FULL_WINDOWS_MAX, Inbox, MessageIo};
-use crate::transport::door::BoxedStream;
+use crate::transport::handshake::BoxedStream;
 use crate::transport::{LINGER, drain, quic};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CloseCause, CloseReason, SendBuffer};

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::transport::door;
+use crate::transport::handshake;
 use crate::transport::{TransportSecurity, link};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_time::Timestamp;
@@ -150,11 +150,11 @@ async fn untrusted_dialer_gets_same_code_as_over_tcp() {
     let security = TransportSecurity::Tls(trust.clone());
     let accepted = tokio::spawn(async move {
         let stream = tcp.accept().await.unwrap().stream;
-        door::accept(stream, &security, TEST_TIMEOUT).await
+        handshake::accept(stream, &security, TEST_TIMEOUT).await
     });
     let options = SocketOptions::default();
     let security = TransportSecurity::Tls(untrusted);
-    let dialed = door::dial(addr.into(), &options, &security, TEST_TIMEOUT).await;
+    let dialed = handshake::dial(addr.into(), &options, &security, TEST_TIMEOUT).await;
     let mut received = Vec::new();
     let _ = dialed.unwrap().stream.read_to_end(&mut received).await;
     let refusal = Frame::Refused {

@@ -7,11 +7,11 @@ use super::{
     is_same_host,
 };
 use crate::admission::action::{AdmissionAction, PeerInfo};
-use crate::admission::connection::LinkHandshake;
 use crate::admission::context::AdmissionContext;
+use crate::admission::handshake::LinkHandshake;
 use crate::admission::link::{LinkClosure, LinkId, LinkTask};
-use crate::admission::links::LinkTable;
-use crate::admission::local::LocalIdentity;
+use crate::admission::link_table::LinkTable;
+use crate::admission::local_identity::LocalIdentity;
 use crate::admission::options::DialBackPolicy;
 use phalanx_gossip::wire::hello::JoinId;
 use phalanx_gossip::wire::refusal::RefusalCode;

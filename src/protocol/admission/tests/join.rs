@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::*;
-use super::world::{AdmissionNetwork, options, seed};
+use super::harness::{AdmissionNetwork, options, seed};
+use crate::admission::*;
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::frame::{WireKey, WireKeyring};
 
@@ -205,7 +205,7 @@ fn same_host_policy_refuses_other_advertised_host() {
             let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
             // The node advertises one address, but its connection comes from another.
             let advertised = world.nodes[1].addr;
-            world.nodes[1].addr.set_ip(super::world::ip(7));
+            world.nodes[1].addr.set_ip(super::harness::ip(7));
             world.diverted.insert(advertised, 1);
             world.join(1, 0);
             assert_eq!(world.joined(1), is_admitted, "{dial_back:?}");
@@ -225,7 +225,7 @@ fn same_host_policy_refuses_other_advertised_host() {
 #[test]
 fn joiner_behind_proxy_gets_address_mismatch() {
     for proxy in [
-        super::world::ip(7),
+        super::harness::ip(7),
         std::net::Ipv4Addr::new(127, 0, 0, 6).into(),
     ] {
         let mut contact = options(0, false);

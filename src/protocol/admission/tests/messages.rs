@@ -1,8 +1,8 @@
 //! Tests of connections for messages. After the handshake, admission leaves them to the parent.
 
-use super::super::*;
-use super::connection::assert_refused;
-use super::world::AdmissionNetwork;
+use super::handshake::assert_refused;
+use super::harness::AdmissionNetwork;
+use crate::admission::*;
 
 #[test]
 fn message_connection_is_handed_over_after_handshake() {

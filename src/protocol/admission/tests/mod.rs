@@ -1,10 +1,10 @@
-//! Tests with two or more nodes, with and without TLS. In each of them, [`world::World`] checks
+//! Tests with two or more nodes, with and without TLS. In each of them, [`harness::World`] checks
 //! that no secret is sent before both ends of a connection are proven.
 
-mod bounds;
-mod connection;
+mod dry_run;
+mod handshake;
+mod harness;
 mod join;
+mod join_token;
+mod limits;
 mod messages;
-mod rehearsal;
-mod token;
-mod world;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::work::PeerJob;
+use super::jobs::PeerJob;
 use crate::admission::{AmplificationLimit, LinkId};
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;

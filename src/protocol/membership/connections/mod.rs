@@ -2,10 +2,10 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `work` | the work on a connection, and the jobs that wait for one |
+//! | `jobs` | the work on a connection, and the jobs that wait for one |
 //! | `dials` | the members that are being dialled, and the jobs that wait for them |
 //! | `messages` | connections for messages, which the driver takes over |
-//! | `push_pull` | the progress of a sync, and its frames |
+//! | `sync` | the progress of a sync, and its frames |
 //! | `refusals` | the number of refusals for each reason |
 //!
 //! Admission opens connections and proves their other ends. After that, each connection has an
@@ -22,11 +22,12 @@
 //! If there is no connection to a member, a job for it waits while the member is being dialled. The
 //! number of waiting jobs is limited.
 
+pub(super) mod connectivity;
 mod dials;
+mod jobs;
 mod messages;
-mod push_pull;
 mod refusals;
-mod work;
+mod sync;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,16 +40,16 @@ use phalanx_gossip::swim::{KeyGroup, LinkEnd, Swim};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
-#[cfg(test)]
-pub(super) use push_pull::DIGEST_ENTRIES_MAX;
-pub use push_pull::SyncStats;
-pub(super) use push_pull::{DigestStep, pages, paginate, reply_to_sync, send_pages};
-pub use refusals::{FailedHandshake, RefusalStats};
-pub(super) use work::{
+pub(super) use jobs::{
     ConnectionWork, ContentDigest, ContentKind, FetchRequest, JoinProgress, JoinStage,
     PageCorrections, PeerJob,
 };
+pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
+pub use refusals::{FailedHandshake, RefusalStats};
+#[cfg(test)]
+pub(super) use sync::DIGEST_ENTRIES_MAX;
+pub use sync::SyncStats;
+pub(super) use sync::{DigestStep, pages, paginate, reply_to_sync, send_pages};
 
 use dials::PendingDials;
 use refusals::RefusalCounters;

@@ -1,7 +1,7 @@
 //! Tests of connections, jobs and syncs.
 
-use super::super::tests::node;
 use super::*;
+use crate::membership::tests::node;
 use phalanx_gossip::wire::frame::DigestEntry;
 
 const GENERATION: Generation = Generation::new(1);

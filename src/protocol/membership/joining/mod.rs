@@ -1,15 +1,15 @@
-//! [`JoinCoordinator`] finds the cluster of this node, and lets other nodes join (`docs/PROTOCOL.md`,
+//! [`JoinCoordinator`] finds the cluster of this node, and lets other nodes join (`docs/reference/protocol.md`,
 //! "Connections and joining").
 //!
 //! | module | owns |
 //! |---|---|
-//! | `contacts` | the rounds over the contact points, with the result of each address |
-//! | `division` | contact points with the other security mode, so that only one of the two ends has TLS |
-//! | `healing` | addresses that this node dials for ever, because they may be on the other side of a partition |
-//! | `identity` | the cluster to which this node belongs, and the test whether a peer belongs to it too |
-//! | `rehearsal` | the test whether a join would succeed, for `phalanx doctor` |
-//! | `seeking` | joins through the addresses of missing members, which may belong to other clusters now |
-//! | `contact` | joins of other nodes through this one |
+//! | `bootstrap` | the rounds over the contact points, with the result of each address |
+//! | `tls_mode` | contact points with the other security mode, so that only one of the two ends has TLS |
+//! | `partition_healing` | addresses that this node dials for ever, because they may be on the other side of a partition |
+//! | `origin` | the cluster to which this node belongs, and the test whether a peer belongs to it too |
+//! | `dry_run` | the test whether a join would succeed, for `phalanx doctor` |
+//! | `rejoin` | joins through the addresses of missing members, which may belong to other clusters now |
+//! | `accept` | joins of other nodes through this one |
 //!
 //! These parts take part in a join, in this order:
 //!
@@ -26,13 +26,13 @@
 //!                 Joining        sends keys and view, and after JoinDone adds the new member
 //! ```
 
-mod contact;
-mod contacts;
-mod division;
-mod healing;
-mod identity;
-mod rehearsal;
-mod seeking;
+mod accept;
+mod bootstrap;
+mod dry_run;
+mod origin;
+mod partition_healing;
+mod rejoin;
+mod tls_mode;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,27 +45,27 @@ use super::connections::{
     JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PageCorrections, PeerConnections, send_pages,
 };
 use super::context::MembershipContext;
-use super::introductions::Identities;
-use super::local::LocalNode;
+use super::identities::Identities;
+use super::local_member::LocalNode;
 use super::options::MembershipOptions;
 use super::output::{Event, Output};
 use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
 use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
-use phalanx_gossip::wire::correlation::CorrelationId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{PageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::LinkPurpose;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-pub(super) use contact::authorize_joiner;
-pub use healing::ADDRESS_BOOK_LEN_MAX;
-pub use rehearsal::DryRunOutcome;
+pub(super) use accept::authorize_joiner;
+pub use dry_run::DryRunOutcome;
+pub use partition_healing::ADDRESS_BOOK_LEN_MAX;
 
-use contacts::{Bootstrap, BootstrapResult, ContactOutcome, canonical};
-use division::TlsModeSplit;
-use healing::{PartitionHealer, RejoinTarget};
-use identity::{LostMember, OriginTracker};
-use rehearsal::DryRuns;
+use bootstrap::{Bootstrap, BootstrapResult, ContactOutcome, canonical};
+use dry_run::DryRuns;
+use origin::{LostMember, OriginTracker};
+use partition_healing::{PartitionHealer, RejoinTarget};
+use tls_mode::TlsModeSplit;
 
 /// The longest time in which nodes that start at the same time find each other.
 const STARTUP_WINDOW: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! Tests of connections for messages with a single node.
 
-use super::super::*;
 use super::{NOW, add_member, addr, node, outputs, record};
+use crate::membership::*;
 use phalanx_gossip::member::ProtocolRange;
 use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
 use phalanx_gossip::wire::message::GossipBody;

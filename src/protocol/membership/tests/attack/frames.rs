@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use super::boundary_values::BoundaryValues;
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
-use super::values::BoundaryValues;
 use crate::admission::UNAUTHENTICATED_LEN_MAX;
 use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, paginate};
 use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};

@@ -4,9 +4,9 @@
 //!
 //! `PHALANX_ATTACK_SEEDS=100` runs 100 seeds, and `PHALANX_ATTACK_SEEDS=7..8` runs only seed 7.
 
+mod boundary_values;
 mod cluster;
 mod frames;
-mod values;
 
 use std::alloc::System;
 use std::ops::Range;
@@ -20,6 +20,7 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, pages};
+use boundary_values::{BoundaryValues, ROUNDS, seal_metadata};
 use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use frames::{
     HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge,
@@ -29,7 +30,6 @@ use phalanx_gossip::swim::MEMBERS_MAX;
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, PageEntry, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
-use values::{BoundaryValues, ROUNDS, seal_metadata};
 
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);

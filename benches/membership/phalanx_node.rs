@@ -1,0 +1,266 @@
+//! Phalanx: one `Membership` with number 0 that knows members 1 to n. The benchmark drives it by
+//! hand.
+//!
+//! It joined member 1 on the virtual network, heard of the others by gossip, and has passed these
+//! updates on. Its outputs are kept as a driver would receive them. Between measurements every ping
+//! is answered, so that no member is suspected.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use phalanx_gossip::member::{
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
+    Role,
+};
+use phalanx_gossip::swim;
+use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope};
+use phalanx_gossip::wire::hash::cluster_hash;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
+use phalanx_gossip::wire::update::encode_record;
+use phalanx_protocol::crypto::{GossipKeyPair, Keyring, SecretGenerator, Seed};
+use phalanx_protocol::membership::{Membership, MembershipTimer, Output, Wakeup};
+use phalanx_simulation::{Network, NetworkOptions, plain_options};
+use phalanx_time::Timestamp;
+
+use super::rounds::time;
+use super::workload::{DATAGRAM_LEN_MAX, Workload, addr};
+
+/// The measured `Membership`.
+pub(crate) struct PhalanxNode {
+    membership: Membership,
+    now: Timestamp,
+    wakeup: Option<Wakeup>,
+    outbox: Vec<(SocketAddr, Vec<u8>)>,
+}
+
+impl PhalanxNode {
+    pub(crate) fn new(members: usize) -> Self {
+        let (membership, now) = joined_membership();
+        let mut ours = Self {
+            membership,
+            now,
+            wakeup: None,
+            outbox: Vec::new(),
+        };
+        ours.drain();
+        let others: Vec<_> = (2..=members).collect();
+        for subjects in others.chunks(updates_per_datagram()) {
+            ours.handle_datagram(&gossip(subjects, 0));
+        }
+        ours.drain_backlog();
+        ours
+    }
+
+    /// Returns how many other members it knows.
+    pub(crate) fn members(&self) -> usize {
+        let live = self
+            .membership
+            .members()
+            .filter(|member| member.state().is_live());
+        live.count() - 1
+    }
+
+    /// Handles an incoming datagram like a driver.
+    pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
+        let result = self.membership.handle_datagram(self.now, addr(1), payload);
+        result.expect("a sound datagram");
+        self.drain();
+    }
+
+    /// Lets time pass until no update is left to send.
+    pub(crate) fn drain_backlog(&mut self) {
+        let is_gossip = |timer| timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
+        let mut quiet = 0;
+        while quiet < 8 {
+            let wakeup = self.wakeup.expect("there is always a next probe");
+            quiet = if is_gossip(wakeup.timer) {
+                0
+            } else {
+                quiet + 1
+            };
+            self.tick(wakeup.at);
+            self.ack_pings();
+        }
+    }
+
+    /// Measures the next `count` gossip ticks. Only ticks count that send one datagram to each of
+    /// [`Workload::FAN_OUT`] members and nothing else.
+    pub(crate) fn time_gossip_ticks(&mut self, count: usize) -> Duration {
+        let mut sum = Duration::ZERO;
+        let mut timed = 0;
+        while timed < count {
+            let wakeup = self.wakeup.expect("there is always a next probe");
+            let elapsed = time(1, |_| self.tick(wakeup.at));
+            let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
+            if is_gossip && self.outbox.len() == Workload::FAN_OUT {
+                sum += elapsed;
+                timed += 1;
+            }
+            self.ack_pings();
+        }
+        sum / u32::try_from(count).expect("few ticks")
+    }
+
+    /// Returns the datagrams that were sent since the last call.
+    pub(crate) fn take_sent(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
+        std::mem::take(&mut self.outbox)
+    }
+
+    fn tick(&mut self, at: Timestamp) {
+        self.now = self.now.max(at);
+        self.membership.handle_timeout(self.now);
+        self.drain();
+    }
+
+    fn drain(&mut self) {
+        loop {
+            match self.membership.poll_output() {
+                Output::Transmit { to, payload } => self.outbox.push((to, payload)),
+                Output::Wait(wakeup) => {
+                    self.wakeup = wakeup;
+                    return;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn ack_pings(&mut self) {
+        for (to, payload) in self.take_sent() {
+            let request = datagram::parse(&payload).expect("our own datagram");
+            let body = GossipBody::decode(request.body).expect("our own body");
+            if let GossipMessage::Ping { probe, view, .. } = body.message {
+                let generation = request.header.generation;
+                let ack = GossipMessage::Ack {
+                    probe,
+                    generation,
+                    view,
+                    mac: None,
+                };
+                let ack = seal(request.header.recipient, &ack, &[]);
+                let result = self.membership.handle_datagram(self.now, to, &ack);
+                result.expect("a sound datagram");
+                self.drain();
+            }
+        }
+    }
+}
+
+/// Returns number 0 after it has joined number 1 on a virtual network.
+fn joined_membership() -> (Membership, Timestamp) {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let nodes = network.add_plain_nodes(2);
+    network.start_all();
+    network
+        .run_for(Duration::from_secs(5))
+        .expect("no promise is broken");
+    assert!(network.views_are_complete());
+    let now = network.now();
+    (
+        network.take_membership(nodes[0]).expect("it is running"),
+        now,
+    )
+}
+
+/// Returns how many updates fit into a datagram.
+pub(crate) fn updates_per_datagram() -> usize {
+    let mut subjects = vec![9_999];
+    while gossip(&subjects, u16::MAX.into()).len() <= DATAGRAM_LEN_MAX {
+        subjects.push(9_999);
+    }
+    subjects.len() - 1
+}
+
+/// Returns a gossip datagram from member 1 about these members with this incarnation.
+pub(crate) fn gossip(subjects: &[usize], incarnation: u32) -> Vec<u8> {
+    let records: Vec<_> = subjects
+        .iter()
+        .map(|number| record(*number, incarnation))
+        .collect();
+    seal("1", &GossipMessage::Gossip, &records)
+}
+
+/// Returns a ping from member 1, which claims to have the view `view`.
+pub(crate) fn ping(view: u64) -> Vec<u8> {
+    seal(
+        "1",
+        &GossipMessage::Ping {
+            probe: 7,
+            view,
+            origin: None,
+        },
+        &[],
+    )
+}
+
+/// Returns the view that an answer to a ping names.
+pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
+    let body = GossipBody::decode(datagram::parse(ack).expect("our own datagram").body);
+    match body.expect("our own body").message {
+        GossipMessage::Ack { view, .. } => view,
+        other => panic!("{other:?} is no answer to a ping"),
+    }
+}
+
+/// Prints the cost of a tag for the sender and the recipient of a datagram, and the cost of the
+/// first datagram between two members.
+pub(crate) fn print_mac_cost() {
+    let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
+    let agreement = other.agreement();
+    let agreement_time = time(1_000, |_| {
+        std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
+    });
+    let pair = own.agree(&agreement).expect("both keys are sound");
+    let key = SecretGenerator::new(Seed::new([1; 32])).gossip_key();
+    let ring = Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30));
+    let datagram = vec![7; DATAGRAM_LEN_MAX];
+    let tag = ring.tag(&pair, &datagram);
+    let sign_time = time(10_000, |_| {
+        std::hint::black_box(ring.tag(&pair, std::hint::black_box(&datagram)));
+    });
+    let verify_time = time(10_000, |_| {
+        ring.verify(ring.newest(), &pair, std::hint::black_box(&datagram), &tag)
+            .expect("our own tag");
+    });
+    println!("tag {DATAGRAM_LEN_MAX} bytes: made in {sign_time:.2?}, checked in {verify_time:.2?}");
+    println!("pair secret: agreed on in {agreement_time:.2?}");
+}
+
+/// Returns a record. Its id has the same length for every number of members, so that full datagrams
+/// have the same length too.
+fn record(number: usize, incarnation: u32) -> MemberRecord {
+    MemberRecord {
+        id: MemberId::new(&format!("{number:05}")).expect("digits"),
+        generation: generation(),
+        incarnation: Incarnation::new(incarnation),
+        lifecycle: Lifecycle::Active,
+        addr: addr(number),
+        udp: true,
+        role: Role::Broker,
+        protocols: ProtocolRange::CURRENT,
+        metadata: MetadataVersion::default(),
+        identity: None,
+    }
+}
+
+fn seal(sender: &str, message: &GossipMessage<'_>, updates: &[MemberRecord]) -> Vec<u8> {
+    let header = DatagramHeader {
+        scope: DatagramScope::Plain(cluster_hash(&plain_options(0).cluster)),
+        sender,
+        generation: generation(),
+        recipient: "0",
+        sequence: 1,
+    };
+    let mut bytes = Vec::new();
+    datagram::encode_header(&header, &mut bytes);
+    encode_message(message, &mut bytes);
+    for update in updates {
+        bytes.extend(encode_record(update, &[]));
+    }
+    bytes
+}
+
+/// Returns the generation of all members, which is the start of the virtual network.
+fn generation() -> Generation {
+    Generation::new(NetworkOptions::default().start.as_millis())
+}

@@ -1,0 +1,38 @@
+//! [`ApiError`]: the answer to a request that fails.
+
+use std::error::Error;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use crate::responses::ErrorView;
+use phalanx_time::ErrorChain;
+
+/// A status and an explanation, as [`ErrorView`]. The OpenAPI document has it as the default
+/// answer.
+#[derive(Debug)]
+pub(crate) struct ApiError(StatusCode, String);
+
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
+        Self(status, text.into())
+    }
+
+    /// Creates the answer if this node does not have the requested data.
+    pub(super) fn not_found(error: &dyn Error) -> Self {
+        Self::new(StatusCode::NOT_FOUND, ErrorChain(error).to_string())
+    }
+
+    /// Creates the answer if the request is not possible now.
+    pub(super) fn conflict(error: &dyn Error) -> Self {
+        Self::new(StatusCode::CONFLICT, ErrorChain(error).to_string())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let Self(status, error) = self;
+        (status, Json(ErrorView { error })).into_response()
+    }
+}

@@ -1,0 +1,410 @@
+//! [`Authorizer`]: decides which requests are answered.
+//! | path | allowed clients |
+//! |---|---|
+//! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the answer is only a status |
+//! | `/` | all, because the page has no data. It asks the user for the token |
+//! | `/metrics`, `/actuator/prometheus` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
+//! | the rest | clients with the token |
+//!
+//! The default is to deny. Only a server on loopback without a token answers clients without
+//! credentials. If it has `management.server.ssl.trustCertificate`, its metrics still need a
+//! certificate.
+//!
+//! A browser on this machine can reach loopback for any page that it shows. Therefore requests from
+//! pages of another origin are refused. Requests for an unknown host name are refused too, because
+//! a page could change the address of its own name to ours (DNS rebinding). The known hosts are all
+//! IP addresses, `localhost`, the configured name, and the names in the certificate. Clients for
+//! metrics may use any name, because they prove more than a page can.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{PoisonError, RwLock};
+
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use phalanx_config::AdminConfig;
+use phalanx_protocol::crypto::JoinToken;
+use phalanx_trust::ClientHandshakeFailure;
+
+/// The paths that are always answered.
+const PROBE_PATHS: [&str; 7] = [
+    "/startup",
+    "/ready",
+    "/health",
+    "/actuator/health",
+    "/actuator/health/liveness",
+    "/actuator/health/readiness",
+    "/actuator/health/startup",
+];
+/// The dashboard.
+const DASHBOARD_PATH: &str = "/";
+/// The paths that are always answered if the configuration allows it.
+const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
+
+/// Decides which requests are answered.
+#[derive(Debug)]
+pub(super) struct Authorizer {
+    token: RwLock<Option<JoinToken>>,
+    policy: AccessPolicy,
+    hosts: BTreeSet<String>,
+    scheme: &'static str,
+}
+
+/// The requests that need neither a token nor a certificate. The default allows none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct AccessPolicy {
+    /// All clients may read metrics, with any host name.
+    metrics_public: bool,
+    /// Metrics need no credentials, but `Host` and `Origin` are validated.
+    anonymous_metrics: bool,
+    /// The same for all other paths.
+    anonymous_api: bool,
+}
+
+impl AccessPolicy {
+    /// Returns the policy for the addresses on which the management port and the port for metrics
+    /// listen. The address of a client does not count, because a proxy can connect from loopback.
+    pub(super) fn new(
+        config: &AdminConfig,
+        api_addr: Option<SocketAddr>,
+        metrics_addr: Option<SocketAddr>,
+    ) -> Self {
+        let is_loopback = |addr: SocketAddr| addr.ip().to_canonical().is_loopback();
+        let anonymous_api = config.token.is_none() && api_addr.is_none_or(is_loopback);
+        Self {
+            metrics_public: config.metrics_public,
+            anonymous_metrics: anonymous_api
+                && !config.has_client_ca()
+                && metrics_addr.is_none_or(is_loopback),
+            anonymous_api,
+        }
+    }
+}
+
+/// The client, as far as the connection shows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ClientInfo {
+    /// True if it has a certificate of a CA in `management.server.ssl.trustCertificate`.
+    pub(super) has_certificate: bool,
+    /// Its address.
+    pub(super) addr: Option<IpAddr>,
+}
+
+/// The reason why a request is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DenyReason {
+    /// It names an unknown host.
+    ForeignHost,
+    /// It comes from a page of another origin.
+    ForeignOrigin,
+    /// It has no valid token. For metrics, it has no client certificate either.
+    NoToken,
+}
+
+impl Authorizer {
+    /// Creates a guard. `hosts` are the known host names, in addition to IP addresses and
+    /// `localhost`.
+    pub(super) fn new(
+        token: Option<JoinToken>,
+        policy: AccessPolicy,
+        hosts: impl IntoIterator<Item = String>,
+        is_tls: bool,
+    ) -> Self {
+        let own = ["localhost".to_owned()];
+        let hosts = own.into_iter().chain(hosts);
+        Self {
+            token: RwLock::new(token),
+            policy,
+            hosts: hosts.map(|host| host.to_ascii_lowercase()).collect(),
+            scheme: if is_tls { "https" } else { "http" },
+        }
+    }
+
+    /// Requires this token from now on.
+    pub(super) fn set_token(&self, token: JoinToken) {
+        *self.token.write().unwrap_or_else(PoisonError::into_inner) = Some(token);
+    }
+
+    /// Decides whether a request is answered.
+    pub(super) fn authorize(
+        &self,
+        client: ClientInfo,
+        (method, uri): (&Method, &Uri),
+        headers: &HeaderMap,
+    ) -> Result<(), DenyReason> {
+        let path = uri.path();
+        let is_read = *method == Method::GET || *method == Method::HEAD;
+        if PROBE_PATHS.contains(&path) && is_read {
+            return Ok(());
+        }
+        let token = self.token.read().unwrap_or_else(PoisonError::into_inner);
+        let has_token = token
+            .as_ref()
+            .is_some_and(|token| has_bearer_token(token, headers));
+        drop(token);
+        if METRICS_PATHS.contains(&path) && is_read {
+            if self.policy.metrics_public || client.has_certificate || has_token {
+                return Ok(());
+            }
+            if !self.policy.anonymous_metrics {
+                return Err(DenyReason::NoToken);
+            }
+        }
+        let authority = authority(uri, headers)?;
+        let host = authority.as_ref().map(Authority::host);
+        if host.is_some_and(|host| !self.is_known_host(host)) {
+            return Err(DenyReason::ForeignHost);
+        }
+        let mut origins = headers.get_all(ORIGIN).iter();
+        // Browsers send this header also in requests without an origin, such as those for pictures.
+        let site = headers.get("sec-fetch-site");
+        let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
+        let mode = headers.get("sec-fetch-mode");
+        let is_navigation =
+            is_read && path == DASHBOARD_PATH && mode.is_some_and(|mode| mode == "navigate");
+        if origins.any(|origin| !self.is_same_origin(origin.as_bytes(), authority.as_ref()))
+            || (is_foreign && !is_navigation)
+        {
+            return Err(DenyReason::ForeignOrigin);
+        }
+        if has_token || self.policy.anonymous_api || (path == DASHBOARD_PATH && is_read) {
+            Ok(())
+        } else {
+            Err(DenyReason::NoToken)
+        }
+    }
+
+    fn is_known_host(&self, host: &str) -> bool {
+        let host = host
+            .trim_matches(['[', ']'])
+            .trim_end_matches('.')
+            .to_ascii_lowercase();
+        if host.parse::<IpAddr>().is_ok() || self.hosts.contains(&host) {
+            return true;
+        }
+        // A wildcard in a certificate stands for one label.
+        let rest = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
+        rest.is_some_and(|pattern| self.hosts.contains(&pattern))
+    }
+
+    /// Returns whether an origin belongs to a page of this server.
+    fn is_same_origin(&self, origin: &[u8], authority: Option<&Authority>) -> bool {
+        authority.is_some_and(|authority| {
+            format!("{}://{authority}", self.scheme)
+                .as_bytes()
+                .eq_ignore_ascii_case(origin)
+        })
+    }
+}
+
+/// Returns whether the request has the token. It compares proofs instead of tokens, so that the
+/// time does not depend on the token.
+fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
+    let presented = headers.get(AUTHORIZATION);
+    let presented = presented.and_then(|value| value.to_str().ok()?.split_once(' '));
+    presented.is_some_and(|(scheme, presented)| {
+        let presented = JoinToken::new(presented);
+        scheme.eq_ignore_ascii_case("bearer")
+            && presented.is_ok_and(|presented| token.verify(b"", &presented.prove(b"")))
+    })
+}
+
+impl DenyReason {
+    pub(super) const ALL: [Self; 3] = [Self::ForeignHost, Self::ForeignOrigin, Self::NoToken];
+
+    /// Returns the status of the answer, the label of the metric, and the mistake of the client.
+    pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
+        match self {
+            Self::ForeignHost => (
+                StatusCode::MISDIRECTED_REQUEST,
+                "foreign_host",
+                ClientHandshakeFailure {
+                    cause: "the host name does not belong to this server",
+                    remedy: "use its IP address, or a name in its certificate",
+                },
+            ),
+            Self::ForeignOrigin => (
+                StatusCode::FORBIDDEN,
+                "foreign_origin",
+                ClientHandshakeFailure {
+                    cause: "the request comes from a page of another origin",
+                    remedy: "open the dashboard of this server",
+                },
+            ),
+            Self::NoToken => (
+                StatusCode::UNAUTHORIZED,
+                "no_token",
+                ClientHandshakeFailure {
+                    cause: "the request has no token, or a wrong one",
+                    remedy: "send management.server.token as a bearer token; for metrics, a client certificate of a CA in \
+                             management.server.ssl.trustCertificate or metricsPublic will do",
+                },
+            ),
+        }
+    }
+}
+
+/// Returns the host in the request, or `None` if there is none. Browsers always send one.
+fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyReason> {
+    let mut hosts = headers.get_all(HOST).iter();
+    let read = |host: &HeaderValue| Authority::try_from(host.as_bytes());
+    let first = hosts.next().map(read).transpose();
+    match (first, hosts.next()) {
+        (Ok(host), None) => Ok(uri.authority().cloned().or(host)),
+        _ => Err(DenyReason::ForeignHost),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderName;
+    use phalanx_config::{AdminTlsConfig, ClientCertConfig};
+    use phalanx_node::TokenSource;
+    use phalanx_trust::TlsConfig;
+
+    use super::*;
+
+    const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+
+    /// Each row has the server, the request with its headers, and the decision. The server `token`
+    /// requires a token, `public` requires one for everything except metrics, `open` requires none,
+    /// and `named` has a certificate for `node-1` and `*.phalanx.svc`.
+    const ROWS: &str = "
+        token | GET /members | Authorization: Bearer TOKEN | Ok
+        token | GET /members | Authorization: bearer TOKEN | Ok
+        token | GET /members | Authorization: Bearer TOKENx | NoToken
+        token | GET /members | Authorization: Bearer | NoToken
+        token | GET /members | Authorization: TOKEN | NoToken
+        token | GET /metrics | Authorization: Bearer nothing | NoToken
+        token | GET /ready | Authorization: Bearer nothing | Ok
+        token | GET / | Authorization: Bearer nothing | Ok
+        token | POST /ready | none | NoToken
+        public | GET /metrics | none | Ok
+        public | POST /metrics | none | NoToken
+        token | GET /metrics | Host: any.example; Authorization: Bearer TOKEN | Ok
+        token | GET /metrics | Host: any.example | NoToken
+        open | GET /metrics | Host: any.example | ForeignHost
+        open | GET /metrics | none | Ok
+        token | GET /members | Host: any.example; Authorization: Bearer TOKEN | ForeignHost
+        public | GET /metrics | Host: any.example | Ok
+        public | GET /members | Host: any.example | ForeignHost
+        named | GET /members | none | Ok
+        named | GET /members | Host: 127.0.0.1:9600 | Ok
+        named | GET /members | Host: [::1]:9600 | Ok
+        named | GET /members | Host: 10.1.2.3 | Ok
+        named | GET /members | Host: localhost:9600 | Ok
+        named | GET /members | Host: LocalHost. | Ok
+        named | GET /members | Host: node-1:9600 | Ok
+        named | GET /members | Host: a.phalanx.svc:9600 | Ok
+        named | GET /members | Host: a.b.phalanx.svc:9600 | ForeignHost
+        named | GET /members | Host: phalanx.svc | ForeignHost
+        named | GET /members | Host: rebound.example | ForeignHost
+        named | GET /members | Host: 127.0.0.1.rebound.example | ForeignHost
+        named | GET /members | Host:  | ForeignHost
+        named | GET /members | Host: localhost; Host: rebound.example | ForeignHost
+        named | GET http://rebound.example/members | Host: localhost | ForeignHost
+        open | POST /leave | Host: localhost:9600; Origin: http://localhost:9600 | Ok
+        open | POST /leave | Host: localhost:9600; Origin: https://localhost:9600 | ForeignOrigin
+        open | POST /leave | Host: localhost:9600; Origin: http://localhost:9601 | ForeignOrigin
+        open | POST /leave | Host: localhost:9600; Origin: https://example.org | ForeignOrigin
+        open | POST /leave | Host: localhost:9600; Origin: null | ForeignOrigin
+        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-origin | Ok
+        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: none | Ok
+        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | ForeignOrigin
+        open | GET /members | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-site | ForeignOrigin
+        open | GET / | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | Ok";
+
+    fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
+        AdminConfig {
+            token: has_token.then(|| TokenSource::Inline(TOKEN.into())),
+            metrics_public,
+            tls: Some(AdminTlsConfig {
+                trust: TlsConfig::default(),
+                clients: has_client_ca.then(|| ClientCertConfig {
+                    authorities: "scrapers.pem".into(),
+                    is_required: false,
+                }),
+            }),
+            ..AdminConfig::default()
+        }
+    }
+
+    /// This includes the combinations that a node refuses at its start.
+    #[test]
+    fn access_is_denied_unless_granted() {
+        let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];
+        let addrs = addrs.map(|addr| addr.map(|addr| addr.parse::<SocketAddr>().unwrap()));
+        let is_remote = |addr: Option<SocketAddr>| addr.is_some_and(|it| it.ip().is_unspecified());
+        let listeners = addrs.map(|api| addrs.map(|metrics| (api, metrics)));
+        for (api, metrics) in listeners.into_iter().flatten() {
+            for bits in 0..32 {
+                let [has_token, has_ca, is_public, sends_token, has_certificate] =
+                    [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
+                let policy =
+                    AccessPolicy::new(&admin_config(has_token, has_ca, is_public), api, metrics);
+                let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+                let authorizer = Authorizer::new(token, policy, [], true);
+                let mut headers = HeaderMap::new();
+                if sends_token {
+                    headers.insert(AUTHORIZATION, format!("Bearer {TOKEN}").parse().unwrap());
+                }
+                let client = ClientInfo {
+                    has_certificate,
+                    addr: Some([127, 0, 0, 1].into()),
+                };
+                let verify = |method: Method, path: &str, is_allowed: bool| {
+                    let result =
+                        authorizer.authorize(client, (&method, &path.parse().unwrap()), &headers);
+                    let expected = is_allowed.then_some(()).ok_or(DenyReason::NoToken);
+                    assert_eq!(result, expected, "{path} {api:?} {metrics:?} {bits:05b}");
+                };
+                let is_authenticated = has_token && sends_token;
+                let is_open = !has_token && !is_remote(api);
+                let may_scrape = is_authenticated
+                    || has_certificate
+                    || is_public
+                    || (is_open && !has_ca && !is_remote(metrics));
+                for path in METRICS_PATHS {
+                    verify(Method::GET, path, may_scrape);
+                    verify(Method::HEAD, path, may_scrape);
+                }
+                verify(Method::GET, "/members", is_authenticated || is_open);
+                verify(Method::POST, "/leave", is_authenticated || is_open);
+                verify(Method::GET, "/ready", true);
+            }
+        }
+    }
+
+    #[test]
+    fn authorizer_checks_token_host_and_origin() {
+        for row in ROWS.trim().lines().map(str::trim) {
+            let columns: Vec<_> = row.split(" | ").collect();
+            let [server, request, headers, expected] = columns[..] else {
+                panic!("{row}");
+            };
+            let has_token = ["token", "public"].contains(&server);
+            let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+            let policy = AccessPolicy::new(
+                &admin_config(has_token, false, server == "public"),
+                None,
+                None,
+            );
+            let names = ["node-1".to_owned(), "*.phalanx.svc".to_owned()];
+            let is_named = server == "named";
+            let names = names.into_iter().filter(|_| is_named);
+            let authorizer = Authorizer::new(token, policy, names, is_named);
+            let mut header_map = HeaderMap::new();
+            for (name, value) in headers.split("; ").filter_map(|it| it.split_once(": ")) {
+                let value = value.replace("TOKEN", TOKEN);
+                let name = HeaderName::try_from(name).unwrap();
+                header_map.append(name, value.parse().unwrap());
+            }
+            let (method, uri) = request.split_once(' ').unwrap();
+            let request = (&method.parse().unwrap(), &uri.parse().unwrap());
+            let result = authorizer.authorize(ClientInfo::default(), request, &header_map);
+            let result = result.map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
+            assert_eq!(result, expected, "{row}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Compares pages of `docs/` with the code: the paths of the management port, and the events.
+
+use std::fmt::Write;
+use std::{env, fs};
+
+use schemars::generate::SchemaSettings;
+use serde_json::Value as Json;
+
+use super::api;
+use crate::doc_tables::assert_doc_table;
+use crate::responses::*;
+use phalanx_gossip::event::Event;
+
+/// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates the document.
+#[test]
+fn openapi_document_matches_routes_and_types() {
+    type Responses = (
+        (CertificatesView, ConnectionView, ErrorView, EventView),
+        (
+            RecentEventsView,
+            PeerCheckView,
+            GossipKeysView,
+            MemberView,
+            MetadataView,
+        ),
+        (LaggedView, RefusalView, ReloadView, SettingView),
+        (SnapshotView, TopologyView, UntrustedMemberView),
+    );
+    let found: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
+    let mut paths = api::routes().map(|(path, _)| path);
+    paths.sort_unstable();
+    assert!(found["paths"].as_object().unwrap().keys().eq(paths));
+
+    let mut settings = SchemaSettings::draft2020_12();
+    settings.definitions_path = "/components/schemas".into();
+    let mut types = settings.into_generator();
+    types.subschema_for::<Responses>();
+    let mut expected = found.clone();
+    expected["components"]["schemas"] = types.take_definitions(true).into();
+    expected["info"]["version"] = env!("CARGO_PKG_VERSION").into();
+    if env::var_os("UPDATE_DOCS").is_some() {
+        // Without indentation, because the binary contains the file.
+        let text = serde_json::to_string_pretty(&expected).unwrap();
+        let lines = text.lines().map(|line| line.trim_start().to_owned() + "\n");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
+        return fs::write(file, lines.collect::<String>()).unwrap();
+    }
+    assert!(
+        found == expected,
+        "out of date: UPDATE_DOCS=1 cargo test docs"
+    );
+}
+
+#[test]
+fn http_reference_lists_every_route() {
+    let document: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
+    let mut table = String::from("\n| path | answers |\n|---|---|\n");
+    for (path, operations) in document["paths"].as_object().unwrap() {
+        for (method, operation) in operations.as_object().unwrap() {
+            let method = match method.as_str() {
+                "get" => String::new(),
+                method => format!("{} ", method.to_uppercase()),
+            };
+            let summary = operation["summary"].as_str().unwrap();
+            writeln!(table, "| `{method}{path}` | {summary} |").unwrap();
+        }
+    }
+    assert_doc_table("docs/reference/admin-api.md", "paths", &(table + "\n"));
+}
+
+#[test]
+fn events_reference_lists_every_event() {
+    let mut table = String::from("\n| event | meaning |\n|---|---|\n");
+    for (name, meaning) in Event::ALL {
+        writeln!(table, "| `{name}` | {meaning} |").unwrap();
+    }
+    assert_doc_table("docs/reference/events.md", "events", &(table + "\n"));
+}

@@ -1,0 +1,287 @@
+//! Members, and the connections between them.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState, Role};
+use phalanx_gossip::swim::Member;
+use phalanx_node::ConnectionInfo;
+use phalanx_node::transport::tls::session::TlsSession;
+use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
+use phalanx_time::UtcDateTime;
+
+/// A member, as the answering node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct MemberView {
+    /// The member id: `nodeId` of a broker, `memberId` of a gateway.
+    pub id: String,
+    /// True for the answering node itself.
+    #[serde(rename = "self")]
+    pub is_self: bool,
+    /// `broker` or `gateway`.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub role: Role,
+    /// The state of the member: `alive`, `suspect`, `dead` or `left`.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub state: MemberState,
+    /// True if the member dies and returns repeatedly, although its process goes on.
+    #[serde(default)]
+    pub unstable: bool,
+    /// The time since which it has this state, in UTC (RFC 3339).
+    pub since: String,
+    /// Its advertised address, host and port.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub address: SocketAddr,
+    /// The generation: its start in milliseconds since the Unix epoch.
+    pub generation: u64,
+    /// The incarnation, which the member raises in the same generation.
+    pub incarnation: u32,
+    /// True if it uses UDP.
+    pub udp: bool,
+    /// True if it answers over TCP, but datagrams between the two nodes are lost.
+    pub udp_unreachable: bool,
+    /// Only in `/members`: the cluster of the answering node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterView>,
+    /// Only in `/members`: the standing of the answering node, if it asks the voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters: Option<QuorumView>,
+}
+
+/// The standing of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct QuorumView {
+    /// `majority`, `minority`, or `unsure` if the node had no time to ask the voters.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub standing: QuorumStatus,
+    /// The number of voters that answer.
+    pub answering: usize,
+    /// The number of all voters.
+    pub count: usize,
+}
+
+/// A cluster. Another cluster may have the same name, but not the same lineage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ClusterView {
+    /// The configured name.
+    pub name: String,
+    /// The identity of the cluster, in 8 hexadecimal digits, or null if the node has never met
+    /// another member.
+    pub lineage: Option<String>,
+    /// The time at which it was formed, in UTC (RFC 3339), by the clock of its first contact point.
+    pub formed: Option<String>,
+}
+
+/// Connections and suspicions between members, as the answering node sees them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TopologyView {
+    /// The member id of the answering node, which is one end of each link.
+    pub observer: String,
+    /// Its cluster.
+    pub cluster: ClusterView,
+    /// The standing of the node, if it asks the voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters: Option<QuorumView>,
+    /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
+    pub cluster_size: Option<u32>,
+    /// The same as `/members`.
+    pub members: Vec<MemberView>,
+    /// The link between the answering node and each other member, by id.
+    pub links: Vec<LinkView>,
+    /// The suspect members.
+    pub suspicions: Vec<SuspicionView>,
+}
+
+/// The connections and probes between the answering node and another member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct LinkView {
+    /// The other member.
+    pub member: String,
+    /// The proven connections. Nodes open them when they need them.
+    pub connections: Vec<ConnectionView>,
+    /// The results of probes, or null before the first one has ended.
+    pub probes: Option<ProbeStatsView>,
+}
+
+/// The results of a node's probes of another member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ProbeStatsView {
+    /// The number of probes that have ended.
+    pub probes: u64,
+    /// The number of them in which the member did not answer the ping itself in time.
+    pub lost: u64,
+    /// The last round trip in microseconds, or null if there was none.
+    pub round_trip_micros: Option<u64>,
+}
+
+/// A suspect member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct SuspicionView {
+    /// Its member id.
+    pub member: String,
+    /// The members whose probes it missed.
+    pub by: Vec<String>,
+}
+
+/// A proven connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ConnectionView {
+    /// The member at the other end.
+    pub member: String,
+    /// The address of the other end.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub peer: SocketAddr,
+    /// True if the answering node opened it.
+    pub dialed: bool,
+    /// Its encryption, or null without TLS.
+    pub tls: Option<TlsSessionView>,
+    /// `quic` or `tcp`.
+    pub transport: String,
+    /// True if it carries messages and byte streams.
+    pub has_messages: bool,
+}
+
+/// The encryption of a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TlsSessionView {
+    /// Always `TLS 1.3`.
+    pub version: String,
+    /// The cipher suite, such as `TLS13_AES_256_GCM_SHA384`.
+    pub cipher_suite: String,
+    /// The key exchange, such as `X25519MLKEM768`.
+    pub key_exchange: String,
+    /// True if quantum computers cannot decrypt a recording of it.
+    pub post_quantum: bool,
+}
+
+impl MemberView {
+    pub(crate) fn new(member: &Member, is_self: bool) -> Self {
+        let record = member.record();
+        Self {
+            id: record.id.as_str().to_owned(),
+            is_self,
+            role: record.role,
+            state: member.state(),
+            unstable: member.is_flapping(),
+            since: UtcDateTime(member.since()).to_string(),
+            address: record.addr,
+            generation: record.generation.get(),
+            incarnation: record.incarnation.get(),
+            udp: record.udp,
+            udp_unreachable: member.is_udp_unreachable(),
+            cluster: None,
+            voters: None,
+        }
+    }
+
+    /// Returns the node itself, then the other members by id.
+    pub(crate) fn all(members: &[Member]) -> Vec<Self> {
+        let view = |(index, member)| Self::new(member, index == 0);
+        members.iter().enumerate().map(view).collect()
+    }
+}
+
+impl From<QuorumCount> for QuorumView {
+    fn from(count: QuorumCount) -> Self {
+        Self {
+            standing: count.status,
+            answering: count.responding,
+            count: count.voters,
+        }
+    }
+}
+
+impl fmt::Display for QuorumView {
+    /// Prints text like `with the majority: 3 of 3 voters answer`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = QuorumCount {
+            status: self.standing,
+            responding: self.answering,
+            voters: self.count,
+        };
+        count.fmt(f)
+    }
+}
+
+impl From<ClusterInfo> for ClusterView {
+    fn from(ClusterInfo { name, origin }: ClusterInfo) -> Self {
+        Self {
+            name,
+            lineage: origin.map(|origin| origin.to_string()),
+            formed: origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
+        }
+    }
+}
+
+impl fmt::Display for ClusterView {
+    /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (3f9c02a1)`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.lineage, &self.formed) {
+            (Some(origin), Some(formed)) => {
+                let formed = formed.replace('T', " ");
+                write!(f, "{}, formed {formed} ({origin})", self.name)
+            }
+            _ => write!(
+                f,
+                "{}, not formed yet, because the node has met no other",
+                self.name
+            ),
+        }
+    }
+}
+
+impl From<PeerProbeStats> for ProbeStatsView {
+    fn from(stats: PeerProbeStats) -> Self {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        Self {
+            probes: stats.probes,
+            lost: stats.lost,
+            round_trip_micros: stats.round_trip.map(micros),
+        }
+    }
+}
+
+impl From<(MemberId, Vec<MemberId>)> for SuspicionView {
+    fn from((member, by): (MemberId, Vec<MemberId>)) -> Self {
+        Self {
+            member: member.to_string(),
+            by: by.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl From<ConnectionInfo> for ConnectionView {
+    fn from(connection: ConnectionInfo) -> Self {
+        Self {
+            member: connection.member.to_string(),
+            peer: connection.peer,
+            dialed: connection.is_dialed,
+            tls: connection.session.as_ref().map(TlsSessionView::from),
+            transport: connection.transport.to_string(),
+            has_messages: connection.has_messages,
+        }
+    }
+}
+
+impl From<&TlsSession> for TlsSessionView {
+    fn from(session: &TlsSession) -> Self {
+        Self {
+            version: session.version().to_owned(),
+            cipher_suite: session.cipher_suite().to_owned(),
+            key_exchange: session.key_exchange().to_owned(),
+            post_quantum: session.is_post_quantum(),
+        }
+    }
+}

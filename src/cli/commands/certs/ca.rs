@@ -1,0 +1,82 @@
+//! `phalanx certs ca`: makes a certificate authority (CA) for a cluster.
+
+use std::path::PathBuf;
+
+use super::{CertsError, DAY, report_failure};
+use crate::cli::ExitStatus;
+use crate::cli::clock::now;
+use crate::cli::term::output::print;
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::Passphrase;
+use phalanx_trust::issue::{Ca, CaRequest, KeyKind, NewFiles};
+
+/// Arguments of `phalanx certs ca`.
+#[derive(Debug, clap::Args)]
+pub(super) struct CaArgs {
+    /// The directory for ca.pem and ca.key. It is made if it does not exist. No file is overwritten.
+    #[arg(value_name = "OUT")]
+    directory: PathBuf,
+    /// The common name of the CA. The default has the date, so that you can tell CAs apart.
+    #[arg(long)]
+    name: Option<String>,
+    /// The kind of its private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
+    #[arg(long, value_name = "KIND", default_value_t)]
+    key_algorithm: KeyKind,
+    /// The number of days for which it is valid.
+    #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+    /// Encrypt the private key with the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    key_password_file: Option<PathBuf>,
+}
+
+/// Runs `phalanx certs ca`.
+pub(super) fn run(args: &CaArgs) -> ExitStatus {
+    match create_ca(args, now()) {
+        Ok(text) => print(&text),
+        Err(error) => report_failure(error),
+    }
+}
+
+fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
+    let passphrase = args.key_password_file.clone().map(Passphrase::File);
+    let secret = passphrase.as_ref().map(Passphrase::secret).transpose()?;
+    if secret
+        .as_ref()
+        .is_some_and(|secret| secret.expose().is_empty())
+    {
+        let text = "the first line of the file in --key-password-file is empty";
+        return Err(CertsError::Usage(text.to_owned()));
+    }
+    let dated = || format!("Phalanx authority {:.10}", UtcDateTime(now).to_string());
+    let request = CaRequest {
+        common_name: args.name.clone().unwrap_or_else(dated),
+        organization: None,
+        lifetime: DAY * args.days,
+        key: args.key_algorithm,
+    };
+    let ca = Ca::create(&request, now)?;
+    let (certificate, key) = (args.directory.join("ca.pem"), args.directory.join("ca.key"));
+    let mut files = NewFiles::default();
+    files.add_secret(key.clone(), ca.key_pem(secret.as_ref())?);
+    files.add(certificate.clone(), ca.certificates_pem());
+    files.write()?;
+    let (certificate, key) = (certificate.display(), key.display());
+    if secret.is_none() {
+        eprintln!("warning: {key} is not encrypted. Use --key-password-file to encrypt it");
+    }
+    let password = args.key_password_file.as_ref().map(|file| {
+        let file = file.display();
+        format!(" --ca-key-password-file {file}")
+    });
+    Ok(format!(
+        "{}, valid until {}\n\n\
+         {certificate}   The certificate. Every node needs it. The next command puts it into the files of the nodes\n\
+         {key}   The private key. Anybody who has this key can add members. Keep it off the nodes\n\n\
+         Back both files up, apart from this machine. Without the key, you can neither renew certificates nor add nodes.\n\
+         Next: phalanx certs node --ca {certificate}{} --id 0,1,2 --contact HOST:26502 nodes",
+        ca.subject(),
+        UtcDateTime(ca.not_after()),
+        password.unwrap_or_default()
+    ))
+}

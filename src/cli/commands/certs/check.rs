@@ -1,0 +1,53 @@
+//! `phalanx certs rehearse`: asks the members of a running cluster whether they would accept a new
+//! chain file.
+
+use std::path::PathBuf;
+
+use super::report_failure;
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs};
+use crate::cli::clock::now;
+use crate::cli::commands::doctor::print_peer_checks;
+use phalanx_admin::PeerCheckView;
+use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
+
+/// Arguments of `phalanx certs rehearse`.
+#[derive(Debug, clap::Args)]
+pub(super) struct CertCheckArgs {
+    /// The new chain file. A private key in it is not sent.
+    #[arg(value_name = "NEW.pem")]
+    chain: PathBuf,
+    /// Check that this private key belongs to the chain file. It is never sent.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The file whose first line is the password of the private key.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    key_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    target: ClientArgs,
+}
+
+/// Runs `phalanx certs rehearse`.
+pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
+    let password = args.key_password_file.clone().map(Passphrase::File);
+    let inspection =
+        CertFileInspection::read(&args.chain, args.key.as_deref(), password.as_ref(), now());
+    let pem = match inspection {
+        Ok(inspection) => certificates_to_pem(&inspection.certificates),
+        Err(error) => return report_failure(error),
+    };
+    let request = client::request_cluster_wide(
+        &args.target.admin,
+        "/certificates/rehearse",
+        Some(pem.into()),
+        args.target.format,
+    );
+    let reports: Vec<PeerCheckView> = match client::block_on(request) {
+        Ok(reports) => reports,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return ExitStatus::CheckFailed;
+        }
+    };
+    print_peer_checks(&reports, args.target.format, "would accept")
+}

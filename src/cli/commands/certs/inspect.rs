@@ -1,0 +1,282 @@
+//! `phalanx certs inspect`, also `verify`: shows the certificates of a file, and whether nodes
+//! accept them.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{CertsError, report_failure};
+use crate::cli::ExitStatus;
+use crate::cli::clock::now;
+use crate::cli::commands::config::ConfigSection;
+use crate::cli::term::output::{OutputFormat, print, print_json};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::tls::certificate_code;
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::{
+    CertFileInspection, CertLoadError, CertificateInfo, HostnameVerification, Passphrase,
+    PeerClaims, PeerRole, TlsConfig, TlsContext, VerifiedPeer, VerifyError,
+};
+
+/// Arguments of `phalanx certs inspect`.
+#[derive(Debug, clap::Args)]
+pub(super) struct InspectArgs {
+    /// The certificate file: PEM or PKCS#12. The node's own certificate comes first.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The private key of FILE or, with --chain, of the node that judges it.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The file whose first line is the password of the private key or the PKCS#12 file.
+    #[arg(long, value_name = "FILE", visible_alias = "key-password-file")]
+    password_file: Option<PathBuf>,
+    /// Ask a node with this certificateChainPath whether it accepts FILE. The default is a node
+    /// with FILE itself.
+    #[arg(long, value_name = "FILE", requires = "key")]
+    chain: Option<PathBuf>,
+    /// The trustedCertificatesPath of that node.
+    #[arg(long, value_name = "FILE", requires = "chain")]
+    trust: Option<PathBuf>,
+    /// The revokedCertificatesPath of that node.
+    #[arg(long, value_name = "FILE", requires = "chain")]
+    revoked: Option<PathBuf>,
+    /// Ask a node with this configuration whether it accepts FILE.
+    #[arg(long, value_name = "FILE", conflicts_with = "chain")]
+    config: Option<PathBuf>,
+    /// The section of the configuration.
+    #[arg(long, default_value = "broker")]
+    section: ConfigSection,
+    /// A host name at which others reach the node. Its certificate must have this name.
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    /// The member id of the node, for rules with {memberId}.
+    #[arg(long, value_name = "ID")]
+    id: Option<MemberId>,
+    /// The form of the answer.
+    #[arg(long, default_value = "human")]
+    format: OutputFormat,
+}
+
+/// The answer whether a node accepts the certificate.
+#[derive(Serialize)]
+struct InspectVerdict {
+    ok: bool,
+    /// The code with which nodes refuse it, and the cause as in their logs.
+    code: Option<RefusalCode>,
+    reason: Option<&'static str>,
+    detail: String,
+    remedy: Option<String>,
+}
+
+/// Runs `phalanx certs inspect`.
+pub(super) fn run(args: &InspectArgs) -> ExitStatus {
+    let now = now();
+    let (inspection, verdict) = match args.verify(now) {
+        Ok(result) => result,
+        Err(error) => return report_failure(error),
+    };
+    let certificates = inspection.infos.iter();
+    let certificates: Vec<_> = certificates.map(|facts| describe(facts, now)).collect();
+    let printed = match args.format {
+        OutputFormat::Human => print(&human(&certificates, &verdict)),
+        OutputFormat::Json => print_json(&json!({
+            "certificates": certificates.into_iter().map(|facts| facts.into_iter().collect()).collect::<Vec<Value>>(),
+            "verdict": verdict,
+        })),
+    };
+    match verdict.ok {
+        true => printed,
+        false => ExitStatus::CheckFailed,
+    }
+}
+
+impl InspectArgs {
+    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, InspectVerdict), CertsError> {
+        let password = self.password_file.clone().map(Passphrase::File);
+        let verifier = self.verifier_config(password.as_ref())?;
+        let key = self.key.as_deref().filter(|_| verifier.is_none());
+        let inspection = CertFileInspection::read(&self.file, key, password.as_ref(), now)?;
+        let Some(mut options) = verifier else {
+            let verdict = match &inspection.error {
+                Some(error) => InspectVerdict::refused(error),
+                None => InspectVerdict::valid(&inspection, key.is_some()),
+            };
+            return Ok((inspection, verdict));
+        };
+        let claim = PeerClaims {
+            member_id: self.id.as_ref().map(MemberId::as_str),
+            hosts: &self.host,
+        };
+        let verify = |options: &TlsConfig| -> Result<_, CertLoadError> {
+            let (trust, _) = TlsContext::load(options, now)?;
+            Ok(trust.verify_claims(&inspection.presented, PeerRole::Server, &claim, now))
+        };
+        let mut verdict = InspectVerdict::new(verify(&options)?);
+        let has_hosts = self.config.is_some() || !self.host.is_empty();
+        if !verdict.ok && !has_hosts {
+            // For a certificate of a public CA, the host must be a contact point. Those are unknown
+            // here.
+            let hosts = &inspection.infos[0].hosts;
+            options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
+            if let Ok(peer) = verify(&options)? {
+                verdict = InspectVerdict::new(Ok(peer));
+                verdict.detail += &format!(
+                    ", if {} is a contact point of the node that judges it. \
+                     To check this, use --host or --config",
+                    hosts.join(" or ")
+                );
+            }
+        }
+        Ok((inspection, verdict))
+    }
+
+    /// Returns the files and rules of the node that judges, if it is not a node with the same file.
+    fn verifier_config(
+        &self,
+        password: Option<&Passphrase>,
+    ) -> Result<Option<TlsConfig>, CertsError> {
+        let mut options = match (&self.config, &self.chain) {
+            (Some(file), _) => {
+                let loaded = phalanx_config::load_file_only(self.section.into(), file)?;
+                let plaintext = || {
+                    let file = file.display();
+                    CertsError::Usage(format!(
+                        "{file}: a node with this file accepts no certificate, because TLS is off"
+                    ))
+                };
+                loaded.node.tls_config().cloned().ok_or_else(plaintext)?
+            }
+            (None, Some(chain)) => TlsConfig {
+                certificate_chain: chain.clone(),
+                private_key: self.key.clone().unwrap_or_default(),
+                passphrase: password.cloned(),
+                trusted_certificates: self.trust.clone(),
+                revoked_certificates: self.revoked.clone(),
+                contact_hosts: self.host.clone(),
+                ..TlsConfig::default()
+            },
+            (None, None) => return Ok(None),
+        };
+        if !self.host.is_empty() {
+            options.identity.hostname_verification = HostnameVerification::Require;
+        }
+        Ok(Some(options))
+    }
+}
+
+impl InspectVerdict {
+    fn new(result: Result<VerifiedPeer, VerifyError>) -> Self {
+        let peer = match result {
+            Ok(peer) => peer,
+            Err(error) => return Self::refused(&error),
+        };
+        let anchor = peer.anchor();
+        let by = match anchor.is_pinned {
+            true => format!("it is in the {}", anchor.origin),
+            false => format!(
+                "signed by {}, which is in the {}",
+                anchor.subject, anchor.origin
+            ),
+        };
+        let until = UtcDateTime(peer.path_not_after());
+        Self::accepted(format!("{}: {by}; valid until {until}", peer.subject()))
+    }
+
+    /// Returns the verdict of other nodes with the same file.
+    fn valid(inspection: &CertFileInspection, has_key: bool) -> Self {
+        let own = &inspection.infos[0];
+        let mut detail = match inspection.infos.len() {
+            1 if own.issuer != own.subject => format!(
+                "{}: the file does not have its CA, {}, so nodes need the CA in trustedCertificatesPath or systemRoots",
+                own.subject, own.issuer
+            ),
+            _ => format!("{}: nodes with this file accept it", own.subject),
+        };
+        if has_key {
+            detail += "; the key belongs to it";
+        }
+        Self::accepted(detail)
+    }
+
+    const fn accepted(detail: String) -> Self {
+        Self {
+            ok: true,
+            code: None,
+            reason: None,
+            detail,
+            remedy: None,
+        }
+    }
+
+    fn refused(error: &VerifyError) -> Self {
+        let code = certificate_code(error);
+        Self {
+            ok: false,
+            code: Some(code),
+            reason: Some(error.reason()),
+            detail: error.to_string(),
+            remedy: Some(code.help().remedy.to_owned()),
+        }
+    }
+}
+
+/// Returns all facts of a certificate with their names.
+fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
+    // The names may have any characters, because the maker of the certificate chose them.
+    let names = info.hosts.iter().chain(&info.uris);
+    let names: Vec<_> = names.map(|name| name.escape_debug().to_string()).collect();
+    let days = info.not_after.saturating_since(now).as_secs() / 86_400;
+    let info = [
+        ("subject", json!(info.subject)),
+        ("issuer", json!(info.issuer)),
+        ("authority", json!(info.is_ca)),
+        ("names", json!(names)),
+        (
+            "valid from",
+            json!(UtcDateTime(info.not_before).to_string()),
+        ),
+        (
+            "valid until",
+            json!(UtcDateTime(info.not_after).to_string()),
+        ),
+        ("days left", json!(days)),
+        ("key", json!(info.key)),
+        ("usages", json!(info.usages)),
+        ("signature", json!(info.signature)),
+        ("serial", json!(info.serial)),
+        ("SHA-256", json!(info.sha256.to_string())),
+        ("key's SHA-256", json!(info.key_sha256.to_string())),
+    ];
+    info.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
+/// Returns the facts of each certificate, and the verdict.
+fn human(certificates: &[Vec<(String, Value)>], verdict: &InspectVerdict) -> String {
+    let mut text = String::new();
+    let show = |value: &Value| match value {
+        Value::String(text) => text.clone(),
+        value => value.to_string(),
+    };
+    for (index, facts) in certificates.iter().enumerate() {
+        text += &format!("certificate {}\n", index + 1);
+        for (name, value) in facts {
+            let value = match value {
+                Value::Array(items) if items.is_empty() => "none".to_owned(),
+                Value::Array(items) => items.iter().map(show).collect::<Vec<_>>().join(", "),
+                value => show(value),
+            };
+            text += &format!("  {name:<15}{value}\n");
+        }
+    }
+    match (verdict.code, verdict.reason, &verdict.remedy) {
+        (Some(code), Some(reason), Some(remedy)) => {
+            text + &format!(
+                "refused: {code} ({reason})\n  {}\n  remedy: {remedy}",
+                verdict.detail
+            )
+        }
+        _ => text + &format!("ok: {}", verdict.detail),
+    }
+}

@@ -1,0 +1,106 @@
+//! `phalanx certs`: makes, checks and revokes certificates.
+
+mod ca;
+mod check;
+mod dev;
+mod inspect;
+mod node;
+mod reload;
+mod request;
+mod revoke;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::cli::ExitStatus;
+use crate::cli::term::output::report_error;
+use phalanx_config::ConfigError;
+use phalanx_trust::CertLoadError;
+use phalanx_trust::issue::IssueError;
+
+/// Arguments of `phalanx certs`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CertsArgs {
+    #[command(subcommand)]
+    command: CertsCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum CertsCommand {
+    /// Make a certificate authority (CA) for a cluster.
+    Ca(ca::CaArgs),
+    /// Make certificates for a development cluster.
+    Dev(dev::DevArgs),
+    /// Show the certificates of a file, and whether nodes accept them. Exit with 1 if they do not.
+    #[command(visible_alias = "verify")]
+    Inspect(Box<inspect::InspectArgs>),
+    /// Issue certificates for nodes, and write their settings.
+    Node(Box<node::NodeCertArgs>),
+    /// Ask the members of a running cluster whether they would accept a new chain file.
+    Rehearse(check::CertCheckArgs),
+    /// Make a running node load its certificate files and their settings at once.
+    Reload(reload::ReloadArgs),
+    /// Make a private key and a certificate signing request. The key never leaves its node.
+    Request(request::CsrArgs),
+    /// Print the line for a revocation file that makes all nodes refuse a certificate.
+    Revoke(revoke::RevokeArgs),
+}
+
+/// The reason why a command did nothing. It has left no file behind.
+#[derive(Debug, thiserror::Error)]
+enum CertsError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Issue(#[from] IssueError),
+    #[error(transparent)]
+    Load(#[from] CertLoadError),
+    #[error("{0}")]
+    Usage(String),
+}
+
+/// Runs `phalanx certs`.
+pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
+    match &args.command {
+        CertsCommand::Ca(args) => ca::run(args),
+        CertsCommand::Dev(args) => dev::run(args),
+        CertsCommand::Inspect(args) => inspect::run(args),
+        CertsCommand::Node(args) => node::run(args),
+        CertsCommand::Rehearse(args) => check::run(args),
+        CertsCommand::Reload(args) => reload::run(args),
+        CertsCommand::Request(args) => request::run(args),
+        CertsCommand::Revoke(args) => revoke::run(args),
+    }
+}
+
+/// Prints an error with its causes and the remedy. If the files could be read but no node would
+/// start with them, this counts as a failed check.
+fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
+    match error.into() {
+        CertsError::Config(error) => report_error(&error),
+        CertsError::Issue(error) => {
+            eprintln!("error: {error:?}");
+            ExitStatus::Usage
+        }
+        CertsError::Load(error) => {
+            eprintln!("error: {error:?}");
+            match error.is_unusable() {
+                true => ExitStatus::CheckFailed,
+                false => ExitStatus::Usage,
+            }
+        }
+        CertsError::Usage(error) => {
+            eprintln!("error: {error}");
+            ExitStatus::Usage
+        }
+    }
+}
+
+/// Returns the path for settings, because a node need not run where this command did.
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+const DAY: Duration = Duration::from_secs(86_400);

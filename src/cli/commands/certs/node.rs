@@ -1,0 +1,283 @@
+//! `phalanx certs node`: issues certificates for nodes, and writes their settings.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+use serde_json::{Value, json};
+
+use super::{CertsError, DAY, absolute, report_failure};
+use crate::cli::ExitStatus;
+use crate::cli::clock::now;
+use crate::cli::term::output::print;
+use phalanx_config::{ContactPoint, schema};
+use phalanx_gossip::member::MemberId;
+use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_trust::issue::{Ca, KeyKind, NewFiles, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::{CertLoadError, Passphrase};
+
+/// Arguments of `phalanx certs node`.
+#[derive(Debug, clap::Args)]
+pub(super) struct NodeCertArgs {
+    /// The directory for the files. It is made if it does not exist. No file is overwritten.
+    #[arg(value_name = "OUT")]
+    directory: PathBuf,
+    /// The certificate of the CA. If the file has more certificates, all of them go into the chain
+    /// files.
+    #[arg(long, value_name = "FILE")]
+    ca: PathBuf,
+    /// The private key of the CA (default: the file next to --ca that ends in .key).
+    #[arg(long, value_name = "FILE")]
+    ca_key: Option<PathBuf>,
+    /// The file whose first line is the password of the CA's key.
+    #[arg(long, value_name = "FILE")]
+    ca_key_password_file: Option<PathBuf>,
+    /// The member ids. Numbers are for brokers (nodeId), and everything else is for gateways
+    /// (memberId).
+    #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
+    id: Vec<MemberId>,
+    #[command(flatten)]
+    subject: SubjectArgs,
+    /// The number of days for which they are valid. They end with the CA at the latest.
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+    /// Use the key and the host names of this certificate signing request. For one node.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "key_algorithm"])]
+    request: Option<PathBuf>,
+    /// The form of the settings that are written for each node.
+    #[arg(long, value_name = "FORM", default_value = "yaml")]
+    settings: SettingsFormat,
+    /// A contact point. May be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    contact: Vec<ContactPoint>,
+    /// The directory of the files on the nodes (default: the present one).
+    #[arg(long, value_name = "DIRECTORY")]
+    installed_in: Option<PathBuf>,
+}
+
+/// The names in the certificate of a node, and its key.
+#[derive(Debug, clap::Args)]
+pub(super) struct SubjectArgs {
+    /// The common name. {memberId} stands for the member id.
+    #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
+    cn: String,
+    /// A host name or address of the node, in addition to localhost. {memberId} stands for the
+    /// member id. May be repeated.
+    #[arg(long, value_name = "HOST", visible_aliases = ["dns", "ip"])]
+    host: Vec<String>,
+    /// A SPIFFE id or another URI. {memberId} stands for the member id.
+    #[arg(long, value_name = "URI")]
+    spiffe: Option<String>,
+    /// The kind of the new private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
+    #[arg(long, value_name = "KIND", default_value_t)]
+    key_algorithm: KeyKind,
+    /// Use the private key in this file instead of a new one. For one node.
+    #[arg(long, value_name = "FILE", conflicts_with = "key_algorithm")]
+    pub(super) key: Option<PathBuf>,
+}
+
+/// The form of settings.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum SettingsFormat {
+    /// An environment file.
+    Env,
+    /// No settings.
+    None,
+    /// A configuration file.
+    Yaml,
+}
+
+/// Runs `phalanx certs node`.
+pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
+    match args.issue(now()) {
+        Ok(text) => print(&text),
+        Err(error) => report_failure(error),
+    }
+}
+
+impl NodeCertArgs {
+    /// Issues all certificates before it writes a file.
+    fn issue(&self, now: Timestamp) -> Result<String, CertsError> {
+        if self.id.len() > 1 && (self.request.is_some() || self.subject.key.is_some()) {
+            let text = "--request and --key are for one node. Give only one --id";
+            return Err(CertsError::Usage(text.to_owned()));
+        }
+        let mut ids = BTreeSet::new();
+        if let Some(id) = self.id.iter().find(|id| !ids.insert(*id)) {
+            return Err(CertsError::Usage(format!(
+                "--id has {id} twice. Give each id once"
+            )));
+        }
+        let default_key = self.ca.with_extension("key");
+        let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
+        let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
+        let ca = Ca::load(&self.ca, ca_key, passphrase.as_ref())?;
+        let mut files = NewFiles::default();
+        let mut text = format!("signed by {}\n", ca.subject());
+        for id in &self.id {
+            text += &self.issue_one(id, &ca, &mut files, now)?;
+        }
+        files.write()?;
+        if self.request.is_some() {
+            text += "\nThe private key is on the machine that made the request. Move it to the path in the settings.";
+        }
+        text += "\nCopy to each node its own files only. Keep the key of the CA off the nodes.";
+        if self.contact.is_empty() && !matches!(self.settings, SettingsFormat::None) {
+            eprintln!(
+                "warning: the settings have no contact point, so each node forms its own cluster. Use --contact, or set \
+             initialContactPoints in each file"
+            );
+        }
+        Ok(text)
+    }
+
+    /// Issues one certificate, and returns the line that describes it.
+    fn issue_one(
+        &self,
+        id: &MemberId,
+        ca: &Ca,
+        files: &mut NewFiles,
+        now: Timestamp,
+    ) -> Result<String, CertsError> {
+        let stem = file_stem(id)?;
+        let file = |note: &str| self.directory.join(format!("{stem}.{note}"));
+        let mut request = self.subject.request(id);
+        request.lifetime = DAY * self.days;
+        let key = match &self.request {
+            Some(file) => {
+                let csr = SigningRequest::load(file)?;
+                request.merge_csr(&csr)?;
+                NodeKey::Requested(Box::new(csr))
+            }
+            None => self.subject.key()?,
+        };
+        let issued = ca.issue(&request, key, now)?;
+        files.add(file("pem"), issued.chain_pem);
+        if let Some(pem) = issued.key_pem {
+            files.add_secret(file("key"), pem);
+        }
+        let key = self.subject.key.clone().unwrap_or_else(|| file("key"));
+        let settings = self.settings_of(id, &file("pem"), &key);
+        match self.settings {
+            SettingsFormat::Env => files.add(file("env"), as_variables(&settings)),
+            SettingsFormat::None => {}
+            SettingsFormat::Yaml => files.add(file("yaml"), as_yaml(&settings)),
+        }
+        let hosts = match &request.hosts[..] {
+            [] => String::new(),
+            hosts => format!(", for {}", hosts.join(", ")),
+        };
+        let note = match issued.is_capped_by_ca {
+            true => ", because the CA ends then",
+            false => "",
+        };
+        let (name, until) = (&request.common_name, UtcDateTime(issued.not_after));
+        Ok(format!(
+            "{id}: CN={name}{hosts}, valid until {until}{note}\n"
+        ))
+    }
+
+    /// Returns the settings of one node. They have a cluster size only if this command makes all
+    /// nodes of the cluster.
+    fn settings_of(&self, id: &MemberId, chain: &Path, key: &Path) -> Vec<(String, Value)> {
+        let number = id.as_str().parse::<u32>();
+        let (cluster, security) = match number {
+            Ok(_) => ("zeebe.broker.cluster", "zeebe.broker.network.security"),
+            Err(_) => ("zeebe.gateway.cluster", "zeebe.gateway.cluster.security"),
+        };
+        let mut settings = vec![match number {
+            Ok(number) => (format!("{cluster}.nodeId"), json!(number)),
+            Err(_) => (format!("{cluster}.memberId"), json!(id.as_str())),
+        }];
+        if !self.contact.is_empty() {
+            let contacts: Vec<_> = self.contact.iter().map(ToString::to_string).collect();
+            settings.push((format!("{cluster}.initialContactPoints"), json!(contacts)));
+            let size = self.id.len();
+            let has_number =
+                |number: usize| self.id.iter().any(|id| id.as_str() == number.to_string());
+            if number.is_ok() && size > 1 && (0..size).all(has_number) {
+                settings.push((format!("{cluster}.clusterSize"), json!(size)));
+            }
+        }
+        settings.push((format!("{security}.enabled"), json!(true)));
+        for (name, file) in [("certificateChainPath", chain), ("privateKeyPath", key)] {
+            let installed = match (&self.installed_in, file.file_name()) {
+                (Some(directory), Some(name)) => directory.join(name),
+                _ => absolute(file),
+            };
+            settings.push((format!("{security}.{name}"), json!(installed)));
+        }
+        if let Some(rule) = self.subject.identity_rule() {
+            settings.push((format!("{security}.peerIdentity.commonName"), json!([rule])));
+        }
+        settings
+    }
+}
+
+impl SubjectArgs {
+    /// Returns the contents of this member's certificate.
+    pub(super) fn request(&self, id: &MemberId) -> NodeCertRequest {
+        let with_id = |text: &String| text.replace("{memberId}", id.as_str());
+        NodeCertRequest {
+            common_name: with_id(&self.cn),
+            hosts: self.host.iter().map(with_id).collect(),
+            uri: self.spiffe.as_ref().map(with_id),
+            ..NodeCertRequest::default()
+        }
+    }
+
+    /// Returns the key in `--key`, or asks for a new one.
+    pub(super) fn key(&self) -> Result<NodeKey, CertLoadError> {
+        match &self.key {
+            Some(file) => NodeKey::load(file, None),
+            None => Ok(NodeKey::New(self.key_algorithm)),
+        }
+    }
+
+    /// Returns the rule for common names that binds each certificate to its member id.
+    fn identity_rule(&self) -> Option<String> {
+        let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
+        let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
+        is_bound.then(|| self.cn.replace('.', "\\."))
+    }
+}
+
+/// Returns the name of a node's files, without their endings.
+pub(super) fn file_stem(id: &MemberId) -> Result<String, CertsError> {
+    let id = id.as_str();
+    if id.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(format!("node{id}"));
+    }
+    match Path::new(id).file_name() == Some(id.as_ref()) {
+        true => Ok(id.to_owned()),
+        false => Err(CertsError::Usage(format!(
+            "--id {id}: this cannot be the name of a file"
+        ))),
+    }
+}
+
+fn as_yaml(settings: &[(String, Value)]) -> String {
+    let lines = settings
+        .iter()
+        .map(|(path, value)| format!("{path}: {value}\n"));
+    lines.collect()
+}
+
+/// Returns an environment file. No shell reads it, so nothing is quoted.
+fn as_variables(settings: &[(String, Value)]) -> String {
+    let plain = |value: &Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    };
+    let line = |(path, value): &(String, Value)| {
+        let key = schema::keys().iter().find(|key| key.path == *path);
+        let variable = &key.expect("the schema has the setting").variable;
+        let value = match value {
+            Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
+            value => plain(value),
+        };
+        format!("{variable}={value}\n")
+    };
+    settings.iter().map(line).collect()
+}

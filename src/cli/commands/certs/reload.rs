@@ -1,0 +1,83 @@
+//! `phalanx certs reload`: makes a running node load its certificate files at once.
+
+use hyper::body::Bytes;
+
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs, ClientError};
+use crate::cli::commands::doctor::previous_anchor_warning;
+use crate::cli::term::output::{OutputFormat, print, print_json};
+use phalanx_admin::{CertificatesView, ReloadView};
+
+/// Arguments of `phalanx certs reload`.
+#[derive(Debug, clap::Args)]
+pub(super) struct ReloadArgs {
+    #[command(flatten)]
+    target: ClientArgs,
+    /// Trust only what the new files list, at once. Use this if the key of a CA has leaked.
+    #[arg(long)]
+    files_alone: bool,
+}
+
+/// Runs `phalanx certs reload`.
+pub(super) fn run(args: &ReloadArgs) -> ExitStatus {
+    client::run(request_reload(args))
+}
+
+async fn request_reload(
+    ReloadArgs {
+        target,
+        files_alone,
+    }: &ReloadArgs,
+) -> Result<ExitStatus, ClientError> {
+    let path = match files_alone {
+        true => "/certificates/reload?overlap=false",
+        false => "/certificates/reload",
+    };
+    // The node asks its members about a new certificate before it replies.
+    let reload =
+        client::request_cluster_wide(&target.admin, path, Some(Bytes::new()), target.format)
+            .await?;
+    let certificates = client::get::<CertificatesView>(&target.admin, "/certificates").await?;
+    if let Some(text) = previous_anchor_warning(&certificates) {
+        eprintln!("warning: {text}");
+    }
+    Ok(match target.format {
+        OutputFormat::Human => print(&human(&reload)),
+        OutputFormat::Json => print_json(&reload),
+    })
+}
+
+fn human(reload: &ReloadView) -> String {
+    let waits_for = match &reload.waiting_for[..] {
+        [] => "the answers of the members".to_owned(),
+        members => members.join(", "),
+    };
+    let state = match (&reload.shown_at_latest, reload.renewed) {
+        (_, true) => "the node now uses a new certificate".to_owned(),
+        (None, false) => "the node uses the same certificate as before".to_owned(),
+        (Some(latest), false) => {
+            format!(
+                "the node waits for {waits_for}, until {latest} at the latest, and then uses a new certificate"
+            )
+        }
+    };
+    let ReloadView {
+        subject,
+        not_after,
+        anchors,
+        former,
+        ..
+    } = reload;
+    let mut text = format!(
+        "{state}: {subject}, valid until {not_after}. It trusts {anchors} certificates, {former} of them from the old files"
+    );
+    for (heading, settings) in [
+        ("the node now uses these new settings", &reload.applied),
+        ("these new settings need a restart", &reload.needs_restart),
+    ] {
+        if !settings.is_empty() {
+            text += &format!("\n{heading}: {}", settings.join(", "));
+        }
+    }
+    text
+}

@@ -1,0 +1,234 @@
+//! `phalanx config`: shows and checks settings, and lists all variables.
+
+use std::path::PathBuf;
+
+use clap::{Subcommand, ValueEnum};
+use serde::Serialize;
+
+use crate::cli::ExitStatus;
+use crate::cli::term::output::{
+    OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
+};
+use phalanx_config::schema::{self, SettingKey};
+use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
+use phalanx_gossip::member::Role;
+
+/// Arguments of `phalanx config`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ConfigArgs {
+    #[command(subcommand)]
+    action: ConfigCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Print each setting and where its value comes from.
+    Show(ConfigInputArgs),
+    /// Check the configuration. Exit with 2 if it has errors.
+    Check(ConfigInputArgs),
+    /// Print all environment variables with their defaults.
+    Env {
+        /// Only the variables for this section of the configuration.
+        #[arg(long)]
+        section: Option<ConfigSection>,
+        /// The form of the answer.
+        #[arg(long, default_value = "human")]
+        format: OutputFormat,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct ConfigInputArgs {
+    /// The configuration file (default: only defaults and environment variables).
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The section of the configuration.
+    #[arg(long, default_value = "broker")]
+    section: ConfigSection,
+    /// The form of the answer.
+    #[arg(long, default_value = "human")]
+    format: OutputFormat,
+}
+
+/// A section of the configuration.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ConfigSection {
+    /// `zeebe.broker`
+    Broker,
+    /// `zeebe.gateway`
+    Gateway,
+}
+
+/// The answer of `check --format json`.
+#[derive(Serialize)]
+struct ConfigCheckReport {
+    ok: bool,
+    errors: Vec<String>,
+    warnings: Vec<String>,
+}
+
+/// One element of `env --format json`.
+#[derive(Serialize)]
+struct VariableInfo {
+    variable: &'static str,
+    also: Option<String>,
+    /// Camunda's name for it.
+    alias: Option<String>,
+    key: &'static str,
+    default: Option<&'static str>,
+    takes: String,
+    meaning: &'static str,
+}
+
+/// Runs `phalanx config`.
+pub(crate) fn run(args: ConfigArgs) -> ExitStatus {
+    match args.action {
+        ConfigCommand::Show(input) => show(&input),
+        ConfigCommand::Check(input) => check(&input),
+        ConfigCommand::Env { section, format } => env(section.map(Role::from), format),
+    }
+}
+
+fn show(input: &ConfigInputArgs) -> ExitStatus {
+    let loaded = match input.load() {
+        Ok(loaded) => loaded,
+        Err(error) => return report_error(&error),
+    };
+    report_warnings(&loaded.warnings);
+    let entries: Vec<SettingEntry> = loaded.settings.entries().collect();
+    match input.format {
+        OutputFormat::Human => print(&show_table(&entries)),
+        OutputFormat::Json => print_json(&entries),
+    }
+}
+
+fn check(input: &ConfigInputArgs) -> ExitStatus {
+    let (exit, report) = match input.load() {
+        Ok(mut loaded) => {
+            loaded.warnings.extend(loaded.missing_files());
+            report_warnings(&loaded.warnings);
+            (
+                ExitStatus::Success,
+                ConfigCheckReport::new(Vec::new(), &loaded.warnings),
+            )
+        }
+        Err(error) => {
+            let exit = report_error(&error);
+            (
+                exit,
+                ConfigCheckReport::new(error_lines(&error), warnings(&error)),
+            )
+        }
+    };
+    let printed = match input.format {
+        OutputFormat::Json => print_json(&report),
+        OutputFormat::Human if report.ok => print("the configuration is valid"),
+        OutputFormat::Human => ExitStatus::Success,
+    };
+    if printed == ExitStatus::Success {
+        exit
+    } else {
+        printed
+    }
+}
+
+fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
+    let is_wanted = |key: &&SettingKey| {
+        !key.spec.is_foreign
+            && (section.is_none() || key.section.is_none() || key.section == section)
+    };
+    let keys = schema::keys().iter().filter(is_wanted);
+    match format {
+        OutputFormat::Human => print(&env_table(keys)),
+        OutputFormat::Json => print_json(&keys.map(VariableInfo::new).collect::<Vec<_>>()),
+    }
+}
+
+impl ConfigInputArgs {
+    fn load(&self) -> Result<LoadedConfig, ConfigError> {
+        phalanx_config::load(
+            self.section.into(),
+            self.config.as_deref(),
+            phalanx_config::environment(),
+        )
+    }
+}
+
+impl From<ConfigSection> for Role {
+    fn from(section: ConfigSection) -> Self {
+        match section {
+            ConfigSection::Broker => Self::Broker,
+            ConfigSection::Gateway => Self::Gateway,
+        }
+    }
+}
+
+impl ConfigCheckReport {
+    fn new(errors: Vec<String>, warnings: &[Diagnostic]) -> Self {
+        Self {
+            ok: errors.is_empty(),
+            errors,
+            warnings: warnings.iter().map(Diagnostic::to_string).collect(),
+        }
+    }
+}
+
+impl VariableInfo {
+    fn new(key: &'static SettingKey) -> Self {
+        let underscored = key.underscore_variable();
+        Self {
+            variable: &key.variable,
+            also: (underscored != key.variable).then_some(underscored),
+            alias: key.aliases.first().map(|alias| schema::variable(alias)),
+            key: &key.path,
+            default: Some(key.spec.default).filter(|default| !default.is_empty()),
+            takes: key.accepted_values(),
+            meaning: key.spec.help,
+        }
+    }
+}
+
+fn show_table(entries: &[SettingEntry]) -> String {
+    let mut table = table(["key", "value", "source"]);
+    for entry in entries {
+        table.add_row([
+            entry.key.clone(),
+            human(&entry.value),
+            entry.source.to_string(),
+        ]);
+    }
+    table.trim_fmt()
+}
+
+fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
+    let mut table = table(["variable", "default", "takes", "meaning"]);
+    for key in keys {
+        let default = or_dash(key.spec.default).to_owned();
+        let meaning = key.spec.help.to_owned();
+        table.add_row([
+            key.variable.clone(),
+            default,
+            key.accepted_values(),
+            meaning,
+        ]);
+    }
+    format!(
+        "{}\n\nYou can also write ..._NODE_ID for ..._NODEID. \
+             Separate the elements of a list by commas, or write a variable for each: ..._0_, ..._1_. \
+             --format json also has Camunda's names, CAMUNDA_...",
+        table.trim_fmt()
+    )
+}
+
+fn human(value: &DisplayValue) -> String {
+    match value {
+        DisplayValue::EmptyList(_) => "[]".to_owned(),
+        DisplayValue::Masked(mask) => (*mask).to_owned(),
+        DisplayValue::None => "-".to_owned(),
+        DisplayValue::Value(value) => value.to_string(),
+    }
+}
+
+fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
+}

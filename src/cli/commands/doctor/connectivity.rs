@@ -1,0 +1,126 @@
+//! Tests the connections between the members of a running cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
+
+use hyper::Uri;
+use serde_json::{Value, json};
+
+use super::shared_key_warning;
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientError};
+use crate::cli::term::output::{OutputFormat, columns, print, print_json};
+use phalanx_admin::{CertificatesView, NextCertificateView, PeerCheckView};
+
+/// Asks a running node to make all members connect to each other.
+pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus, ClientError> {
+    let reports: Vec<PeerCheckView> =
+        client::request_cluster_wide(admin, "/doctor", None, format).await?;
+    let exit = print_peer_checks(&reports, format, "verifies");
+    // Without TLS, there are no certificates.
+    if let Ok(certificates) = client::get::<CertificatesView>(admin, "/certificates").await {
+        let mut by_key = BTreeMap::<&str, Vec<&str>>::new();
+        for certificate in &certificates.members {
+            let members = by_key.entry(&certificate.key_sha256).or_default();
+            members.push(&certificate.member);
+        }
+        for members in by_key.values().filter(|members| members.len() > 1) {
+            eprintln!("warning: {}", shared_key_warning(members));
+        }
+        if let Some(text) = previous_anchor_warning(&certificates) {
+            eprintln!("warning: {text}");
+        }
+        if let (OutputFormat::Human, Some(next)) = (format, certificates.next) {
+            print(&describe_pending(&next));
+        }
+    }
+    Ok(exit)
+}
+
+/// Warns of members that need a CA which the files of the answering node no longer list.
+pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option<String> {
+    let first = certificates.former.first()?;
+    let members = (!first.needed_by.is_empty()).then(|| first.needed_by.join(", "))?;
+    let previous = certificates.former.iter();
+    let previous: Vec<_> = previous.map(|one| one.subject.as_str()).collect();
+    Some(format!(
+        "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. Give these members new \
+         certificates, or list their CA in this node's files again",
+        previous.join("; "),
+        first.ends_at_latest
+    ))
+}
+
+/// Explains why the node still uses its old certificate.
+fn describe_pending(next: &NextCertificateView) -> String {
+    let distrusting = next.doubted_by.iter();
+    let distrusting: Vec<_> = distrusting
+        .map(|one| format!("{} ({})", one.member, one.code))
+        .collect();
+    let cause = match distrusting.is_empty() {
+        true => "no member has answered yet".to_owned(),
+        false => format!(
+            "not trusted by member {}. Install the new files there",
+            distrusting.join(", ")
+        ),
+    };
+    format!(
+        "the node does not use its new certificate {} yet, but will from {} at the latest. Reason: {cause}",
+        next.subject, next.shown_at_latest
+    )
+}
+
+/// Prints the results of the members. Exits with 1 if there is a problem.
+pub(crate) fn print_peer_checks(
+    reports: &[PeerCheckView],
+    format: OutputFormat,
+    verb: &str,
+) -> ExitStatus {
+    let printed = match format {
+        OutputFormat::Human => print(&human(reports, verb)),
+        OutputFormat::Json => print_json(&reports.iter().map(entry).collect::<Vec<_>>()),
+    };
+    match printed {
+        ExitStatus::Success if reports.iter().any(|report| !report.ok) => ExitStatus::CheckFailed,
+        printed => printed,
+    }
+}
+
+fn entry(report: &PeerCheckView) -> Value {
+    let mut entry = json!(report);
+    entry["mend"] = json!(report.code.map(|code| code.help().line()));
+    entry
+}
+
+/// Returns a table with a row for each member that tested others and a column for each member that
+/// was tested. The problems are below it.
+fn human(reports: &[PeerCheckView], verb: &str) -> String {
+    if reports.is_empty() {
+        return "there is no other member. To find out why, use `phalanx events`, or `phalanx doctor` with the configuration of the node".to_owned();
+    }
+    let verdict = |report: &PeerCheckView| report.code.map_or("ok", |code| code.as_str());
+    let pairs = reports.iter();
+    let verdicts: BTreeMap<_, _> = pairs
+        .map(|report| ((report.from.as_str(), report.to.as_str()), verdict(report)))
+        .collect();
+    let sources: BTreeSet<_> = verdicts.keys().map(|(from, _)| *from).collect();
+    let targets: BTreeSet<_> = verdicts.keys().map(|(_, to)| *to).collect();
+    let rows = sources.into_iter().map(|from| {
+        let row = targets.iter();
+        let row = row.map(|to| verdicts.get(&(from, *to)).copied().unwrap_or_default());
+        once(from).chain(row).collect::<Vec<_>>()
+    });
+    let header: Vec<_> = once(verb).chain(targets.iter().copied()).collect();
+    let mut text = columns(header, rows);
+    for report in reports {
+        if let Some(code) = report.code {
+            let detail = report.detail.as_deref().unwrap_or("there are no details");
+            let remedy = code.help().line();
+            text += &format!(
+                "\n{} of {}: {code}: {detail}\n    {remedy}",
+                report.from, report.to
+            );
+        }
+    }
+    text
+}

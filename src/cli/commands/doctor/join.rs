@@ -1,0 +1,267 @@
+//! Tests a node before it joins: its files, its ports, and the answer of each contact point.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::shared_key_warning;
+use crate::cli::ExitStatus;
+use crate::cli::daemon::start_failure;
+use crate::cli::term::escape;
+use crate::cli::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
+use crate::cli::term::terminal::ProgressLine;
+use phalanx_gossip::member::Role;
+use phalanx_node::startup::dry_run::{
+    ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,
+};
+use phalanx_node::transport::tls::session::TlsSession;
+use phalanx_time::UtcDateTime;
+use phalanx_trust::find_exposed_ca_keys;
+
+const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
+
+/// Loads the configuration, rehearses the joins, and prints the results.
+pub(super) async fn run(role: Role, file: Option<&Path>, format: OutputFormat) -> ExitStatus {
+    let loaded = match phalanx_config::load(role, file, phalanx_config::environment()) {
+        Ok(loaded) => loaded,
+        Err(error) => return report_error(&error),
+    };
+    report_warnings(&loaded.warnings);
+    let files = loaded.node.tls_config();
+    for key in files.map_or_else(Vec::new, find_exposed_ca_keys) {
+        eprintln!(
+            "warning: {} has the private key of the CA {}. Anybody who has this key can add members. Keep it off the nodes",
+            key.file.display(),
+            key.subject
+        );
+    }
+    let mut progress = ProgressLine::default();
+    progress.update("asking the contact points");
+    let result = dry_run_joins(loaded.node).await;
+    drop(progress);
+    let report = match result {
+        Ok(report) => report,
+        Err(error) => {
+            let failure = start_failure::from_start_error(&error, role, &loaded.settings);
+            eprintln!("error: {}", failure.text);
+            return failure.exit;
+        }
+    };
+    let mut shared: Vec<_> = report.sharing_our_key().collect();
+    shared.sort_unstable();
+    shared.dedup();
+    for id in shared {
+        let members = [report.id.as_str(), id.as_str()];
+        eprintln!("warning: {}", shared_key_warning(&members));
+    }
+    let printed = match format {
+        // The report has texts of the contact points and of their certificates.
+        OutputFormat::Human => print(&escape::lines(&human(&report), "\n")),
+        OutputFormat::Json => print_json(&entries(&report)),
+    };
+    match printed {
+        ExitStatus::Success if !report.is_success() => ExitStatus::CheckFailed,
+        printed => printed,
+    }
+}
+
+/// Returns one object for each address of each contact point.
+fn entries(report: &DryRunReport) -> Vec<Value> {
+    let mut entries = Vec::new();
+    for (contact, attempts) in &report.contacts {
+        for attempt in attempts {
+            let contact = contact.to_string();
+            let member = attempt.member.as_ref().map(ToString::to_string);
+            let address = attempt.addr.map(|addr| addr.to_string());
+            let failure = attempt.failure.as_ref();
+            entries.push(json!({
+                // The member id of the node that would join.
+                "from": report.id.as_str(),
+                // The member id of the proven node, or the address, or the contact point if it has
+                // no address.
+                "to": member.or_else(|| address.clone()).unwrap_or_else(|| contact.clone()),
+                "ok": failure.is_none(),
+                "code": failure.map(|failure| failure.code),
+                "contact": contact,
+                "address": address,
+                "step": failure.map(|failure| failure.step),
+                "by_us": failure.map(|failure| failure.by_us),
+                "cause": failure.and_then(|failure| failure.cause),
+                "dialed_back": failure.and_then(|failure| failure.dialed_back),
+                "detail": failure.and_then(|failure| failure.detail.as_ref()),
+                // The seconds by which this clock is ahead of the other. If the value is not exact,
+                // it is the smallest possible one.
+                "clock_ahead_secs": attempt.skew.map(ahead_secs),
+                "tls": attempt.session.map(tls),
+                "lineage": attempt.origin.map(|origin| origin.to_string()),
+                "formed": attempt.origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
+                "mend": failure.map(remedy),
+            }));
+        }
+    }
+    entries
+}
+
+fn tls(session: TlsSession) -> String {
+    format!(
+        "{} {} {}",
+        session.version(),
+        session.key_exchange(),
+        session.cipher_suite()
+    )
+}
+
+fn ahead_secs(skew: ClockSkew) -> i64 {
+    let secs = skew.amount.as_secs().cast_signed();
+    if skew.ours_is_ahead { secs } else { -secs }
+}
+
+fn remedy(failure: &DryRunFailure) -> String {
+    match failure.step {
+        "resolve" => NO_ADDRESS.to_owned(),
+        _ => failure.code.root_cause(failure.cause).help().line(),
+    }
+}
+
+fn human(report: &DryRunReport) -> String {
+    let mut lines = vec![format!(
+        "member {}, bound to {}, advertises {}",
+        report.id, report.bound, report.advertised
+    )];
+    lines.push(match &report.certificate {
+        Some(own) => format!(
+            "certificate of {}, valid from {} to {}",
+            own.subject,
+            UtcDateTime(own.not_before),
+            UtcDateTime(own.not_after)
+        ),
+        None => "plaintext, as TLS is off".to_owned(),
+    });
+    let ports = match report.udp {
+        _ if report.is_running => {
+            "the node is running and uses its ports, so this test uses another port. Nodes that connect back reach the running node"
+        }
+        true => {
+            "the ports are free. UDP was not tested, because members answer UDP from members only"
+        }
+        false => "the port is free. UDP is off",
+    };
+    lines.push(ports.to_owned());
+    if report.contacts.is_empty() {
+        lines.push(
+            "there are no contact points, so the node would start its own cluster".to_owned(),
+        );
+    }
+    for (contact, attempts) in &report.contacts {
+        lines.push(format!("contact point {contact}"));
+        attempts
+            .iter()
+            .for_each(|attempt| describe_attempt(&mut lines, attempt));
+    }
+    if report.is_tls_mode_mismatch() {
+        let text = match report.ready_on_tls_mismatch {
+            true => {
+                "until the other nodes have the same security.enabled, the node would be ready in its own cluster"
+            }
+            false => {
+                "to update one node after the other, set joinRetryRefused. Then the node is ready in its own cluster meanwhile (without TLS, \
+                 only if security.enabled is set to false)"
+            }
+        };
+        lines.push(text.to_owned());
+    }
+    lines.join("\n")
+}
+
+/// Adds the verdict of one address, and all details below it.
+fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
+    let addr = attempt.addr.map(|addr| addr.to_string());
+    let member = attempt.member.as_ref().map(|id| format!("member {id}"));
+    let whom = addr
+        .into_iter()
+        .chain(member)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let verdict = match &attempt.failure {
+        None if attempt.is_itself => "the node itself".to_owned(),
+        None => "ok, the node can join".to_owned(),
+        Some(failure) => {
+            let code = failure.code;
+            format!(
+                "FAILS {}: {code}{}",
+                describe_step(failure.step),
+                describe_cause(failure)
+            )
+        }
+    };
+    lines.push(match whom.is_empty() {
+        true => format!("  {verdict}"),
+        false => format!("  {whom}: {verdict}"),
+    });
+    let is_accepted = attempt.failure.is_none() && !attempt.is_itself;
+    let cluster = match attempt.origin {
+        Some(origin) => Some(format!("its cluster: {}", origin.describe())),
+        None => is_accepted.then(|| "it is the only node of its cluster".to_owned()),
+    };
+    let certificate = attempt.certificate.as_ref().map(|peer| {
+        format!(
+            "certificate of {}, valid until {}, trusted because of {} in the {}",
+            peer.subject(),
+            UtcDateTime(peer.not_after()),
+            peer.anchor().subject,
+            peer.anchor().origin
+        )
+    });
+    let failure = attempt.failure.as_ref();
+    let details = [
+        cluster,
+        attempt.session.map(tls),
+        certificate,
+        attempt
+            .skew
+            .map(|skew| format!("CLOCK: {}", describe_skew(skew))),
+        failure.and_then(|failure| failure.detail.clone()),
+        failure.map(remedy),
+    ];
+    let details = details.into_iter().flatten();
+    lines.extend(details.map(|detail| format!("    {detail}")));
+}
+
+fn describe_skew(skew: ClockSkew) -> String {
+    let whose = match skew.ours_is_ahead {
+        true => "the clock of this machine is ahead of that node's",
+        false => "the clock of this machine is behind that node's",
+    };
+    let by = skew.amount.as_secs();
+    match skew.is_exact {
+        true => format!("{whose} by {by} s. Correct it (`timedatectl`)"),
+        false => format!(
+            "compare the clocks first (`date -u` on both machines). If the dates of the certificate are right, {whose} by at least {by} s"
+        ),
+    }
+}
+
+/// Returns the text for the step at which a join failed. It follows the word "FAILS".
+fn describe_step(step: &str) -> &str {
+    match step {
+        "resolve" => "to find an address",
+        "connect" => "to connect",
+        "secure" => "in the TLS handshake",
+        "prove" => "in the introduction",
+        "dial back" => "when the other node connects back",
+        _ => "to join",
+    }
+}
+
+fn describe_cause(failure: &DryRunFailure) -> String {
+    let who = match failure.by_us {
+        _ if matches!(failure.step, "resolve" | "connect") => "",
+        true => ". This node refuses the other one",
+        false => ". The other node refuses this one",
+    };
+    match (failure.cause, failure.dialed_back) {
+        (Some(cause), Some(addr)) => format!(" ({cause} at {addr}){who}"),
+        (None, Some(addr)) => format!(" (not at {addr}){who}"),
+        _ => who.to_owned(),
+    }
+}

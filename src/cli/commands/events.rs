@@ -1,0 +1,76 @@
+//! `phalanx events`: shows the events of a node.
+
+use std::io::{self, Write};
+
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
+use crate::cli::term::escape;
+use crate::cli::term::output::{OutputFormat, print_result, stdout_closed};
+use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
+
+/// Arguments of `phalanx events`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EventsArgs {
+    #[command(flatten)]
+    target: ClientArgs,
+    /// Go on with new events, until interrupted.
+    #[arg(long, short)]
+    follow: bool,
+}
+
+/// Runs `phalanx events`.
+pub(crate) fn run(args: &EventsArgs) -> ExitStatus {
+    client::run(print_events(args))
+}
+
+async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
+    let target = &args.target;
+    if !args.follow {
+        let recent: RecentEventsView = client::get_for_output(target, "/events/recent").await?;
+        let human = |events: &[EventView]| {
+            let lines: Vec<_> = events.iter().map(line).collect();
+            lines.join("\n")
+        };
+        return Ok(print_result(target.format, &recent.events[..], human));
+    }
+    let mut stream = SseClient::open(&target.admin, target.format).await?;
+    loop {
+        let message = tokio::select! {
+            message = stream.next() => message,
+            () = stdout_closed() => return Ok(ExitStatus::Success),
+        };
+        let text = match target.format {
+            OutputFormat::Human => human(message),
+            OutputFormat::Json => {
+                (message.event == "happened").then(|| escape::json(&message.data.to_string()))
+            }
+        };
+        let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
+        if written.is_err() {
+            return Ok(ExitStatus::Success);
+        }
+    }
+}
+
+fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
+    match event.as_str() {
+        "happened" => Some(line(&serde_json::from_value(data).ok()?)),
+        "missed" => Some("(some events were lost)".to_owned()),
+        "snapshot" => {
+            let snapshot: SnapshotView = serde_json::from_value(data).ok()?;
+            let members = snapshot.members.iter();
+            let members = members.map(|member| format!("{} {}", member.id, member.state));
+            Some(format!(
+                "members: {}",
+                members.collect::<Vec<_>>().join(", ")
+            ))
+        }
+        _ => None,
+    }
+}
+
+fn line(event: &EventView) -> String {
+    let correlation = event.correlation.as_ref();
+    let correlation = correlation.map(|id| format!(" ({id})")).unwrap_or_default();
+    format!("{}  {}{correlation}", event.at, event.text)
+}

@@ -1,0 +1,286 @@
+//! `phalanx local`: runs a cluster of real processes on this machine, and shows how they see each
+//! other.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `plan` | ports, certificates, environment and log of each node |
+//! | `view_matrix` | how the nodes see each other |
+//!
+//! Nodes never outlive this process, because each leaves the cluster when its standard input ends.
+//! This process has the other end.
+
+mod plan;
+mod view_matrix;
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::process::Child;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::run::runtime;
+use crate::cli::ExitStatus;
+use crate::cli::daemon::nonblocking::NonBlockingWriter;
+use crate::cli::daemon::signals::SignalListener;
+use crate::cli::term::exit::CommandError;
+use crate::cli::term::output::{OutputFormat, columns, stdout_closed};
+use plan::ClusterPlan;
+use view_matrix::ViewMatrix;
+
+/// The longest wait of `--check` until all nodes see each other.
+const FORM_TIMEOUT: Duration = Duration::from_secs(15);
+/// The longest wait for nodes that leave. Each of them may need five seconds until it stops waiting
+/// for the others.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The interval at which `--check` asks the nodes. Its results are not more exact than this.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval at which the table is drawn.
+const DRAW_INTERVAL: Duration = Duration::from_millis(500);
+const LEAVING: &str = "the nodes leave; a second signal kills them";
+/// Moves the cursor of a terminal to the upper left, and clears the rest.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// Arguments of `phalanx local`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LocalArgs {
+    /// The number of nodes.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
+    nodes: u16,
+    /// Use TLS, with new certificates.
+    #[arg(long)]
+    tls: bool,
+    /// Exit with 0 as soon as all nodes have seen each other and left, or with 1 after 30 seconds.
+    #[arg(long)]
+    check: bool,
+    /// Node i uses port N+10i, and its management port is N+10i+5 (default: free ports).
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    base_port: Option<u16>,
+    /// Keep the logs, even if there was no error.
+    #[arg(long)]
+    keep: bool,
+    /// The form of the answer.
+    #[arg(long, default_value = "human")]
+    format: OutputFormat,
+}
+
+/// Runs `phalanx local`.
+pub(crate) fn run(args: &LocalArgs) -> ExitStatus {
+    let (out, err) = (
+        NonBlockingWriter::new(io::stdout()),
+        NonBlockingWriter::new(io::stderr()),
+    );
+    let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
+    let exit = outcome.unwrap_or_else(|CommandError { exit, text }| {
+        err.write_line(format_args!("error: {text}"));
+        exit
+    });
+    out.finish();
+    err.finish();
+    exit
+}
+
+async fn run_cluster(
+    args: &LocalArgs,
+    out: &NonBlockingWriter,
+    err: &NonBlockingWriter,
+) -> Result<ExitStatus, CommandError> {
+    let signals = SignalListener::new()?;
+    let plan = ClusterPlan::new(args.nodes, args.base_port, args.tls)?;
+    let nodes = plan.nodes.iter();
+    let mut cluster = LocalCluster {
+        children: nodes.map(|node| node.start()).collect::<Result<_, _>>()?,
+        plan,
+        last_start: Instant::now(),
+        signals,
+        format: args.format,
+        out,
+        err,
+    };
+    cluster.print(&cluster.describe(), cluster.to_json());
+    let exit = match args.check {
+        true => cluster.check().await?,
+        false => cluster.show().await?,
+    };
+    if !args.keep
+        && let Err(error) = cluster.plan.remove_logs()
+    {
+        err.write_line(format_args!("warning: {error}"));
+    }
+    Ok(exit)
+}
+
+/// The running nodes. They are killed when this is dropped. A blocked output does not delay them.
+struct LocalCluster<'a> {
+    plan: ClusterPlan,
+    /// The processes, in the order of the plan.
+    children: Vec<Child>,
+    last_start: Instant,
+    signals: SignalListener,
+    format: OutputFormat,
+    out: &'a NonBlockingWriter,
+    err: &'a NonBlockingWriter,
+}
+
+impl LocalCluster<'_> {
+    /// Waits until all nodes see each other, and then until all have left. Prints the times.
+    async fn check(&mut self) -> Result<ExitStatus, CommandError> {
+        let formed = loop {
+            let views = ViewMatrix::fetch(&self.plan).await;
+            let took = self.last_start.elapsed();
+            let Some(unconverged) = views.first_unconverged() else {
+                self.print(&views.to_table(), views.to_json());
+                break took.as_secs_f64();
+            };
+            if let Some(exited) = self.exit_errors().pop() {
+                return Err(exited);
+            }
+            if took > FORM_TIMEOUT {
+                let text = format!(
+                    "did not see all nodes as alive within {FORM_TIMEOUT:?} after the last start:\n{}",
+                    views.to_table()
+                );
+                return Err(self.plan.nodes[unconverged].error(&text));
+            }
+            tokio::select! {
+                () = sleep(CHECK_INTERVAL) => {}
+                signal = self.signals.next_shutdown() => {
+                    self.leave(true).await?;
+                    return Err(interrupted(signal));
+                }
+            }
+        };
+        let left = self.leave(false).await?.as_secs_f64();
+        Ok(self.print(
+            &format!("formed in {formed:.3} s after the last start, left in {left:.3} s"),
+            json!({ "formed_secs": formed, "left_secs": left }),
+        ))
+    }
+
+    /// Draws how the nodes see each other, until a signal comes, the output has no reader any more,
+    /// or no node is left.
+    async fn show(&mut self) -> Result<ExitStatus, CommandError> {
+        let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
+        let mut drawn = String::new();
+        loop {
+            let views = ViewMatrix::fetch(&self.plan).await;
+            let table = views.to_table();
+            if table != drawn {
+                let nodes = self.describe();
+                let human = match is_live {
+                    true => {
+                        format!("{CLEAR}{nodes}\n\n{table}\n\nPress Ctrl-C to stop all nodes")
+                    }
+                    false => format!("{table}\n"),
+                };
+                self.print(&human, views.to_json());
+                drawn = table;
+            }
+            let mut exited = self.exit_errors();
+            if exited.len() == self.children.len() {
+                return Err(exited.swap_remove(0));
+            }
+            tokio::select! {
+                () = sleep(DRAW_INTERVAL) => {}
+                _ = self.signals.next_shutdown() => break,
+                () = stdout_closed() => break,
+            }
+        }
+        let left = self.leave(true).await?.as_secs_f64();
+        Ok(self.print(
+            &format!("all nodes left in {left:.3} s"),
+            json!({ "left_secs": left }),
+        ))
+    }
+
+    /// Makes all running nodes leave, and waits for them. Returns the time that it took. A second
+    /// signal kills them. `is_signaled` is true if the first signal has already come.
+    async fn leave(&mut self, mut is_signaled: bool) -> Result<Duration, CommandError> {
+        let start = Instant::now();
+        if is_signaled {
+            self.err.write_line(LEAVING);
+        }
+        let nodes = self.plan.nodes.iter().zip(&mut self.children);
+        let running = nodes.filter_map(|(node, child)| {
+            child.stdin = None;
+            matches!(child.try_wait(), Ok(None)).then_some((node, child))
+        });
+        for (node, child) in running.collect::<Vec<_>>() {
+            let left = loop {
+                tokio::select! {
+                    left = timeout_at(start + LEAVE_TIMEOUT, child.wait()) => break left,
+                    signal = self.signals.next_shutdown() => match is_signaled {
+                        true => return Err(interrupted(signal)),
+                        false => self.err.write_line(LEAVING),
+                    },
+                }
+                is_signaled = true;
+            };
+            let problem = match left {
+                Ok(Ok(status)) if status.success() => continue,
+                Ok(Ok(status)) => format!("ended with an error ({status}) instead of leaving"),
+                Ok(Err(error)) => format!("cannot be waited for: {error}"),
+                Err(_) => format!("has not left within {LEAVE_TIMEOUT:?}"),
+            };
+            return Err(node.error(&problem));
+        }
+        Ok(start.elapsed())
+    }
+
+    /// Returns an error for each node that has ended by itself.
+    fn exit_errors(&mut self) -> Vec<CommandError> {
+        let nodes = self.plan.nodes.iter().zip(&mut self.children);
+        let exited = nodes.filter_map(|(node, child)| {
+            let status = child.try_wait().ok()??;
+            Some(node.error(&format!("ended by itself ({status})")))
+        });
+        exited.collect()
+    }
+
+    /// Prints the text or the JSON, as `--format` says.
+    fn print(&self, human: &str, json: Value) -> ExitStatus {
+        match self.format {
+            OutputFormat::Human => self.out.write_line(human),
+            OutputFormat::Json => self.out.write_line(json),
+        }
+        ExitStatus::Success
+    }
+
+    /// Returns a table of the nodes, with process, addresses and log.
+    fn describe(&self) -> String {
+        let nodes = self.plan.nodes.iter().zip(&self.children);
+        let rows = nodes.map(|(node, child)| {
+            [
+                node.id.to_string(),
+                child.id().unwrap_or_default().to_string(),
+                node.addr.to_string(),
+                format!("http://{}", node.admin),
+                node.log.display().to_string(),
+            ]
+        });
+        columns(
+            ["node", "pid", "address", "phalanx members --admin", "log"],
+            rows,
+        )
+    }
+
+    /// Returns the same as JSON.
+    fn to_json(&self) -> Value {
+        let nodes = self.plan.nodes.iter().zip(&self.children);
+        let nodes = nodes.map(|(node, child)| {
+            json!({
+                "id": node.id,
+                "pid": child.id(),
+                "address": node.addr,
+                "admin": format!("http://{}", node.admin),
+                "log": node.log,
+            })
+        });
+        json!({ "nodes": nodes.collect::<Vec<_>>() })
+    }
+}
+
+fn interrupted(signal: &str) -> CommandError {
+    let text = format!("stopped by {signal} before the end");
+    CommandError::new(ExitStatus::Interrupted, text)
+}

@@ -1,0 +1,261 @@
+//! [`ClusterPlan`]: the files and settings of all nodes, which are made before the first one starts.
+
+use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::{env, fs, process};
+
+use tokio::net::TcpSocket;
+use tokio::process::{Child, Command};
+
+use crate::cli::ExitStatus;
+use crate::cli::clock::now;
+use crate::cli::term::exit::CommandError;
+use crate::cli::term::output::one_line;
+use phalanx_trust::DevCertificates;
+
+/// The number of lines of a log that are shown after an error.
+const TAIL_LINES_MAX: usize = 20;
+
+/// The settings of all nodes, and the directory of their files.
+pub(super) struct ClusterPlan {
+    pub(super) nodes: Vec<NodePlan>,
+    directory: PathBuf,
+    /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
+    /// port of one that has not started yet.
+    _reserved_ports: Vec<TcpSocket>,
+}
+
+/// The settings of one node.
+pub(super) struct NodePlan {
+    pub(super) id: u16,
+    pub(super) log: PathBuf,
+    pub(super) addr: SocketAddr,
+    /// The address of its management port.
+    pub(super) admin: SocketAddr,
+    /// All its settings.
+    variables: Vec<(&'static str, String)>,
+}
+
+impl ClusterPlan {
+    /// Chooses ports, and makes the directory and, with TLS, the certificates.
+    pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, CommandError> {
+        let mut reserved = Vec::new();
+        let ports = match base_port {
+            Some(base) => numbered_ports(base, size)?,
+            None => {
+                let pairs =
+                    (0..size).map(|_| Ok((free_port(&mut reserved)?, free_port(&mut reserved)?)));
+                pairs.collect::<io::Result<_>>().map_err(|error| {
+                    cannot_start(format!(
+                        "there is no free port on 127.0.0.1: {error}. Choose ports with --base-port"
+                    ))
+                })?
+            }
+        };
+        let directory = make_directory()?;
+        let mut files = match tls {
+            true => make_certificates(&directory, size)?.into_iter(),
+            false => Vec::new().into_iter(),
+        };
+        let addrs = ports.iter().map(|(port, _)| loopback(*port).to_string());
+        let contact_points = addrs.collect::<Vec<_>>().join(",");
+        let nodes = (0..).zip(ports).map(|(id, (port, admin_port))| {
+            let mut variables = vec![
+                ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", size.to_string()),
+                (
+                    "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+                    contact_points.clone(),
+                ),
+                ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
+                ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
+                ("ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT", port.to_string()),
+                ("MANAGEMENT_SERVER_PORT", admin_port.to_string()),
+            ];
+            variables.extend(files.next().into_iter().flatten());
+            NodePlan {
+                id,
+                log: directory.join(format!("node{id}.log")),
+                addr: loopback(port),
+                admin: loopback(admin_port),
+                variables,
+            }
+        });
+        Ok(Self {
+            nodes: nodes.collect(),
+            directory,
+            _reserved_ports: reserved,
+        })
+    }
+
+    /// Removes the logs and their directory.
+    pub(super) fn remove_logs(&self) -> Result<(), String> {
+        let removed = fs::remove_dir_all(&self.directory);
+        removed.map_err(|error| format!("cannot remove {}: {error}", self.directory.display()))
+    }
+}
+
+impl Drop for ClusterPlan {
+    /// Removes the certificates and keys, because they are not needed any more.
+    fn drop(&mut self) {
+        // Without TLS, there is nothing to remove.
+        let _ = fs::remove_dir_all(certificates(&self.directory));
+    }
+}
+
+impl NodePlan {
+    /// Starts the node as a process that reads only its environment. It leaves when its standard
+    /// input is closed, and is killed when the value is dropped.
+    pub(super) fn start(&self) -> Result<Child, CommandError> {
+        let log = File::create_new(&self.log).and_then(|log| Ok((log.try_clone()?, log)));
+        let (out, err) = log.map_err(|error| {
+            cannot_start(format!(
+                "cannot write the log {}: {error}",
+                self.log.display()
+            ))
+        })?;
+        let failed = |error| cannot_start(format!("cannot start node {}: {error}", self.id));
+        let mut command = Command::new(env::current_exe().map_err(failed)?);
+        command
+            .args(["broker", "--leave-with-stdin"])
+            .stdin(Stdio::piped())
+            .stdout(out)
+            .stderr(err)
+            .kill_on_drop(true);
+        // Otherwise, Ctrl-C in the terminal would also reach the nodes.
+        #[cfg(unix)]
+        command.process_group(0);
+        for (name, _) in env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
+            command.env_remove(name);
+        }
+        let variables = self.variables.iter().cloned();
+        command.envs(variables).spawn().map_err(failed)
+    }
+
+    /// Returns an error of this node, with the end of its log.
+    pub(super) fn error(&self, problem: &str) -> CommandError {
+        let mut text = format!("node {} {problem}", self.id);
+        if let Ok(log) = fs::read_to_string(&self.log) {
+            let lines: Vec<&str> = log.lines().collect();
+            let tail = &lines[lines.len().saturating_sub(TAIL_LINES_MAX)..];
+            text += &format!("\nthe end of {}:\n{}", self.log.display(), tail.join("\n"));
+        }
+        CommandError::new(ExitStatus::CheckFailed, text)
+    }
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+fn certificates(directory: &Path) -> PathBuf {
+    directory.join("certificates")
+}
+
+/// Returns whether a variable of this process could change the nodes.
+fn is_setting(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    name.starts_with("ZEEBE_") || name.starts_with("MANAGEMENT_")
+}
+
+fn cannot_start(text: String) -> CommandError {
+    CommandError::new(ExitStatus::CannotStart, text)
+}
+
+/// Returns the ports of the nodes and their management ports, counted up from `base`.
+fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError> {
+    let last = u32::from(base) + 10 * u32::from(nodes - 1) + 5;
+    if last > u32::from(u16::MAX) {
+        let text = format!(
+            "--base-port {base}: the last of {nodes} nodes would need port {last}, but 65535 is the highest. Choose a lower number"
+        );
+        return Err(CommandError::new(ExitStatus::Usage, text));
+    }
+    let ports = (0..nodes).map(|node| base + 10 * node);
+    Ok(ports.map(|port| (port, port + 5)).collect())
+}
+
+/// Returns a port that is free for TCP and UDP. On Linux, it stays bound, so that no other process
+/// gets it before the node listens. On other systems, the node could not use a bound port.
+fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
+    loop {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(loopback(0))?;
+        let addr = socket.local_addr()?;
+        match UdpSocket::bind(addr) {
+            Ok(_) if cfg!(target_os = "linux") => reserved.push(socket),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => continue,
+            Err(error) => return Err(error),
+        }
+        return Ok(addr.port());
+    }
+}
+
+/// Makes a directory that only this user can read, because it will have keys.
+fn make_directory() -> Result<PathBuf, CommandError> {
+    let prefix = format!("phalanx-local-{}-", process::id());
+    let made = tempfile::Builder::new().prefix(&prefix).tempdir();
+    let made = made.map_err(|error| {
+        cannot_start(format!(
+            "cannot make the directory {}: {error}. Set TMPDIR to a directory in which you can write",
+            env::temp_dir().display()
+        ))
+    })?;
+    Ok(made.keep())
+}
+
+/// Makes a certificate for each node. Returns the settings with the paths.
+fn make_certificates(
+    directory: &Path,
+    size: u16,
+) -> Result<Vec<[(&'static str, String); 3]>, CommandError> {
+    let failed = |error| {
+        let error = one_line(&error);
+        cannot_start(format!("cannot make development certificates: {error}"))
+    };
+    let ca = DevCertificates::new(now()).map_err(failed)?;
+    let make = |id| {
+        let made = ca.write_node(&certificates(directory), &format!("node{id}"));
+        let made = made.map_err(failed)?;
+        let text = |path: &Path| path.display().to_string();
+        Ok([
+            ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()),
+            (
+                "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
+                text(&made.certificate_chain),
+            ),
+            (
+                "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH",
+                text(&made.private_key),
+            ),
+        ])
+    };
+    (0..size).map(make).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base_port_assigns_node_and_admin_ports() {
+        assert_eq!(numbered_ports(100, 2).unwrap(), [(100, 105), (110, 115)]);
+        assert_eq!(numbered_ports(65_520, 2).unwrap()[1], (65_530, 65_535));
+        assert_eq!(
+            numbered_ports(65_521, 2).unwrap_err().exit,
+            ExitStatus::Usage
+        );
+    }
+
+    #[tokio::test]
+    async fn reserved_ports_are_distinct_and_bindable() {
+        let mut reserved = Vec::new();
+        let one = free_port(&mut reserved).unwrap();
+        assert_ne!(one, free_port(&mut reserved).unwrap());
+        tokio::net::TcpListener::bind(loopback(one)).await.unwrap();
+    }
+}

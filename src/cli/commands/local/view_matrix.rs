@@ -1,0 +1,97 @@
+//! [`ViewMatrix`]: how the nodes see each other at one moment.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::plan::ClusterPlan;
+use crate::cli::client::{self, parse_admin_url};
+use crate::cli::term::output::columns;
+use phalanx_admin::MemberView;
+use phalanx_gossip::member::MemberState;
+
+/// The states of the members, by observer and member id. `None` is an observer that does not
+/// answer.
+pub(super) struct ViewMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
+
+impl ViewMatrix {
+    /// Asks all nodes at once.
+    pub(super) async fn fetch(plan: &ClusterPlan) -> Self {
+        let mut requests = JoinSet::new();
+        for (index, node) in plan.nodes.iter().enumerate() {
+            let base = parse_admin_url(&node.admin.to_string()).expect("it is host and port");
+            requests.spawn(async move {
+                let members: Option<Vec<MemberView>> = client::get(&base, "/members").await.ok();
+                let states = |member: MemberView| (member.id, member.state);
+                (
+                    index,
+                    members.map(|members| members.into_iter().map(states).collect()),
+                )
+            });
+        }
+        let seen: BTreeMap<usize, _> = requests.join_all().await.into_iter().collect();
+        Self(seen.into_values().collect())
+    }
+
+    /// Returns the first node that does not see every node alive, if there is one.
+    pub(super) fn first_unconverged(&self) -> Option<usize> {
+        let sees_all = |seen: &BTreeMap<String, MemberState>| {
+            let mut ids = (0..self.0.len()).map(|id| id.to_string());
+            ids.all(|id| seen.get(&id) == Some(&MemberState::Alive))
+        };
+        let mut observers = self.0.iter();
+        observers.position(|seen| !seen.as_ref().is_some_and(sees_all))
+    }
+
+    /// Returns a table with a row for each observer.
+    pub(super) fn to_table(&self) -> String {
+        let ids = 0..self.0.len();
+        let header = ids.clone().map(|id| format!("sees {id}"));
+        let rows = self.0.iter().enumerate().map(|(observer, seen)| {
+            let states = ids.clone().map(|id| match seen {
+                Some(seen) => match seen.get(&id.to_string()) {
+                    Some(state) => state.to_string(),
+                    None => "-".to_owned(),
+                },
+                None => "no answer".to_owned(),
+            });
+            std::iter::once(observer.to_string())
+                .chain(states)
+                .collect::<Vec<_>>()
+        });
+        let header = std::iter::once("node".to_owned()).chain(header);
+        columns(header.collect::<Vec<_>>(), rows)
+    }
+
+    /// Returns the same as JSON, without the nodes that do not answer.
+    pub(super) fn to_json(&self) -> Value {
+        let seen = self.0.iter().enumerate();
+        let seen = seen.filter_map(|(observer, seen)| Some((observer, seen.as_ref()?)));
+        json!({ "sees": seen.collect::<BTreeMap<_, _>>() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn view_matrix_finds_first_unconverged_node() {
+        use MemberState::{Alive, Suspect};
+        let row = |zero, one| {
+            Some(BTreeMap::from([
+                ("0".to_owned(), zero),
+                ("1".to_owned(), one),
+            ]))
+        };
+        let converged = ViewMatrix(vec![row(Alive, Alive), row(Alive, Alive)]);
+        assert_eq!(converged.first_unconverged(), None);
+        let suspecting = ViewMatrix(vec![row(Alive, Alive), row(Suspect, Alive)]);
+        assert_eq!(suspecting.first_unconverged(), Some(1));
+        assert!(suspecting.to_table().contains("suspect"));
+        let unresponsive = ViewMatrix(vec![row(Alive, Alive), None]);
+        assert_eq!(unresponsive.first_unconverged(), Some(1));
+        assert!(unresponsive.to_table().contains("no answer"));
+    }
+}

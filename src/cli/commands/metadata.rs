@@ -1,0 +1,179 @@
+//! `phalanx metadata`: shows and changes the metadata of members.
+
+use std::io::{self, Read};
+
+use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
+use hyper::Method;
+use hyper::body::Bytes;
+
+use super::leave::{parse_member_id, percent_encode};
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs, ClientError};
+use crate::cli::term::escape;
+use crate::cli::term::output::{OutputFormat, columns, print_result};
+use phalanx_admin::MetadataView;
+use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
+
+/// The most characters of a value that a table shows.
+const VALUE_LEN_MAX: usize = 60;
+/// Asks for the original texts, because [`human`] has stricter escapes than the client.
+const UNESCAPED: OutputFormat = OutputFormat::Json;
+
+/// Arguments of `phalanx metadata`.
+#[derive(Debug, clap::Args)]
+// These options may also come before the subcommand.
+#[command(mut_arg("admin", |arg| arg.global(true)), mut_arg("format", |arg| arg.global(true)))]
+pub(crate) struct MetadataArgs {
+    #[command(subcommand)]
+    command: Option<MetadataCommand>,
+    #[command(flatten)]
+    show: MetadataShowArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum MetadataCommand {
+    /// Remove a value from the metadata of the node.
+    Remove {
+        /// The key.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+        #[command(flatten)]
+        target: ClientArgs,
+    },
+    /// Set a value in the metadata of the node, until the node ends. All members can read it.
+    Set {
+        /// The key, of 1 to 128 bytes.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+        /// The value, or - to read it from standard input. All metadata of a node has at most 64
+        /// KiB.
+        value: String,
+        #[command(flatten)]
+        target: ClientArgs,
+    },
+    /// Show the metadata of all live members. This is the default.
+    Show(MetadataShowArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct MetadataShowArgs {
+    /// Show only the metadata of this member.
+    #[arg(long, value_name = "ID", value_parser = parse_member_id)]
+    of: Option<MemberId>,
+    #[command(flatten)]
+    target: ClientArgs,
+}
+
+/// Runs `phalanx metadata`.
+pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
+    let (target, method, key, value) = match (args.command, args.show) {
+        (Some(MetadataCommand::Show(show)), _) | (None, show) => {
+            return client::run(show_all(&show));
+        }
+        (Some(_), MetadataShowArgs { of: Some(id), .. }) => {
+            eprintln!(
+                "error: a node can change only its own metadata. Use --admin to ask {id} itself"
+            );
+            return ExitStatus::Usage;
+        }
+        (Some(MetadataCommand::Remove { key, target }), _) => {
+            (target, Method::DELETE, key, Vec::new())
+        }
+        (Some(MetadataCommand::Set { key, value, target }), _) => match read_value(value) {
+            Ok(value) => (target, Method::PUT, key, value),
+            Err(error) => {
+                eprintln!("error: cannot read the value from standard input: {error}");
+                return ExitStatus::CheckFailed;
+            }
+        },
+    };
+    client::run(async {
+        let path = format!("/metadata/{}", percent_encode(&key));
+        let own = client::request(&target.admin, method, &path, value.into(), UNESCAPED).await?;
+        Ok(print_result(target.format, &[own][..], human))
+    })
+}
+
+/// Returns the value, or reads it from standard input if it is a dash. A value that is too long for
+/// a node is cut, but stays long enough that the node refuses it.
+fn read_value(value: String) -> io::Result<Vec<u8>> {
+    if value != "-" {
+        return Ok(value.into_bytes());
+    }
+    let mut value = Vec::new();
+    let mut input = io::stdin().lock().take(METADATA_LEN_MAX as u64 + 1);
+    input.read_to_end(&mut value)?;
+    Ok(value)
+}
+
+async fn show_all(
+    MetadataShowArgs { of, target }: &MetadataShowArgs,
+) -> Result<ExitStatus, ClientError> {
+    let mut all: Vec<MetadataView> = client::request(
+        &target.admin,
+        Method::GET,
+        "/metadata",
+        Bytes::new(),
+        UNESCAPED,
+    )
+    .await?;
+    if let Some(id) = of {
+        all.retain(|one| one.member == id.as_str());
+        if all.is_empty() {
+            eprintln!(
+                "error: the node sees no live member with the id {id}. `phalanx members` shows all members"
+            );
+            return Ok(ExitStatus::CheckFailed);
+        }
+    }
+    Ok(print_result(target.format, &all[..], human))
+}
+
+fn human(all: &[MetadataView]) -> String {
+    let rows = all.iter().flat_map(|one| {
+        let text = one.values.iter();
+        let text = text.map(|(key, value)| (key, shortened(value)));
+        let binary = one.binary.iter();
+        let binary = binary.map(|(key, value)| (key, format!("{} (Base64)", shortened(value))));
+        let mut entries: Vec<_> = text.chain(binary).collect();
+        entries.sort();
+        let mut rows: Vec<_> = entries
+            .into_iter()
+            .map(|(key, value)| [escape::line(&one.member), shortened(key), value])
+            .collect();
+        if rows.is_empty() {
+            rows.push([escape::line(&one.member), "-".to_owned(), "-".to_owned()]);
+        }
+        rows
+    });
+    columns(["member", "key", "value"], rows)
+}
+
+/// Fits the text of another member into one line. Characters that could control the terminal are
+/// written as escapes.
+fn shortened(text: &str) -> String {
+    let shown = text.escape_debug().to_string();
+    let shown = shown.replace("\\\"", "\"").replace("\\'", "'");
+    match shown.char_indices().nth(VALUE_LEN_MAX) {
+        Some((end, _)) => format!("{}…", &shown[..end]),
+        None => shown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_values_are_escaped_and_truncated() {
+        assert_eq!(shortened("a\n'b'\u{1b}[2J"), "a\\n'b'\\u{1b}[2J");
+        assert_eq!(
+            shortened("\"\u{202e}\u{200b}é\""),
+            "\"\\u{202e}\\u{200b}é\""
+        );
+        let long = shortened(&"x".repeat(VALUE_LEN_MAX + 1));
+        assert_eq!(long.chars().count(), VALUE_LEN_MAX + 1);
+        assert!(long.ends_with('…'));
+    }
+}

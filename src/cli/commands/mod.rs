@@ -1,0 +1,17 @@
+//! The subcommands of `phalanx`.
+
+pub(super) mod certs;
+pub(super) mod completions;
+pub(super) mod config;
+pub(super) mod doctor;
+pub(super) mod events;
+pub(super) mod keys;
+pub(super) mod leave;
+pub(super) mod local;
+pub(super) mod members;
+pub(super) mod metadata;
+pub(super) mod ready;
+pub(super) mod run;
+pub(super) mod simulate;
+pub(super) mod top;
+pub(super) mod topology;

@@ -1,0 +1,30 @@
+//! `phalanx ready`: tells health checks whether a running node is ready.
+
+use hyper::Method;
+use serde_json::json;
+
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs};
+use crate::cli::term::output::print_result;
+
+/// Runs `phalanx ready`. It needs no token.
+pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
+    client::run(async {
+        let is_ready = match client::probe(&target.admin, Method::GET, "/ready").await {
+            Ok(()) => true,
+            Err(error) if error.is_unavailable() => false,
+            Err(error) => return Err(error),
+        };
+        let text = match is_ready {
+            true => "ready",
+            false => "not ready: the node has not joined yet",
+        };
+        let json = json!({ "ready": is_ready });
+        let printed = print_result(target.format, &json, |_| text.to_owned());
+        Ok(if is_ready {
+            printed
+        } else {
+            ExitStatus::CheckFailed
+        })
+    })
+}

@@ -1,0 +1,237 @@
+//! `phalanx broker` and `phalanx gateway`: run one node in the foreground until it is stopped.
+//!
+//! ```text
+//! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0    a second signal: 130
+//!      │2                │3             │3            └── refused for good ─────── 4
+//! ```
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+use tracing::field::display;
+
+use crate::cli::ExitStatus;
+use crate::cli::daemon::log::{LogFormat, Logger};
+use crate::cli::daemon::signals::{Signal, SignalListener};
+use crate::cli::daemon::{start_failure, systemd};
+use crate::cli::term::exit::CommandError;
+use crate::cli::term::output::{error_lines, warnings};
+use phalanx_admin::AdminServer;
+use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
+use phalanx_gossip::member::Role;
+use phalanx_node::{Node, ReloadError, StopReason};
+
+/// The longest wait until other members acknowledge that this node leaves.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The introduction of the help of `phalanx broker`, because the name suggests a broker of Zeebe.
+/// The README says the same.
+pub(crate) const ZEEBE_NOTICE: &str = "\
+Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
+It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers.";
+
+/// Arguments of `phalanx broker` and `phalanx gateway`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RunArgs {
+    /// The configuration file (default: only defaults and environment variables).
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The format of the log on standard error. PHALANX_LOG or RUST_LOG sets the level (default:
+    /// info).
+    #[arg(long, default_value = "human")]
+    log_format: LogFormat,
+    /// Leave when standard input ends. `phalanx local` uses this, because its nodes must not
+    /// outlive it.
+    #[arg(long, hide = true)]
+    leave_with_stdin: bool,
+}
+
+/// Runs a node of `role` until it has ended.
+pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
+    let log = Logger::new(args.log_format);
+    let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, text }| {
+        log.error(&text);
+        exit
+    });
+    log.flush();
+    exit
+}
+
+fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
+    let loaded =
+        match phalanx_config::load(role, args.config.as_deref(), phalanx_config::environment()) {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                let warnings = warnings(&error).iter();
+                warnings.for_each(|warning| log.warning(&warning.to_string()));
+                error_lines(&error).iter().for_each(|line| log.error(line));
+                return Ok(ExitStatus::Usage);
+            }
+        };
+    log.start()
+        .map_err(|text| CommandError::new(ExitStatus::Usage, text))?;
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
+    let runtime = runtime()?;
+    let exit = runtime.block_on(run_node(role, &loaded, args));
+    // A thread may still resolve a name, but the result is not needed.
+    runtime.shutdown_background();
+    exit
+}
+
+/// Starts the threads for a node or a cluster.
+pub(crate) fn runtime() -> Result<Runtime, CommandError> {
+    Runtime::new().map_err(|error| {
+        let text = format!("cannot start threads or an event queue: {error}");
+        CommandError::new(ExitStatus::CannotStart, text)
+    })
+}
+
+async fn run_node(
+    role: Role,
+    loaded: &LoadedConfig,
+    args: &RunArgs,
+) -> Result<ExitStatus, CommandError> {
+    let configuration =
+        ReloadableConfig::new(role, args.config.as_deref(), loaded.settings.clone());
+    let configuration = Arc::new(configuration);
+    let node = start(role, loaded, Arc::clone(&configuration)).await?;
+    serve(node, &configuration, args).await
+}
+
+/// Starts the node. The management port comes first, because a node that cannot start must not
+/// join.
+async fn start(
+    role: Role,
+    loaded: &LoadedConfig,
+    configuration: Arc<ReloadableConfig>,
+) -> Result<Node, CommandError> {
+    let (config, settings) = (&loaded.node, &loaded.settings);
+    let admin = match &loaded.admin {
+        Some(options) => {
+            let bound = AdminServer::bind(options).await;
+            Some(bound.map_err(|error| start_failure::from_admin_error(&error, settings))?)
+        }
+        None => None,
+    };
+    let started = Node::start_with_events(config.clone()).await;
+    let (node, events) =
+        started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
+    let tcp = match &config.security {
+        Some(_) => "TLS 1.3 on every connection",
+        None => "plaintext, because TLS is off",
+    };
+    let gossip = gossip_protection(config.udp, config.security.is_some());
+    let management = admin.as_ref().and_then(AdminServer::addr).map(display);
+    let metrics = admin
+        .as_ref()
+        .and_then(AdminServer::metrics_addr)
+        .map(display);
+    tracing::info!(
+        member = %node.local().record().id,
+        cluster = %config.cluster,
+        advertised = %node.addr(),
+        tcp,
+        gossip,
+        management,
+        metrics,
+        "{role} started"
+    );
+    if let Some(admin) = admin {
+        tokio::spawn(admin.serve(node.clone(), events, configuration));
+    }
+    Ok(node)
+}
+
+/// Describes the protection of gossip for the log. Signatures need the keys of TLS.
+const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
+    if !has_udp {
+        "over TCP, because UDP is off"
+    } else if has_tls {
+        "signed, not encrypted; carries ids, addresses and states only"
+    } else {
+        "plaintext and unauthenticated, because TLS is off"
+    }
+}
+
+async fn serve(
+    node: Node,
+    configuration: &ReloadableConfig,
+    args: &RunArgs,
+) -> Result<ExitStatus, CommandError> {
+    let mut signals = SignalListener::new()?;
+    tokio::spawn(systemd::watch(node.clone()));
+    let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
+    loop {
+        tokio::select! {
+            reason = node.stopped() => return exit_status(&reason),
+            received = signals.next() => match received {
+                Signal::Shutdown(signal) => {
+                    tracing::info!(signal, "leaving the cluster; a second signal stops the process at once");
+                    break;
+                }
+                Signal::Reload => reload(&node, configuration).await,
+            },
+            () = &mut stdin_ended => {
+                tracing::info!("leaving the cluster, because standard input has ended");
+                break;
+            }
+        }
+    }
+    systemd::stopping().await;
+    tokio::select! {
+        reason = node.leave(LEAVE_TIMEOUT) => exit_status(&reason),
+        _ = signals.next_shutdown() => Ok(ExitStatus::Interrupted),
+    }
+}
+
+/// Reads the configuration and the certificate files again. The log has the result.
+async fn reload(node: &Node, configuration: &ReloadableConfig) {
+    match configuration.reload(node, true).await {
+        Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
+            tracing::info!("SIGHUP: this node has no certificate files to load");
+        }
+        Err(ConfigReloadError::Config(error)) => {
+            for line in error_lines(&error) {
+                tracing::error!(
+                    "SIGHUP: the node keeps its settings and certificates, because of an error: {line}"
+                );
+            }
+        }
+        // The node has logged errors of the certificates.
+        Ok(_) | Err(_) => {}
+    }
+}
+
+fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
+    match reason {
+        StopReason::Left { .. } => Ok(ExitStatus::Success),
+        StopReason::Refused { .. } => {
+            Err(CommandError::new(ExitStatus::Refused, reason.to_string()))
+        }
+        _ => {
+            let text = "the node has stopped by itself. Its log has the reason";
+            Err(CommandError::new(ExitStatus::CheckFailed, text))
+        }
+    }
+}
+
+/// Returns when standard input has ended. If `is_enabled` is false, it never returns.
+async fn stdin_ended(is_enabled: bool) {
+    if !is_enabled {
+        return std::future::pending().await;
+    }
+    let (sender, ended) = oneshot::channel();
+    // A blocked read cannot be cancelled, so it has its own thread, which ends with the process.
+    thread::spawn(move || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        let _ = sender.send(());
+    });
+    let _ = ended.await;
+}

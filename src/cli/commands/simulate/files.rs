@@ -1,0 +1,69 @@
+//! Finds scenarios. A directory stands for all its `.yaml` files, in the order of their names.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::cli::term::output::one_line;
+use phalanx_simulation::scenario::LoadedScenario;
+
+/// Reads all scenarios in `paths`, or returns a line for each problem.
+pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<String>> {
+    let mut scenarios = Vec::new();
+    let mut problems = Vec::new();
+    for path in paths {
+        match files_below(path) {
+            Ok(files) if files.is_empty() => problems.push(no_scenarios_message(path)),
+            Ok(files) => {
+                for file in files {
+                    match LoadedScenario::load(&file) {
+                        Ok(loaded) => scenarios.push(Arc::new(loaded)),
+                        Err(error) => problems.extend(one_line(&error).lines().map(str::to_owned)),
+                    }
+                }
+            }
+            Err(error) => problems.push(format!("cannot read {}: {error}", path.display())),
+        }
+    }
+    match problems.is_empty() {
+        true => Ok(scenarios),
+        false => Err(problems),
+    }
+}
+
+/// Explains why a directory has no scenarios.
+fn no_scenarios_message(path: &Path) -> String {
+    let path_shown = path.display();
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let mut files = entries.map(|entry| entry.path());
+    match files.find(|file| has_extension(file, "yml")) {
+        Some(file) => format!(
+            "{path_shown} has no .yaml file; rename {} to {}",
+            file.display(),
+            file.with_extension("yaml").display()
+        ),
+        None => format!("{path_shown} has no .yaml file"),
+    }
+}
+
+fn files_below(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !fs::metadata(path)?.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
+    let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+    entries.sort();
+    let mut files = Vec::new();
+    for entry in entries {
+        if entry.is_dir() || has_extension(&entry, "yaml") {
+            files.extend(files_below(&entry)?);
+        }
+    }
+    Ok(files)
+}
+
+fn has_extension(file: &Path, wanted: &str) -> bool {
+    file.extension()
+        .is_some_and(|extension| extension == wanted)
+}

@@ -1,0 +1,173 @@
+//! `phalanx simulate`: runs scenarios on the virtual network.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `files` | finding scenarios |
+//! | `seed_sweep` | running each scenario with each seed, on several threads |
+//! | `report` | printing the results |
+
+mod files;
+mod report;
+mod seed_sweep;
+
+use std::fs;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use serde_json::json;
+
+use crate::cli::ExitStatus;
+use crate::cli::term::output::{OutputFormat, print, print_json};
+use phalanx_simulation::scenario;
+use report::SweepReporter;
+
+/// Arguments of `phalanx simulate`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SimulateArgs {
+    /// Scenario files, or directories that have some.
+    #[arg(required_unless_present = "schema", value_name = "FILE|DIR")]
+    files: Vec<PathBuf>,
+    /// The seeds, such as 1..5 or 7.
+    #[arg(long, value_name = "A..B", default_value = "1")]
+    seeds: SeedRange,
+    /// The number of threads (default: the number of processors).
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: Option<u16>,
+    /// Run large scenarios with all seeds, not only with the first.
+    #[arg(long)]
+    large: bool,
+    /// Run each seed twice. Exit with 3 if the two runs differ.
+    #[arg(long)]
+    twice: bool,
+    /// The directory for smaller scenarios, which are made from those that fail.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    shrink: PathBuf,
+    /// Do not look for smaller scenarios.
+    #[arg(long, conflicts_with = "shrink")]
+    no_shrink: bool,
+    /// Check the files, but run nothing.
+    #[arg(long)]
+    check: bool,
+    /// Print the JSON Schema of scenario files.
+    #[arg(long, exclusive = true)]
+    schema: bool,
+    /// Write a page for each run into this directory.
+    #[arg(long, value_name = "DIR")]
+    report: Option<PathBuf>,
+    /// The form of the answer.
+    #[arg(long, default_value = "human")]
+    format: OutputFormat,
+}
+
+/// A range of seeds, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct SeedRange {
+    first: u64,
+    last: u64,
+}
+
+impl FromStr for SeedRange {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (first, last) = text.split_once("..").unwrap_or((text, text));
+        let seed = |text: &str| {
+            text.parse()
+                .map_err(|_| format!("{text:?} is not a seed; write 1..5 or 7"))
+        };
+        let (first, last) = (seed(first)?, seed(last)?);
+        match first <= last {
+            true => Ok(Self { first, last }),
+            false => Err(format!(
+                "{first}..{last} has no seeds; write the smaller number first"
+            )),
+        }
+    }
+}
+
+/// Runs `phalanx simulate`.
+pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
+    if args.schema {
+        return print(scenario::SCHEMA.trim_end());
+    }
+    let scenarios = match files::load(&args.files) {
+        Ok(scenarios) => scenarios,
+        Err(problems) => return report_usage_errors(&problems),
+    };
+    if args.check {
+        let list = scenarios
+            .iter()
+            .map(|loaded| json!({ "scenario": loaded.scenario.name, "file": loaded.file }));
+        return match args.format {
+            OutputFormat::Human => print(&format!("{} scenarios are valid", scenarios.len())),
+            OutputFormat::Json => print_json(&list.collect::<Vec<_>>()),
+        };
+    }
+    if let Some(dir) = &args.report
+        && let Err(error) = fs::create_dir_all(dir)
+    {
+        return report_usage_errors(&[format!("--report {}: {error}", dir.display())]);
+    }
+    let jobs = seed_sweep::plan_jobs(&scenarios, args);
+    let mut reporter = SweepReporter::new(args);
+    seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
+    reporter.finish(&jobs)
+}
+
+fn report_usage_errors(problems: &[String]) -> ExitStatus {
+    for problem in problems {
+        eprintln!("error: {problem}");
+    }
+    ExitStatus::Usage
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::process::ExitCode;
+    use std::sync::Arc;
+
+    use clap::Parser;
+
+    use super::seed_sweep::SweepJobResult;
+    use super::*;
+    use crate::cli::{Cli, CliCommand};
+    use phalanx_simulation::scenario::LoadedScenario;
+
+    /// No scenario has two different runs for one seed, so the test sets the hash of the second
+    /// run.
+    #[test]
+    fn nondeterministic_simulation_exits_with_code_3() {
+        let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";
+        let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
+        let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml", "--twice", "--no-shrink"]);
+        let CliCommand::Simulate(args) = cli.command else {
+            panic!("another command");
+        };
+        for (injected, expected) in [(None, 0), (Some(7), 3)] {
+            let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
+            let mut reporter = SweepReporter::new(&args);
+            seed_sweep::run_all(&jobs, &args, |job, result| {
+                let other_hash = result.other_hash.or(injected);
+                reporter.record(
+                    job,
+                    &SweepJobResult {
+                        other_hash,
+                        ..result
+                    },
+                );
+            });
+            let code = ExitCode::from(reporter.finish(&jobs));
+            assert_eq!(code, ExitCode::from(expected));
+        }
+    }
+
+    #[test]
+    fn seed_range_includes_both_ends() {
+        assert_eq!("1..5".parse(), Ok(SeedRange { first: 1, last: 5 }));
+        assert_eq!("7".parse(), Ok(SeedRange { first: 7, last: 7 }));
+        for text in ["5..1", "1..", "..", "a", "-1"] {
+            assert!(text.parse::<SeedRange>().is_err(), "{text}");
+        }
+    }
+}

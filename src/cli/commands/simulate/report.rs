@@ -1,0 +1,171 @@
+//! Prints a line for each scenario, or in JSON for each run. Failures go to standard error.
+
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::SimulateArgs;
+use super::seed_sweep::{SweepJob, SweepJobResult, replay_command, run_in_simulator};
+use crate::cli::ExitStatus;
+use crate::cli::clock::now;
+use crate::cli::term::output::{OutputFormat, print};
+use phalanx_simulation::scenario::{
+    LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
+};
+
+/// The longest search for a smaller scenario. The last run is always finished.
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Prints results as they come, and the totals at the end.
+#[derive(Debug)]
+pub(super) struct SweepReporter<'a> {
+    args: &'a SimulateArgs,
+    failures: usize,
+    not_repeatable: usize,
+    /// The number of pages that could not be written.
+    unwritten: usize,
+    /// The number of seeds of the present scenario that have run, and of those that failed.
+    seeds: (usize, usize),
+}
+
+/// A line of JSON. It does not depend on the clock or the number of threads.
+#[derive(Serialize)]
+struct JsonRunRecord<'a> {
+    scenario: &'a str,
+    seed: u64,
+    result: &'static str,
+    trace_hash: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after_ms: Option<u128>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    what: Option<String>,
+}
+
+impl<'a> SweepReporter<'a> {
+    pub(super) const fn new(args: &'a SimulateArgs) -> Self {
+        Self {
+            args,
+            failures: 0,
+            not_repeatable: 0,
+            unwritten: 0,
+            seeds: (0, 0),
+        }
+    }
+
+    pub(super) fn record(&mut self, job: &SweepJob, result: &SweepJobResult) {
+        let (name, seed) = (&job.loaded.scenario.name, job.seed);
+        let (failure, hash) = (&result.outcome.failure, result.outcome.trace_hash);
+        self.failures += usize::from(failure.is_some());
+        self.not_repeatable += usize::from(result.other_hash.is_some());
+        self.seeds.0 += 1;
+        self.seeds.1 += usize::from(failure.is_some() || result.other_hash.is_some());
+        if let Some(failure) = failure {
+            eprintln!("error: {name}: {failure}");
+            eprintln!("  repeat it: {}", replay_command(&job.loaded.file, seed));
+            if self.seeds.1 == 1 && !self.args.no_shrink {
+                write_shrunk(&job.loaded, failure, &self.args.shrink);
+            }
+        }
+        match &result.page {
+            Some(Ok(page)) if failure.is_some() => eprintln!("  see the page: {}", page.display()),
+            Some(Err(problem)) => {
+                self.unwritten += 1;
+                eprintln!("error: {problem}");
+            }
+            _ => {}
+        }
+        if let Some(other) = result.other_hash {
+            eprintln!(
+                "error: {name}: two runs of seed {seed} differ (trace hashes {hash:016x} and {other:016x})"
+            );
+        }
+        if self.args.format == OutputFormat::Json {
+            let line = JsonRunRecord {
+                scenario: name,
+                seed,
+                result: match (failure, result.other_hash) {
+                    (_, Some(_)) => "not repeatable",
+                    (Some(_), None) => "fail",
+                    (None, None) => "pass",
+                },
+                trace_hash: format!("{hash:016x}"),
+                rule: failure.as_ref().map(|failure| failure.rule.as_str()),
+                after_ms: failure.as_ref().map(|failure| failure.at.as_millis()),
+                what: failure.as_ref().map(ToString::to_string),
+            };
+            print(&serde_json::to_string(&line).expect("texts and numbers"));
+        }
+        if job.is_last {
+            let (seeds, failed) = std::mem::take(&mut self.seeds);
+            let plural = if seeds == 1 { "" } else { "s" };
+            match (self.args.format, failed) {
+                (OutputFormat::Json, _) => ExitStatus::Success,
+                (OutputFormat::Human, 0) => print(&format!("pass  {name}, {seeds} seed{plural}")),
+                (OutputFormat::Human, _) => {
+                    print(&format!("FAIL  {name}, {failed} of {seeds} seed{plural}"))
+                }
+            };
+        }
+    }
+
+    /// Prints the totals.
+    pub(super) fn finish(self, jobs: &[SweepJob]) -> ExitStatus {
+        let scenarios = jobs.iter().filter(|job| job.is_last);
+        let count = scenarios.clone().count();
+        let large = scenarios.filter(|job| job.loaded.scenario.cost == ScenarioCost::Large);
+        let has_more_seeds = self.args.seeds.first < self.args.seeds.last;
+        let note = match large.count() {
+            large if large > 0 && has_more_seeds && !self.args.large => {
+                format!("; {large} large scenarios ran with the first seed only (see --large)")
+            }
+            _ => String::new(),
+        };
+        let (runs, failures) = (jobs.len(), self.failures);
+        eprintln!("scenarios: {count}, runs: {runs}, failed: {failures}{note}");
+        match (self.not_repeatable, failures + self.unwritten) {
+            (0, 0) => ExitStatus::Success,
+            (0, _) => ExitStatus::CheckFailed,
+            _ => ExitStatus::NotRepeatable,
+        }
+    }
+}
+
+/// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.
+fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path) {
+    let (start, is_terminal) = (now(), io::stderr().is_terminal());
+    if is_terminal {
+        eprint!("  looking for a smaller scenario, for up to {SHRINK_TIMEOUT:?}");
+    }
+    let mut run = |case: &ScenarioCase| {
+        let has_time = now().saturating_since(start) < SHRINK_TIMEOUT;
+        has_time.then(|| run_in_simulator(case))
+    };
+    let shrunk = shrink(&scenario.case(failure.seed), failure, &mut run);
+    if is_terminal {
+        eprint!("\r\x1b[K");
+    }
+    let Some(shrunk) = shrunk else {
+        return eprintln!(
+            "  there is no smaller scenario, because the failure needs random choices"
+        );
+    };
+    let file = dir.join(&shrunk.loaded.file);
+    let text = format!("# {}\n{}", shrunk.failure, shrunk.loaded.scenario.to_yaml());
+    match fs::write(&file, text) {
+        Ok(()) => eprintln!(
+            "  a smaller scenario, found in {} runs: phalanx simulate {} --seeds {}",
+            shrunk.runs,
+            file.display(),
+            failure.seed
+        ),
+        Err(error) => eprintln!(
+            "  cannot write the smaller scenario {}: {error}",
+            file.display()
+        ),
+    }
+}

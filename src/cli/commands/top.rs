@@ -1,0 +1,120 @@
+//! `phalanx top`: shows members, connections and the last events, and updates them.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::members;
+use crate::cli::ExitStatus;
+use crate::cli::client::{self, ClientArgs, ClientError};
+use crate::cli::clock::now;
+use crate::cli::term::escape;
+use crate::cli::term::output::OutputFormat;
+use phalanx_admin::{EventView, RecentEventsView, TopologyView};
+use phalanx_time::UtcDateTime;
+
+/// The number of events that are shown.
+const EVENTS_SHOWN: usize = 10;
+/// The most refusals among them.
+const REFUSALS_SHOWN: usize = 3;
+/// Moves the cursor of a terminal to the upper left, and clears the rest.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// Arguments of `phalanx top`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TopArgs {
+    #[command(flatten)]
+    target: ClientArgs,
+    /// The seconds between two updates.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    interval: u64,
+    /// End after this number of updates.
+    #[arg(long, value_name = "LOOKS")]
+    count: Option<u64>,
+}
+
+/// Runs `phalanx top`.
+pub(crate) fn run(args: &TopArgs) -> ExitStatus {
+    client::run(watch(args))
+}
+
+/// Updates the page repeatedly. Fails if the first request fails. After that, it waits for the node
+/// to come back, and shows the last page meanwhile.
+async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
+    let mut page = fetch_page(&args.target).await?;
+    let mut last_response = now();
+    let is_live = args.target.format == OutputFormat::Human && io::stdout().is_terminal();
+    let clear = if is_live { CLEAR } else { "" };
+    let mut shown = writeln!(io::stdout(), "{clear}{page}");
+    let mut updates = 1;
+    while shown.is_ok() && args.count != Some(updates) {
+        sleep(Duration::from_secs(args.interval)).await;
+        updates += 1;
+        shown = match fetch_page(&args.target).await {
+            Ok(newer) => {
+                (page, last_response) = (newer, now());
+                writeln!(io::stdout(), "{clear}{page}")
+            }
+            Err(error) if args.count == Some(updates) => return Err(error),
+            Err(error) => {
+                let lost = format!(
+                    "no answer since {}: {}",
+                    UtcDateTime(last_response),
+                    error.reason()
+                );
+                match is_live {
+                    true => writeln!(io::stdout(), "{clear}{lost}\n\n{page}"),
+                    false => writeln!(io::stderr(), "{lost}"),
+                }
+            }
+        };
+    }
+    Ok(ExitStatus::Success)
+}
+
+async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
+    let topology: TopologyView = client::get_for_output(target, "/topology").await?;
+    if target.format == OutputFormat::Json {
+        let json = serde_json::to_string(&topology).expect("a view has text keys");
+        return Ok(escape::json(&json));
+    }
+    let recent: RecentEventsView = client::get(&target.admin, "/events/recent").await?;
+    let live = topology.members.iter();
+    let live = live.filter(|member| member.state.is_live()).count();
+    Ok(format!(
+        "{live} of {} members are live, as {} sees them\n{}\n{}\n\n{}",
+        topology.members.len(),
+        topology.observer,
+        members::quorum_line(&topology),
+        members::table(&topology),
+        recent_events(&recent.events).join("\n")
+    ))
+}
+
+/// Returns the last events, the newest first. There is one line for each code of a refusal, and
+/// only a few of them, because strangers can cause refusals and must not hide other events.
+fn recent_events(events: &[EventView]) -> Vec<String> {
+    let group_of = |event: &EventView| (event.kind.clone(), event.code, event.by_us);
+    let mut listed: Vec<(&EventView, usize)> = Vec::new();
+    let mut refusals = 0;
+    for event in events.iter().rev() {
+        let mut before = listed.iter_mut();
+        if event.is_refusal() {
+            if let Some((_, times)) = before.find(|(listed, _)| group_of(listed) == group_of(event))
+            {
+                *times += 1;
+                continue;
+            }
+            refusals += 1;
+        }
+        if listed.len() < EVENTS_SHOWN && (!event.is_refusal() || refusals <= REFUSALS_SHOWN) {
+            listed.push((event, 1));
+        }
+    }
+    let line = |(event, times): &(&EventView, usize)| match times {
+        1 => format!("{}  {}", event.at, event.text),
+        _ => format!("{}  {} (the last of {times} times)", event.at, event.text),
+    };
+    listed.iter().map(line).collect()
+}

@@ -1,0 +1,118 @@
+//! The log of a node, which goes to standard error.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::{env, io, panic};
+
+use clap::ValueEnum;
+use serde_json::json;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{fmt, registry};
+
+use super::nonblocking::NonBlockingWriter;
+use crate::cli::clock::now;
+use crate::cli::term::terminal::has_colour;
+use phalanx_time::UtcDateTime;
+
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// Text for people.
+    Human,
+    /// One JSON object for each line.
+    Json,
+}
+
+/// The log of this process. Clones write to the same one.
+#[derive(Clone, Debug)]
+pub(crate) struct Logger {
+    format: LogFormat,
+    stream: NonBlockingWriter,
+}
+
+impl Logger {
+    /// Takes over standard error. Nothing else may write to it from now on.
+    pub(crate) fn new(format: LogFormat) -> Self {
+        let log = Self {
+            format,
+            stream: NonBlockingWriter::new(io::stderr()),
+        };
+        let panics = log.clone();
+        panic::set_hook(Box::new(move |panic| {
+            let trace = Backtrace::capture();
+            let trace = (trace.status() == BacktraceStatus::Captured).then_some(trace);
+            let trace = trace.map_or_else(String::new, |trace| format!("\n{trace}"));
+            panics.error(&format!("{panic}{trace}"));
+        }));
+        log
+    }
+
+    /// Starts the log with the filter in the first of [`FILTER_VARS`] that is set. If the filter is
+    /// wrong, this returns an explanation, and nothing is logged.
+    pub(crate) fn start(&self) -> Result<(), String> {
+        let stream = self.stream.clone();
+        let filtered = registry().with(filter()?);
+        let log = fmt::layer().with_writer(move || stream.clone());
+        match self.format {
+            LogFormat::Human => {
+                let has_colour = has_colour(&io::stderr());
+                let log = log.with_target(false).with_ansi(has_colour);
+                filtered.with(log).init();
+            }
+            LogFormat::Json => filtered.with(log.json().flatten_event(true)).init(),
+        }
+        Ok(())
+    }
+
+    /// Logs the reason why the process ends. No filter suppresses it.
+    pub(crate) fn error(&self, text: &str) {
+        self.write_line("error", text);
+    }
+
+    /// Logs a warning before the log has started.
+    pub(crate) fn warning(&self, text: &str) {
+        self.write_line("warning", text);
+    }
+
+    /// Waits a short time until everything is written.
+    pub(crate) fn flush(&self) {
+        self.stream.finish();
+    }
+
+    fn write_line(&self, level: &str, text: &str) {
+        match self.format {
+            LogFormat::Human => self.stream.write_line(format_args!("{level}: {text}")),
+            LogFormat::Json => {
+                let level = if level == "error" { "ERROR" } else { "WARN" };
+                let at = UtcDateTime(now()).to_string();
+                self.stream
+                    .write_line(json!({ "timestamp": at, "level": level, "message": text }));
+            }
+        }
+    }
+}
+
+/// Reads which events are logged: a level, or `target=level`, with commas between.
+fn filter() -> Result<Targets, String> {
+    let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
+    let mut variables = FILTER_VARS.into_iter();
+    let found = variables.find_map(|variable| Some((variable, set(variable)?)));
+    let Some((variable, filter)) = found else {
+        return Ok(Targets::new().with_default(LevelFilter::INFO));
+    };
+    let parts = filter.split(',').map(str::trim);
+    let mut parts = parts.filter(|part| !part.is_empty());
+    let add = |targets: Targets, part: &str| {
+        // Every target begins with an empty text.
+        let (target, level) = part.split_once('=').unwrap_or(("", part));
+        Some(targets.with_target(target, level.parse::<LevelFilter>().ok()?))
+    };
+    parts.try_fold(Targets::new(), add).ok_or_else(|| {
+        format!(
+            "{variable}: {filter:?} is not a log filter; write a level such as info, or a list such as info,phalanx=debug"
+        )
+    })
+}
+
+const FILTER_VARS: [&str; 2] = ["PHALANX_LOG", "RUST_LOG"];

@@ -1,0 +1,128 @@
+//! [`NonBlockingWriter`]: a standard stream that can neither block nor end this process.
+//!
+//! A terminal, a pipe or a disk may block or fail, and `println!` panics if it fails. Therefore
+//! another thread writes. Texts that the stream does not take are lost, and a metric counts them.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+use phalanx_admin::LOG_LINES_LOST;
+
+/// The most texts that wait for the stream.
+const QUEUE_LEN_MAX: usize = 4_096;
+/// The pause between two checks whether everything is written, when the process ends.
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of such pauses: two seconds.
+const FLUSH_POLLS_MAX: usize = 200;
+
+/// A standard stream. Clones write to the same one.
+#[derive(Clone, Debug)]
+pub(crate) struct NonBlockingWriter {
+    queue: SyncSender<Vec<u8>>,
+    /// The number of texts that are not written yet.
+    pending: Arc<AtomicUsize>,
+}
+
+impl NonBlockingWriter {
+    pub(crate) fn new(mut stream: impl Write + Send + 'static) -> Self {
+        let (sender, texts) = sync_channel::<Vec<u8>>(QUEUE_LEN_MAX);
+        let pending = Arc::new(AtomicUsize::new(0));
+        let left = Arc::clone(&pending);
+        thread::spawn(move || {
+            for text in texts {
+                let written = stream.write_all(&text).and_then(|()| stream.flush());
+                if written.is_err() {
+                    LOG_LINES_LOST.fetch_add(1, Ordering::Relaxed);
+                }
+                left.fetch_sub(1, Ordering::Relaxed);
+            }
+        });
+        Self {
+            queue: sender,
+            pending,
+        }
+    }
+
+    /// Writes a text and the end of a line.
+    pub(crate) fn write_line(&self, text: impl Display) {
+        self.send(format!("{text}\n").into_bytes());
+    }
+
+    /// Waits up to two seconds until everything is written. Call it last.
+    pub(crate) fn finish(&self) {
+        for _ in 0..FLUSH_POLLS_MAX {
+            if self.pending.load(Ordering::Relaxed) == 0 {
+                return;
+            }
+            thread::sleep(FLUSH_POLL_INTERVAL);
+        }
+    }
+
+    fn send(&self, text: Vec<u8>) {
+        self.pending.fetch_add(1, Ordering::Relaxed);
+        if self.queue.try_send(text).is_err() {
+            self.pending.fetch_sub(1, Ordering::Relaxed);
+            LOG_LINES_LOST.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Write for NonBlockingWriter {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        self.send(text.to_vec());
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Receiver, channel};
+
+    use super::*;
+
+    /// A stream that writes one text each time that the test allows it.
+    struct GatedWriter(Receiver<()>, std::sync::mpsc::Sender<Vec<u8>>);
+
+    impl Write for GatedWriter {
+        fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+            self.0.recv().map_err(io::Error::other)?;
+            self.1.send(text.to_vec()).unwrap();
+            Ok(text.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn writer_drops_lines_instead_of_blocking() {
+        let lost = || LOG_LINES_LOST.load(Ordering::Relaxed);
+        let (release, gate) = channel();
+        let (sink, written) = channel();
+        let writer = NonBlockingWriter::new(GatedWriter(gate, sink));
+        for line in 0..QUEUE_LEN_MAX + 10 {
+            writer.write_line(line);
+        }
+        // The thread may hold one text.
+        assert!((9..=10).contains(&lost()), "{}", lost());
+        release.send(()).unwrap();
+        release.send(()).unwrap();
+        let lines: Vec<_> = written.iter().take(2).collect();
+        assert_eq!(lines, [b"0\n", b"1\n"]);
+        let before = lost();
+        // Every further write fails.
+        drop(release);
+        writer.finish();
+        assert!(lost() >= before + QUEUE_LEN_MAX as u64 - 2);
+    }
+}

@@ -1,0 +1,78 @@
+//! [`SignalListener`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
+
+#[cfg(unix)]
+use crate::cli::ExitStatus;
+use crate::cli::term::exit::CommandError;
+
+/// The signals that this process receives. As soon as this value exists, no signal ends the process
+/// by itself.
+pub(crate) struct SignalListener {
+    #[cfg(unix)]
+    hangup: tokio::signal::unix::Signal,
+    #[cfg(unix)]
+    interrupt: tokio::signal::unix::Signal,
+    #[cfg(unix)]
+    terminate: tokio::signal::unix::Signal,
+}
+
+#[cfg(unix)]
+impl SignalListener {
+    pub(crate) fn new() -> Result<Self, CommandError> {
+        use tokio::signal::unix::{SignalKind, signal};
+        let listen = |kind| {
+            signal(kind).map_err(|error| {
+                let text = format!("cannot receive signals: {error}");
+                CommandError::new(ExitStatus::CannotStart, text)
+            })
+        };
+        Ok(Self {
+            hangup: listen(SignalKind::hangup())?,
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+        })
+    }
+
+    /// Returns the next signal. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.hangup.recv() => Signal::Reload,
+            _ = self.interrupt.recv() => Signal::Shutdown("SIGINT"),
+            _ = self.terminate.recv() => Signal::Shutdown("SIGTERM"),
+        }
+    }
+}
+
+#[cfg(not(unix))]
+impl Signals {
+    pub(crate) fn new() -> Result<Self, Failure> {
+        Ok(Self {})
+    }
+
+    /// Returns the next signal. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Asked {
+        match tokio::signal::ctrl_c().await {
+            Ok(()) => Asked::End("Ctrl-C"),
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+impl SignalListener {
+    /// Returns the name of the next signal that asks the process to end. Cancel safe.
+    pub(crate) async fn next_shutdown(&mut self) -> &'static str {
+        loop {
+            if let Signal::Shutdown(signal) = self.next().await {
+                return signal;
+            }
+        }
+    }
+}
+
+/// The meaning of a signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    /// End the process. The value is the name of the signal.
+    Shutdown(&'static str),
+    /// Read the certificate files again (SIGHUP).
+    Reload,
+}

@@ -1,0 +1,125 @@
+//! Explains in one line why a node did not start, with the setting, its variable and the remedy.
+
+use std::io;
+
+use crate::cli::ExitStatus;
+use crate::cli::term::exit::CommandError;
+use phalanx_admin::AdminError;
+use phalanx_config::{Setting as ConfigSetting, SettingSource, Settings};
+use phalanx_gossip::member::Role;
+use phalanx_node::{ConfigField, StartError, TokenLoadError};
+use phalanx_trust::CertSource;
+
+/// Explains why a node did not start.
+pub(crate) fn from_start_error(
+    error: &StartError,
+    role: Role,
+    settings: &Settings,
+) -> CommandError {
+    let is_invalid = matches!(
+        error,
+        StartError::Invalid { .. } | StartError::Token(TokenLoadError::Unusable { .. })
+    );
+    // `Debug` has the causes and the remedy.
+    explain(
+        settings,
+        &candidate_keys(error, role),
+        is_invalid,
+        format!("{error:?}"),
+    )
+}
+
+/// Explains why the management port could not be opened.
+pub(crate) fn from_admin_error(error: &AdminError, settings: &Settings) -> CommandError {
+    let keys = [error.setting.to_owned()];
+    explain(settings, &keys, error.is_invalid, format!("{error:?}"))
+}
+
+fn explain(
+    settings: &Settings,
+    keys: &[String],
+    is_invalid: bool,
+    problem: String,
+) -> CommandError {
+    let exit = match is_invalid {
+        true => ExitStatus::Usage,
+        false => ExitStatus::CannotStart,
+    };
+    let text = match effective_setting(settings, keys) {
+        Some(setting) => format!("{}: {problem}", describe_setting(setting)),
+        None => problem,
+    };
+    CommandError::new(exit, text)
+}
+
+/// Returns the settings that may be the cause. The one that overrides the others comes first.
+fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
+    let is_broker = role == Role::Broker;
+    let hosts: &[&str] = match is_broker {
+        true => &["network.internalApi.host", "network.host"],
+        false => &["cluster.host"],
+    };
+    let is_host_error = match error {
+        // Otherwise, the port is the cause.
+        StartError::Bind(error) => !matches!(
+            error.source.kind(),
+            io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied
+        ),
+        StartError::Resolve { field, .. } => *field == ConfigField::Bind,
+        _ => false,
+    };
+    let paths: &[&str] = match (error, error.field()) {
+        (StartError::Tls(error), _) => {
+            let security = if is_broker { "network" } else { "cluster" };
+            let names: &[&str] = match error.cert_source {
+                CertSource::CertificateChain => &["certificateChain", "certificateChainPath"],
+                CertSource::PrivateKey => &["privateKey", "privateKeyPath"],
+                other => &[other.setting()],
+            };
+            let path = |name: &&str| format!("zeebe.{role}.{security}.security.{name}");
+            return names.iter().map(path).collect();
+        }
+        _ if is_host_error => hosts,
+        (_, Some(ConfigField::AdvertisedHost)) if is_broker => &[
+            "network.internalApi.advertisedHost",
+            "network.advertisedHost",
+        ],
+        (_, Some(ConfigField::AdvertisedHost)) => &["cluster.advertisedHost"],
+        (_, Some(ConfigField::Bind)) if is_broker => &["network.internalApi.port"],
+        (_, Some(ConfigField::Bind)) => &["cluster.port"],
+        (_, Some(ConfigField::QuicPort)) if is_broker => &["network.quic.port"],
+        (_, Some(ConfigField::QuicPort)) => &["cluster.quic.port"],
+        (_, Some(ConfigField::ClusterId)) => &["cluster.clusterId"],
+        (_, Some(ConfigField::ClusterName)) => &["cluster.clusterName"],
+        (_, Some(ConfigField::Token)) => &[
+            "cluster.tokenFile",
+            "cluster.token",
+            "cluster.initialContactPoints",
+        ],
+        _ => &[],
+    };
+    let path = |path: &&str| format!("zeebe.{role}.{path}");
+    paths.iter().map(path).collect()
+}
+
+/// Returns the first of these settings that has a value, or else the last one.
+fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a ConfigSetting> {
+    let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
+    let mut candidates = keys.iter().filter_map(found);
+    let set = candidates
+        .clone()
+        .find(|setting| setting.is_set() && !setting.source.is_default());
+    set.or_else(|| candidates.next_back())
+}
+
+/// Returns the key, its variable, and its place in the file.
+fn describe_setting(setting: &ConfigSetting) -> String {
+    let key = &setting.key.path;
+    match &setting.source {
+        SettingSource::Default => format!("{key} ({})", setting.key.variable),
+        SettingSource::Environment { variable } => format!("{key} ({variable})"),
+        SettingSource::File { .. } => {
+            format!("{}: {key} ({})", setting.source, setting.key.variable)
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Escapes characters that could control a terminal, or reorder the text in it.
+//!
+//! `client` applies this to every answer of a management port, so that a command gets safe texts
+//! unless it asks for JSON. JSON is escaped when it is printed, which keeps its values.
+
+use std::mem;
+
+use serde_json::Value;
+
+/// Returns `text` as one line, with escapes such as `\n` and `\u{1b}`.
+pub(crate) fn line(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_control(character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// Escapes each line of `text`, and joins the lines with `separator`.
+pub(crate) fn lines(text: &str, separator: &str) -> String {
+    let lines: Vec<String> = text.split('\n').map(line).collect();
+    lines.join(separator)
+}
+
+/// Applies [`line()`] to all strings and keys in `value`.
+pub(crate) fn strings(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = line(text),
+        Value::Array(elements) => elements.iter_mut().for_each(strings),
+        Value::Object(entries) => {
+            for (key, mut value) in mem::take(entries) {
+                strings(&mut value);
+                entries.insert(line(&key), value);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Returns JSON with the same value. `serde_json` has escaped the characters below U+0020 in
+/// strings, so those that remain are layout. All other controls can only be inside strings.
+pub(crate) fn json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character >= ' ' && is_control(character) {
+            escaped += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// Returns true for C0, DEL, C1, the line and paragraph separators, and bidirectional controls.
+fn is_control(character: char) -> bool {
+    character.is_control()
+        || matches!(
+            character,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const MALICIOUS: &str = "é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
+    const ESCAPED: &str = r"é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
+
+    #[test]
+    fn escaping_covers_nested_json_strings_and_keys() {
+        let mut value = json!({ MALICIOUS: [1, { "a": MALICIOUS }] });
+        strings(&mut value);
+        assert_eq!(value, json!({ ESCAPED: [1, { "a": ESCAPED }] }));
+    }
+
+    #[test]
+    fn escaped_json_keeps_its_value() {
+        let value = json!({ MALICIOUS: [MALICIOUS, "\\\u{9b}"] });
+        let text = json(&serde_json::to_string_pretty(&value).unwrap());
+        assert!(!text.replace('\n', "").contains(is_control), "{text:?}");
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);
+    }
+}

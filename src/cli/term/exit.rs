@@ -1,0 +1,90 @@
+//! [`ExitStatus`]: the exit codes of commands.
+
+use std::process::ExitCode;
+
+/// An exit code. The numbers are part of the interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ExitStatus {
+    /// 0: done.
+    Success,
+    /// 1: the check failed.
+    CheckFailed,
+    /// 2: wrong usage, configuration or scenario.
+    Usage,
+    /// 3: the node could not start.
+    CannotStart,
+    /// 3, too: two runs of one seed differ.
+    NotRepeatable,
+    /// 4: the cluster refused the node.
+    Refused,
+    /// 130: a second signal stopped the node before it had left.
+    Interrupted,
+}
+
+/// The reason why a command ends, and its exit code.
+#[derive(Debug)]
+pub(crate) struct CommandError {
+    pub(crate) exit: ExitStatus,
+    pub(crate) text: String,
+}
+
+impl CommandError {
+    pub(crate) fn new(exit: ExitStatus, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self { exit, text }
+    }
+}
+
+impl From<ExitStatus> for ExitCode {
+    fn from(exit: ExitStatus) -> Self {
+        Self::from(match exit {
+            ExitStatus::Success => 0,
+            ExitStatus::CheckFailed => 1,
+            ExitStatus::Usage => 2,
+            ExitStatus::CannotStart | ExitStatus::NotRepeatable => 3,
+            ExitStatus::Refused => 4,
+            ExitStatus::Interrupted => 130,
+        })
+    }
+}
+
+/// The exit codes with their meanings.
+pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
+    (0, "success, or a node has left its cluster"),
+    (
+        1,
+        "a check or a simulation failed, or the node did not answer",
+    ),
+    (2, "wrong usage, configuration or scenario"),
+    (
+        3,
+        "the node could not start, because a file, key, port or name cannot be used; `simulate --twice`: two runs of one seed differ",
+    ),
+    (
+        4,
+        "the cluster refused the node; standard error has the code and the remedy",
+    ),
+    (130, "a second signal stopped the node before it had left"),
+];
+
+/// Returns the exit codes as the end of the help.
+pub(crate) fn exit_codes_help() -> String {
+    let lines = EXIT_CODES.map(|(number, meaning)| format!("  {number:<5}{meaning}\n"));
+    format!("Exit codes:\n{}", lines.concat().trim_end())
+}
+
+/// Prints the output of clap. Help and version are answers, and the rest are errors.
+pub(crate) fn usage(error: &clap::Error) -> ExitStatus {
+    if error.to_string().contains("PRIVATE KEY") {
+        // clap would repeat the argument, and the error may end in a log.
+        eprintln!("error: an argument is the text of a private key; give the path of its file");
+        return ExitStatus::Usage;
+    }
+    // If the terminal is gone, nobody can read the error.
+    let _ = error.print();
+    if error.use_stderr() {
+        ExitStatus::Usage
+    } else {
+        ExitStatus::Success
+    }
+}

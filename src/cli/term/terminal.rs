@@ -1,0 +1,91 @@
+//! Colours and progress, which are shown only in a terminal.
+
+use std::env;
+use std::io::{self, IsTerminal, Write};
+
+use phalanx_gossip::member::MemberState;
+
+/// Moves the cursor to the start of the line, and erases the line.
+const ERASE: &str = "\r\x1b[K";
+/// The most characters of a progress line, because a second line would not be erased.
+const LINE_LEN_MAX: usize = 76;
+
+/// Returns whether `stream` is a terminal and colours are not switched off
+/// (<https://no-color.org>).
+pub(crate) fn has_colour(stream: &impl IsTerminal) -> bool {
+    stream.is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
+
+/// Returns a table of members, with each row in the colour of the member's state if standard output
+/// shows colours.
+pub(crate) fn colour_by_state(
+    table: &str,
+    states: impl IntoIterator<Item = MemberState>,
+) -> String {
+    match has_colour(&io::stdout()) {
+        true => coloured(table, states),
+        false => table.to_owned(),
+    }
+}
+
+fn coloured(table: &str, states: impl IntoIterator<Item = MemberState>) -> String {
+    let colours = states.into_iter().map(colour);
+    let colours = std::iter::once(None).chain(colours);
+    let lines = table.lines().zip(colours.chain(std::iter::repeat(None)));
+    let lines = lines.map(|(line, colour)| match colour {
+        Some(colour) => format!("\x1b[{colour}m{line}\x1b[0m"),
+        None => line.to_owned(),
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the colour of a state. Dead members are red and bold, suspects yellow, and members that
+/// have left dim.
+const fn colour(state: MemberState) -> Option<&'static str> {
+    match state {
+        MemberState::Dead => Some("1;31"),
+        MemberState::Left => Some("2"),
+        MemberState::Suspect => Some("33"),
+        _ => None,
+    }
+}
+
+/// A progress line on standard error. It disappears when this is dropped. Without a terminal,
+/// nothing is shown.
+#[derive(Debug, Default)]
+pub(crate) struct ProgressLine {
+    current: String,
+}
+
+impl ProgressLine {
+    /// Replaces the text of the line.
+    pub(crate) fn update(&mut self, text: &str) {
+        if self.current != text && io::stderr().is_terminal() {
+            self.current = text.to_owned();
+            let line: String = text.chars().take(LINE_LEN_MAX).collect();
+            // If the terminal is gone, nobody can read the line.
+            let _ = write!(io::stderr(), "{ERASE}{line} …");
+        }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if !self.current.is_empty() {
+            let _ = write!(io::stderr(), "{ERASE}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_rows_are_coloured_by_state() {
+        use MemberState::{Alive, Dead, Left, Suspect};
+        let text = coloured("id\n0\n1\n2\n3\nmore", [Alive, Suspect, Dead, Left]);
+        let expected = "id\n0\n\x1b[33m1\x1b[0m\n\x1b[1;31m2\x1b[0m\n\x1b[2m3\x1b[0m\nmore";
+        assert_eq!(text, expected);
+    }
+}

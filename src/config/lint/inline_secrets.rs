@@ -1,0 +1,163 @@
+//! Finds contents of files in settings for paths. They may be secrets, so no message repeats them.
+
+use std::path::Path;
+
+use crate::schema::{self, SettingKey};
+use crate::value::kind::ValueKind;
+use phalanx_trust::is_inline_pem_or_der;
+
+/// The longest name of a file, in bytes.
+const NAME_LEN_MAX: usize = 255;
+/// The length from which a text of random characters counts as a secret.
+const RANDOM_LEN_MIN: usize = 24;
+
+/// Returns whether `text`, a value for `key`, must not be printed.
+pub(crate) fn must_mask(key: &SettingKey, text: &str) -> bool {
+    key.spec.is_secret || is_inline_pem_or_der(text) || is_file_content(key, text)
+}
+
+/// Returns whether `text` is the content of a file, although `key` needs its path or another value.
+pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
+    match key.spec.kind {
+        _ if key.spec.is_secret => false,
+        ValueKind::Path => !is_path(key, text),
+        ValueKind::Text => false,
+        _ => is_inline_pem_or_der(text),
+    }
+}
+
+/// Returns the remedy for the content of a file as the value of `key`.
+pub(crate) fn remedy(key: &SettingKey) -> String {
+    match (inline_key(key), key.spec.kind) {
+        (Some(text), _) => format!("use {text} for it. If it is a path, there is no such file"),
+        (None, ValueKind::Path) => "write it to a file, and set the path of the file".to_owned(),
+        (None, kind) => format!("accepted: {kind}"),
+    }
+}
+
+/// Returns the setting for the content of the file itself.
+fn inline_key(key: &SettingKey) -> Option<&'static SettingKey> {
+    let name = ["Path", "File"]
+        .iter()
+        .find_map(|end| key.path.strip_suffix(end))?;
+    schema::keys().iter().find(|key| key.path == name)
+}
+
+fn is_path(key: &SettingKey, text: &str) -> bool {
+    let is_too_long = text.split('/').any(|name| name.len() > NAME_LEN_MAX);
+    if is_too_long || text.contains(char::is_control) || is_inline_pem_or_der(text) {
+        return false;
+    }
+    // Base64 may begin like a path, but it rarely ends like one.
+    if text.starts_with(['/', '.', '~']) && !text.ends_with('=') {
+        return true;
+    }
+    let holds_secret = key.path.ends_with("File") && inline_key(key).is_some();
+    !(holds_secret || is_random(text)) || Path::new(text).exists()
+}
+
+/// Returns whether `text` looks like a random number in hexadecimal digits or base64.
+fn is_random(text: &str) -> bool {
+    let has = |predicate: fn(&u8) -> bool| text.as_bytes().iter().any(predicate);
+    let all = |predicate: fn(&u8) -> bool| text.as_bytes().iter().all(predicate);
+    let is_mixed = has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase);
+    text.len() >= RANDOM_LEN_MIN
+        && has(u8::is_ascii_digit)
+        && (all(u8::is_ascii_hexdigit)
+            || (is_mixed && all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte))))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{ConfigError, DisplayValue, LoadedConfig, load};
+    use phalanx_gossip::member::Role;
+
+    const SECURITY: &str = "ZEEBE_BROKER_NETWORK_SECURITY_";
+    const KEY: &str =
+        "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIHJ7\n-----END PRIVATE KEY-----\n";
+    const BASE64: &str = "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCk1DNENBUUF3QlFZREsyVndCQ0lFSUhKNwo=";
+    const DER: &str = "MC4CAQAwBQYDK2VwBCIEIJ1hsZ3v/VpguoRK9JLsLMREScVpezJpGXA7rAMcrn9g";
+
+    fn load_with(name: &str, value: &str) -> Result<LoadedConfig, ConfigError> {
+        let variable = (name.to_owned(), value.to_owned());
+        load(Role::Broker, None, std::iter::once(variable))
+    }
+
+    #[test]
+    fn file_content_in_path_setting_is_rejected_and_masked() {
+        let one_line = KEY.replace('\n', " ");
+        let quoted = format!("\"{KEY}\"");
+        let long = "c2VjcmV0".repeat(40);
+        let token = "5f0c1d2e3a4b5c6d7e8f90a1b2c3d4e5";
+        for (name, value, instead) in [
+            ("PRIVATEKEYPATH", KEY, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", &one_line, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", &quoted, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", BASE64, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", DER, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", &long, "PRIVATEKEY"),
+            ("PRIVATEKEYPATH", token, "PRIVATEKEY"),
+            ("CERTIFICATECHAINPATH", KEY, "CERTIFICATECHAIN"),
+            ("TRUSTEDCERTIFICATESPATH", KEY, "write it to a file"),
+            ("KEYSTORE_FILEPATH", DER, "write it to a file"),
+            ("PRIVATEKEYPASSWORDFILE", "hunter2", "PRIVATEKEYPASSWORD"),
+            (
+                "PRIVATEKEYPASSWORDFILE",
+                "/9j2Zkq+x8w=",
+                "PRIVATEKEYPASSWORD",
+            ),
+            ("PEERIDENTITY_URI", KEY, "accepted"),
+            ("PEERIDENTITY_DNS", BASE64, "accepted"),
+            ("DIALBACK", BASE64, "any, sameHost"),
+        ] {
+            let error = load_with(&format!("{SECURITY}{name}"), value)
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains("the content of a file"), "{name}: {error}");
+            assert!(error.contains(instead), "{name}: {error}");
+            let secret = &value[value.len() / 2..][..4];
+            assert!(!error.contains(secret), "{name}: {error}");
+        }
+        let switch = (format!("{SECURITY}ENABLED"), "true".to_owned());
+        let key = (format!("{SECURITY}PRIVATEKEYPATH"), KEY.to_owned());
+        let error = load(Role::Broker, None, [switch, key].into_iter()).unwrap_err();
+        assert_eq!(error.to_string().matches(" not set").count(), 1, "{error}");
+        assert!(
+            !error.to_string().contains("privateKeyPath (ZEEBE"),
+            "{error}"
+        );
+        let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS";
+        let error = load_with(contacts, KEY).unwrap_err().to_string();
+        assert!(error.ends_with("accepted: host:port"), "{error}");
+        for name in [
+            "ZEEBE_BROKER_CLUSTER_TOKENFILE",
+            "MANAGEMENT_SERVER_TOKENFILE",
+        ] {
+            let error = load_with(name, token).unwrap_err().to_string();
+            assert!(error.contains(&name.replace("FILE", "")), "{error}");
+            assert!(!error.contains(&token[..8]), "{error}");
+        }
+    }
+
+    #[test]
+    fn ordinary_paths_are_not_mistaken_for_secrets() {
+        for (name, value) in [
+            ("PRIVATEKEYPATH", "node0.key"),
+            ("PRIVATEKEYPATH", "certs/node1/Certificates-of-2026/private"),
+            ("PRIVATEKEYPATH", "/etc/phalanx/certs/node0"),
+            ("PRIVATEKEYPASSWORDFILE", "/run/secrets/password"),
+            ("PRIVATEKEYPASSWORDFILE", "./password"),
+            ("PRIVATEKEYPASSWORDFILE", "Cargo.toml"),
+        ] {
+            load_with(&format!("{SECURITY}{name}"), value).unwrap();
+        }
+    }
+
+    #[test]
+    fn private_key_in_inline_chain_is_masked() {
+        let loaded = load_with(&format!("{SECURITY}CERTIFICATECHAIN"), KEY).unwrap();
+        let mut entries = loaded.settings.entries();
+        let chain = entries.find(|entry| entry.key.ends_with(".certificateChain"));
+        assert!(matches!(chain.unwrap().value, DisplayValue::Masked(_)));
+    }
+}

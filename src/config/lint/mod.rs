@@ -1,0 +1,7 @@
+//! Detects likely mistakes: unknown keys, names from other products, misspelled TLS settings, and
+//! secrets in place of paths.
+
+mod foreign_names;
+pub(crate) mod inline_secrets;
+pub(crate) mod tls_typos;
+pub(crate) mod unknown_keys;

@@ -1,0 +1,205 @@
+//! Finds names that a node does not read, and suggests the right ones.
+
+use super::foreign_names::{self, Equivalent};
+use super::tls_typos::{self, TlsTypo};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::schema::{self, SettingKey, normalize};
+use crate::source::origin::SettingSource;
+use crate::source::spring;
+use phalanx_gossip::member::Role;
+
+/// The sections in which each name must be known, without separators. Inner sections come first.
+const STRICT_SECTIONS: [&str; 6] = [
+    "zeebebrokernetworksecurity",
+    "zeebebrokernetwork",
+    "zeebebrokercluster",
+    "zeebegatewayclustersecurity",
+    "zeebegatewaycluster",
+    "managementserver",
+];
+/// Camunda's section for TLS, without separators. Phalanx ignores most other names of Camunda.
+const CAMUNDA_TLS: &str = "camundasecuritytransportlayersecurity";
+/// Camunda's section for the network, without separators. An unknown name in it may be a security
+/// setting of a newer version of Camunda.
+const CAMUNDA_NETWORK: &str = "camundaclusternetwork";
+/// Camunda's name for `zeebe.broker.network.commandApi`, without separators.
+const CAMUNDA_COMMAND_API: &str = "camundaclusternetworkcommandapi";
+/// The sections in which a name like that of a token is probably for Phalanx, without separators.
+const RELATED_SECTIONS: [&str; 3] = ["zeebe", "camundacluster", "management"];
+/// Parts of names in these sections that have tokens for other services.
+const OTHER_SERVICES: [&str; 4] = ["backup", "exporter", "metricsexport", "zeebeclient"];
+/// The most wrong letters in a name outside of these sections.
+const EDIT_DISTANCE_MAX: usize = 2;
+
+impl Diagnostics {
+    /// Adds a problem or a warning for an unknown name, if it needs one.
+    pub(crate) fn check_unknown_key(
+        &mut self,
+        name: &str,
+        value: &str,
+        source: &SettingSource,
+        section: Role,
+    ) {
+        let mut word = normalize(name);
+        if let Some(rest) = word.strip_prefix(CAMUNDA_TLS) {
+            let rest = rest.strip_prefix("cluster").unwrap_or(rest);
+            word = normalize(schema::security(section)) + rest;
+        }
+        if spring::is_unsupported_feature(&word, value, source) {
+            let text = format!("{name}: Phalanx does not support this feature of Spring");
+            let remedy = "put all settings into the file of --config";
+            let warning = Diagnostic::new(None, source, text, remedy);
+            return self.warnings.push(warning);
+        }
+        // Kubernetes has set it for a service.
+        if name.ends_with("_PORT") && value.contains("://") {
+            return;
+        }
+        let owner = [Role::Broker, Role::Gateway].into_iter().find(|role| {
+            let security = normalize(schema::security(*role));
+            word.starts_with(&security)
+        });
+        let section_of_name = STRICT_SECTIONS
+            .into_iter()
+            .find(|checked| word.starts_with(checked));
+        let is_tls_typo = || TlsTypo::detect(name, value, source, section).is_some();
+        let Some(checked) = section_of_name.filter(|_| owner.is_some() || !is_tls_typo()) else {
+            return self.check_stray_key(name, value, source, section);
+        };
+        let suffix = owner.and_then(|_| foreign_names::match_suffix(&tls_typos::split_words(name)));
+        let remedy = match (owner, suffix) {
+            (_, Some((Equivalent::Advice(advice), _))) => advice.to_owned(),
+            (Some(owner), Some((Equivalent::Setting(setting), _))) => {
+                did_you_mean(source, name, schema::security_key(owner, setting))
+            }
+            _ => did_you_mean(source, name, nearest(&word, checked)),
+        };
+        let text = match source.is_variable() {
+            true => "unknown variable".to_owned(),
+            false => format!("unknown key {name}"),
+        };
+        let problem = Diagnostic::new(None, source, text, remedy);
+        self.errors.push(problem);
+    }
+
+    /// Adds a problem or a warning for a name outside of these sections, if it asks for TLS, is
+    /// nearly the name of a setting, looks like access control, or is in Camunda's section for the
+    /// network.
+    pub(crate) fn check_stray_key(
+        &mut self,
+        name: &str,
+        value: &str,
+        source: &SettingSource,
+        section: Role,
+    ) {
+        let word = normalize(name);
+        let access_control = misplaced_access_control(&word, section);
+        if let Some(typo) = TlsTypo::detect(name, value, source, section) {
+            let is_always_reported = typo.is_for_phalanx;
+            self.tls_typos.push(typo);
+            if is_always_reported || access_control.is_none() {
+                return;
+            }
+        }
+        if word.starts_with(CAMUNDA_COMMAND_API) {
+            let name = name_prefix(source, name);
+            let text = format!("{name}belongs to Zeebe, and Phalanx ignores it");
+            self.warnings.push(Diagnostic::new(None, source, text, ""));
+        } else if let Some(key) = misspelled(&word).or(access_control) {
+            let text = format!("{}is not read by Phalanx", name_prefix(source, name));
+            let warning = Diagnostic::new(None, source, text, did_you_mean(source, name, key));
+            self.warnings.push(warning);
+        } else if word.starts_with(CAMUNDA_NETWORK) {
+            let text = format!("{}is not read by Phalanx", name_prefix(source, name));
+            let remedy = "remove it, or look up the right name with `phalanx config env`";
+            self.warnings
+                .push(Diagnostic::new(None, source, text, remedy));
+        }
+    }
+}
+
+/// Returns the name as the start of a text, unless the place already has it.
+pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
+    match source {
+        SettingSource::Environment { variable } if variable == name => String::new(),
+        _ => format!("{name} "),
+    }
+}
+
+/// Returns a variable for a variable, a key for a key, and Camunda's name for one of Camunda's.
+pub(crate) fn suggestion(source: &SettingSource, name: &str, key: &SettingKey) -> String {
+    let is_camundas = name.to_ascii_lowercase().starts_with("camunda");
+    let alias = key.aliases.first().filter(|_| is_camundas);
+    let path = alias.unwrap_or(&key.path);
+    match source {
+        SettingSource::Environment { variable } if !variable.contains('.') => {
+            schema::variable(path)
+        }
+        _ => path.clone(),
+    }
+}
+
+fn did_you_mean(source: &SettingSource, name: &str, key: &SettingKey) -> String {
+    format!("did you mean {}?", suggestion(source, name, key))
+}
+
+/// Returns the nearest key of a section. A key with few different letters comes first, then one
+/// with the same last part, preferably with a default, and then the most similar one.
+fn nearest(word: &str, section: &str) -> &'static SettingKey {
+    let distance = |name: &&schema::KeySpelling| {
+        let distance = strsim::osa_distance(word, &name.normalized);
+        let suffix = name.key.path.rsplit('.').next().unwrap_or_default();
+        let has_same_suffix = !name.key.spec.is_foreign && word.ends_with(&normalize(suffix));
+        let is_match = [
+            distance <= 1,
+            has_same_suffix && !name.key.spec.default.is_empty(),
+            has_same_suffix,
+        ];
+        let is_foreign = name.key.spec.is_foreign;
+        (is_match.map(|is_match| !is_match), is_foreign, distance)
+    };
+    let names = schema::names().iter();
+    let names = names.filter(|name| name.normalized.starts_with(section));
+    let nearest = names.min_by_key(distance);
+    nearest.expect("every checked section has keys").key
+}
+
+/// Returns the key for access control that `word` has in a wrong section.
+fn misplaced_access_control(word: &str, section: Role) -> Option<&'static SettingKey> {
+    let is_nearby = RELATED_SECTIONS.iter().any(|start| word.starts_with(start));
+    if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {
+        return None;
+    }
+    let word = word.trim_end_matches(|c: char| c.is_ascii_digit());
+    let has_same_suffix = |key: &SettingKey| {
+        let suffix = key.path.rsplit('.').next().unwrap_or_default();
+        word.ends_with(&normalize(suffix))
+    };
+    let is_match = |key: &&SettingKey| {
+        if key.is_identity_rule() {
+            word.contains("peeridentity")
+        } else {
+            key.is_access_control() && has_same_suffix(key)
+        }
+    };
+    let is_management = word.starts_with("management");
+    let keys = schema::keys_of(section).filter(is_match);
+    keys.min_by_key(|key| {
+        (
+            !has_same_suffix(key),
+            key.section.is_none() != is_management,
+        )
+    })
+}
+
+/// Returns the key that `word` probably means.
+fn misspelled(word: &str) -> Option<&'static SettingKey> {
+    let distance = |known: &str| match known.len().abs_diff(word.len()) {
+        _ if known.strip_prefix("zeebe") == Some(word) => 0,
+        ..=EDIT_DISTANCE_MAX => strsim::osa_distance(word, known),
+        _ => usize::MAX,
+    };
+    let names = schema::names().iter();
+    let nearest = names.min_by_key(|name| distance(&name.normalized))?;
+    (distance(&nearest.normalized) <= EDIT_DISTANCE_MAX).then_some(nearest.key)
+}

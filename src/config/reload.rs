@@ -1,0 +1,240 @@
+//! [`ReloadableConfig`]: the settings of a running node, whose file can be read again.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::{ConfigError, LoadedConfig, Settings, environment, load};
+use phalanx_gossip::member::Role;
+use phalanx_node::NodeSecurity;
+use phalanx_node::{Node, ReloadError, ReloadOutcome};
+
+/// The settings of a running node, and their file.
+///
+/// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and no
+/// file.
+#[derive(Debug, Default)]
+pub struct ReloadableConfig {
+    location: Option<ConfigLocation>,
+    current: Mutex<Arc<Settings>>,
+    /// Locked during a reload, so that an older read never replaces a newer one.
+    reloading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+struct ConfigLocation {
+    section: Role,
+    file: Option<PathBuf>,
+}
+
+/// The result of [`ReloadableConfig::reload`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigReloadOutcome {
+    /// The present certificates.
+    pub trust: ReloadOutcome,
+    /// The keys of new settings that the node uses now.
+    pub applied: Vec<String>,
+    /// The keys of new settings that need a restart.
+    pub needs_restart: Vec<String>,
+}
+
+/// The reason why a configuration was not loaded again. The node keeps its settings and
+/// certificates.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConfigReloadError {
+    /// The file or the environment has an error.
+    #[error("the configuration has an error, so the node keeps its settings and certificates")]
+    Config(#[from] ConfigError),
+    /// The node has no certificate files to load, and the changed settings need a restart.
+    #[error("this node has no certificate files, and these new settings need a restart: {0}")]
+    NeedsRestart(String),
+    /// The certificates cannot be loaded.
+    #[error(transparent)]
+    Trust(#[from] ReloadError),
+}
+
+impl ReloadableConfig {
+    /// Creates the configuration that [`load`] has read from `section`, `file` and the environment
+    /// of this process.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn new(section: Role, file: Option<&Path>, settings: Settings) -> Self {
+        Self {
+            location: Some(ConfigLocation {
+                section,
+                file: file.map(Path::to_owned),
+            }),
+            current: Mutex::new(Arc::new(settings)),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the present settings.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn settings(&self) -> Arc<Settings> {
+        let current = self.current.lock();
+        Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reads the file again, and loads certificates and their rules. The result lists all other new
+    /// settings, which need a restart. Without `overlap`, the node at once trusts only what the
+    /// certificate files list, like [`Node::reload_tls_without_overlap`].
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigReloadError`]. Nothing has changed.
+    #[doc(hidden)]
+    pub async fn reload(
+        &self,
+        node: &Node,
+        overlap: bool,
+    ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
+        let _one_at_a_time = self.reloading.lock().await;
+        let Some(ConfigLocation { section, file }) = &self.location else {
+            let trust = match overlap {
+                true => node.reload_tls().await?,
+                false => node.reload_tls_without_overlap().await?,
+            };
+            return Ok(ConfigReloadOutcome {
+                trust,
+                applied: Vec::new(),
+                needs_restart: Vec::new(),
+            });
+        };
+        let (section, file) = (*section, file.clone());
+        let read =
+            tokio::task::spawn_blocking(move || load(section, file.as_deref(), environment()));
+        let LoadedConfig {
+            node: config,
+            settings,
+            warnings,
+            ..
+        } = read.await.map_err(|_| ReloadError::NotRunning)??;
+        for warning in &warnings {
+            tracing::warn!("{warning}");
+        }
+        let current = self.settings();
+        let problems = current.validate_reload(&settings);
+        if !problems.is_empty() {
+            return Err(ConfigError::Settings { problems, warnings }.into());
+        }
+        let changed = current.changed(&settings);
+        let (applied, needs_restart): (Vec<_>, Vec<_>) =
+            changed.into_iter().partition(|key| is_reloadable(key));
+        if !needs_restart.is_empty() {
+            let settings = needs_restart.join(", ");
+            tracing::warn!(settings, "these new settings need a restart");
+        }
+        let reloaded = match config.security {
+            Some(NodeSecurity::Files(options)) => node.reload_tls_with(*options).await,
+            _ => node.reload_tls().await,
+        };
+        let mut trust = match reloaded {
+            Err(ReloadError::NoFiles) if !needs_restart.is_empty() => {
+                return Err(ConfigReloadError::NeedsRestart(needs_restart.join(", ")));
+            }
+            reloaded => reloaded?,
+        };
+        if !overlap {
+            trust = node.reload_tls_without_overlap().await?;
+        }
+        if !applied.is_empty() {
+            let settings = applied.join(", ");
+            tracing::info!(settings, "the node uses new settings");
+        }
+        let updated = Settings::clone(&current).with_values_from(&settings, is_reloadable);
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        *current = Arc::new(updated);
+        Ok(ConfigReloadOutcome {
+            trust,
+            applied,
+            needs_restart,
+        })
+    }
+}
+
+/// Returns whether a running node can change this setting. A test compares this with the options
+/// that the setting changes.
+fn is_reloadable(key: &str) -> bool {
+    let (_, name) = key.split_once(".security.").unwrap_or_default();
+    RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))
+}
+
+/// The beginnings of these settings below `security`.
+const RELOADABLE: [&str; 11] = [
+    "certificateChain",
+    "clientAuth",
+    "filePermissions",
+    "hostnameVerification",
+    "keyStore.",
+    "peerIdentity.",
+    "privateKey",
+    "requirePostQuantum",
+    "revokedCertificates",
+    "systemRoots",
+    "trustedCertificates",
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::schema;
+    use phalanx_trust::TlsConfig;
+
+    const SECTION: &str = "zeebe.broker.network.security.";
+
+    fn options(variables: &[(&str, &str)]) -> TlsConfig {
+        let own = [
+            ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
+            ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
+            ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "a"),
+        ];
+        let all = own.iter().chain(variables);
+        let all = all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let last_of_each: BTreeMap<_, _> = all.collect();
+        let loaded = load(Role::Broker, None, last_of_each.into_iter());
+        match loaded.unwrap().node.security {
+            Some(NodeSecurity::Files(options)) => *options,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// A setting is reloaded if and only if it decides about the options that a running node can
+    /// change.
+    #[test]
+    fn reloadable_settings_match_tls_config_fields() {
+        let before = options(&[]);
+        let mut checked = 0;
+        for key in schema::keys_of(Role::Broker) {
+            let Some(name) = key.path.strip_prefix(SECTION) else {
+                assert!(!is_reloadable(&key.path), "{}", key.path);
+                continue;
+            };
+            let value = match name {
+                // These replace the two files, so they cannot be set beside them.
+                "enabled" | "certificateChain" | "privateKey" => continue,
+                name if name.starts_with("keyStore.") => continue,
+                "clientAuth" => "required",
+                "dialBack" => "sameHost",
+                "filePermissions" => "refuse",
+                "hostnameVerification" => "require",
+                "onCertificateExpiry" => "evict",
+                "peerIdentity.ip" => "10.0.0.1",
+                "peerIdentity.uri" => "spiffe://example.org/1",
+                "privateKeyPasswordFile" => "/other",
+                "requirePostQuantum" | "systemRoots" => "true",
+                "handshakeTimeout" | "reloadInterval" => "20s",
+                "keyRotationInterval" | "trustAgeMax" | "trustOverlap" => "2h",
+                _ => "other",
+            };
+            let after = options(&[(&key.variable, value)]);
+            assert_eq!(is_reloadable(&key.path), after != before, "{name}");
+            checked += 1;
+        }
+        assert!(checked > 15, "{checked}");
+    }
+}

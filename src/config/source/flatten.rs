@@ -1,0 +1,114 @@
+//! Lists the names and texts of a YAML tree. As in Spring, keys may be nested or have dots.
+
+use super::origin::FilePosition;
+use super::yaml::{YamlContent, YamlNode};
+use crate::schema::{self, SettingKey};
+
+/// The most names of an unknown file in an error.
+const NAMES_SHOWN: usize = 3;
+
+/// A text of a tree. The path of a list's element ends with its number in brackets.
+pub(crate) struct YamlLeaf<'n> {
+    pub(crate) path: String,
+    /// The text. It is empty for null, and for a mapping or a list without elements.
+    pub(crate) text: &'n str,
+    /// True for `[]`.
+    pub(crate) is_empty_list: bool,
+    /// True for a key without a value, but not for `""`.
+    pub(crate) is_null: bool,
+    pub(crate) at: FilePosition,
+    /// The position of its name, or of the element of a list.
+    pub(crate) name_at: FilePosition,
+}
+
+/// Returns the texts of a tree in the order of the file.
+pub(crate) fn leaves(root: &YamlNode) -> Vec<YamlLeaf<'_>> {
+    let mut leaves = Vec::new();
+    add(root, root.at, String::new(), &mut leaves);
+    leaves
+}
+
+fn add<'n>(
+    node: &'n YamlNode,
+    name_at: FilePosition,
+    path: String,
+    leaves: &mut Vec<YamlLeaf<'n>>,
+) {
+    let text = match &node.content {
+        YamlContent::Mapping(entries) if !entries.is_empty() => {
+            for (name, child) in entries {
+                // A message may have the name, and has only one line.
+                let text = name.text.replace(char::is_control, "?");
+                let path = match path.as_str() {
+                    "" => text,
+                    path => format!("{path}.{text}"),
+                };
+                add(child, name.at, path, leaves);
+            }
+            return;
+        }
+        YamlContent::Sequence(items) if !items.is_empty() => {
+            for (index, item) in items.iter().enumerate() {
+                add(item, item.at, format!("{path}[{index}]"), leaves);
+            }
+            return;
+        }
+        YamlContent::Scalar(text) => text,
+        YamlContent::Mapping(_) | YamlContent::Null | YamlContent::Sequence(_) => "",
+    };
+    let at = node.at;
+    leaves.push(YamlLeaf {
+        path,
+        text,
+        is_empty_list: matches!(node.content, YamlContent::Sequence(_)),
+        is_null: matches!(node.content, YamlContent::Null),
+        at,
+        name_at,
+    });
+}
+
+/// Returns the first names of a file that has settings, but none of Phalanx, Zeebe or Camunda.
+pub(crate) fn names_if_unknown(leaves: &[YamlLeaf<'_>]) -> Option<String> {
+    let sections = [
+        "zeebebroker",
+        "zeebegateway",
+        "camunda",
+        "management",
+        "springconfig",
+    ];
+    let set = leaves.iter().filter(|leaf| !leaf.text.is_empty());
+    let names: Vec<&str> = set.map(|leaf| leaf.path.as_str()).collect();
+    let is_known = |name: &&str| {
+        let word = schema::normalize(name);
+        sections.iter().any(|section| word.starts_with(section))
+    };
+    let is_unknown = !names.is_empty() && !names.iter().any(is_known);
+    is_unknown.then(|| names[..names.len().min(NAMES_SHOWN)].join(", "))
+}
+
+/// Returns whether the file is a manifest for Kubernetes, or has the values of a chart, which have
+/// a section for each program.
+pub(crate) fn is_helm_or_manifest(leaves: &[YamlLeaf<'_>]) -> bool {
+    let names = [
+        "apiVersion",
+        "env",
+        "envFrom",
+        "configuration",
+        "extraConfiguration",
+    ];
+    leaves.iter().any(|leaf| {
+        let mut parts = leaf.path.split(['.', '[']).take(2);
+        parts.any(|part| names.contains(&part))
+    })
+}
+
+/// Returns whether `path` has further keys, so that it has no value.
+pub(crate) fn is_section(path: &str) -> bool {
+    let below = schema::variable(path) + "_";
+    let is_below = |key: &SettingKey| {
+        let mut aliases = key.aliases.iter();
+        key.variable.starts_with(&below)
+            || aliases.any(|alias| schema::variable(alias).starts_with(&below))
+    };
+    path.is_empty() || schema::keys().iter().any(is_below)
+}

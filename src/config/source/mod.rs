@@ -1,0 +1,9 @@
+//! Reads raw settings from YAML files and the environment by Spring's rules, and records the origin
+//! of each value.
+
+pub(crate) mod flatten;
+pub(crate) mod origin;
+pub(crate) mod placeholder;
+pub(crate) mod reader;
+pub(crate) mod spring;
+pub mod yaml;

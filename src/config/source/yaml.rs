@@ -1,0 +1,407 @@
+//! Reads YAML into a tree with the position of each part. No other module uses the YAML crate.
+//!
+//! Scalars stay texts (`007`, `1_000`, `on`), because their meaning depends on the key. The number
+//! of nodes and the length of their texts have limits, because a mistake with aliases could fill
+//! the memory.
+
+use std::collections::BTreeMap;
+
+use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
+
+use super::origin::FilePosition;
+
+/// A node of the tree.
+#[derive(Clone, Debug)]
+pub struct YamlNode {
+    /// Its position.
+    pub at: FilePosition,
+    /// Its content.
+    pub content: YamlContent,
+}
+
+/// The content of a node.
+#[derive(Clone, Debug)]
+pub enum YamlContent {
+    /// Keys and values in the order of the file.
+    Mapping(Vec<(YamlKey, YamlNode)>),
+    /// No value: nothing, `~` or `null`, without quotes.
+    Null,
+    /// A text.
+    Scalar(String),
+    /// A list.
+    Sequence(Vec<YamlNode>),
+}
+
+/// A key of a mapping.
+#[derive(Clone, Debug)]
+pub struct YamlKey {
+    /// Its position.
+    pub at: FilePosition,
+    /// Its text.
+    pub text: String,
+}
+
+/// The reason why a text is not a tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct YamlSyntaxError {
+    /// The place of the error.
+    pub at: FilePosition,
+    /// The text of the parser.
+    pub message: String,
+}
+
+/// The most memory of a tree, in bytes. Aliases count each time they are used.
+const SIZE_MAX: usize = 16 << 20;
+/// The memory of a node without its text.
+const NODE_SIZE: usize = 168;
+/// The deepest nesting.
+const DEPTH_MAX: usize = 64;
+
+/// Returns the tree of a text with one document. An empty text is null.
+pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
+    YamlTreeBuilder::new(text).document()
+}
+
+struct YamlTreeBuilder<'t> {
+    events: Parser<'t, StrInput<'t>>,
+    anchors: BTreeMap<usize, YamlNode>,
+    size: usize,
+}
+
+impl<'t> YamlTreeBuilder<'t> {
+    fn new(text: &'t str) -> Self {
+        Self {
+            events: Parser::new_from_str(text),
+            anchors: BTreeMap::new(),
+            size: 0,
+        }
+    }
+
+    fn document(mut self) -> Result<YamlNode, YamlSyntaxError> {
+        let mut root = None;
+        loop {
+            let (event, span) = self.next()?;
+            match event {
+                Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
+                Event::StreamEnd => break,
+                _ if root.is_some() => {
+                    return Err(syntax(
+                        &span,
+                        "there is a second document, but a file can have only one",
+                    ));
+                }
+                event => root = Some(self.node(event, &span, 0)?),
+            }
+        }
+        let empty = || YamlNode {
+            at: FilePosition { line: 1, column: 1 },
+            content: YamlContent::Null,
+        };
+        Ok(root.unwrap_or_else(empty))
+    }
+
+    /// Returns the node that begins with `event`.
+    fn node(
+        &mut self,
+        event: Event<'t>,
+        span: &Span,
+        depth: usize,
+    ) -> Result<YamlNode, YamlSyntaxError> {
+        if depth > DEPTH_MAX {
+            return Err(syntax(span, "the nesting is too deep"));
+        }
+        let (anchor, content) = match event {
+            Event::Scalar(text, style, anchor, _) => {
+                self.charge(text.len(), span)?;
+                (anchor, scalar(&text, style))
+            }
+            Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
+            Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
+            Event::Alias(anchor) => (0, self.alias(anchor, span)?),
+            _ => return Err(syntax(span, "a value is missing")),
+        };
+        self.charge(NODE_SIZE, span)?;
+        let node = YamlNode {
+            at: position(span),
+            content,
+        };
+        if anchor > 0 {
+            // The copy needs the same memory again, and anchors may be nested.
+            self.charge(node.size(), span)?;
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
+    fn sequence(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
+        let mut items = Vec::new();
+        loop {
+            match self.next()? {
+                (Event::SequenceEnd, _) => return Ok(YamlContent::Sequence(items)),
+                (event, span) => items.push(self.node(event, &span, depth + 1)?),
+            }
+        }
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
+        let mut entries = Vec::new();
+        let mut merged = Vec::new();
+        // The first line of each key.
+        let mut lines = BTreeMap::new();
+        loop {
+            let name = match self.next()? {
+                (Event::MappingEnd, _) => break,
+                (Event::Scalar(text, ..), span) => {
+                    self.charge(text.len(), &span)?;
+                    YamlKey {
+                        at: position(&span),
+                        text: text.into_owned(),
+                    }
+                }
+                (_, span) => return Err(syntax(&span, "a key must be a text")),
+            };
+            let (event, span) = self.next()?;
+            let value = self.node(event, &span, depth + 1)?;
+            if name.text == "<<" {
+                merge(&mut merged, value)?;
+            } else if let Some(first) = lines.insert(name.text.clone(), name.at.line) {
+                let message = format!("the key {} is here twice, first in line {first}", name.text);
+                return Err(YamlSyntaxError {
+                    at: name.at,
+                    message,
+                });
+            } else {
+                entries.push((name, value));
+            }
+        }
+        // The mapping's own entries come first, then those that were merged earlier.
+        merged.retain(|(name, _)| lines.insert(name.text.clone(), name.at.line).is_none());
+        entries.append(&mut merged);
+        Ok(YamlContent::Mapping(entries))
+    }
+
+    fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
+        let Some(node) = self.anchors.get(&anchor) else {
+            return Err(syntax(span, "an alias is inside its own anchor"));
+        };
+        let size = node.size();
+        let content = node.content.clone();
+        self.charge(size, span)?;
+        Ok(content)
+    }
+
+    fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
+        self.size += more;
+        match self.size > SIZE_MAX {
+            true => Err(syntax(span, "there are too many values, or too long ones")),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the next event that is not a comment.
+    fn next(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
+        loop {
+            match self.events.next_event() {
+                None => return Ok((Event::StreamEnd, Span::default())),
+                Some(Err(error)) => return Err(error.into()),
+                Some(Ok((event, span))) if is_structure(&event) => return Ok((event, span)),
+                Some(Ok(_)) => {}
+            }
+        }
+    }
+}
+
+impl YamlNode {
+    /// Returns the memory of the tree.
+    fn size(&self) -> usize {
+        let below = match &self.content {
+            YamlContent::Mapping(entries) => {
+                let entries = entries.iter();
+                entries
+                    .map(|(name, node)| name.text.len() + node.size())
+                    .sum()
+            }
+            YamlContent::Null => 0,
+            YamlContent::Scalar(text) => text.len(),
+            YamlContent::Sequence(items) => items.iter().map(Self::size).sum(),
+        };
+        NODE_SIZE + below
+    }
+}
+
+impl From<ScanError> for YamlSyntaxError {
+    fn from(error: ScanError) -> Self {
+        let mark = error.marker();
+        Self {
+            at: FilePosition {
+                line: mark.line().max(1),
+                column: mark.col() + 1,
+            },
+            message: error.info(),
+        }
+    }
+}
+
+/// Adds the entries of a mapping, or of a list of mappings, under `<<`.
+fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), YamlSyntaxError> {
+    match value.content {
+        YamlContent::Mapping(entries) => {
+            merged.extend(entries);
+            Ok(())
+        }
+        YamlContent::Sequence(items) => items.into_iter().try_for_each(|item| merge(merged, item)),
+        YamlContent::Null | YamlContent::Scalar(_) => Err(YamlSyntaxError {
+            at: value.at,
+            message: "<< needs a mapping".to_owned(),
+        }),
+    }
+}
+
+/// Returns the content of a scalar.
+fn scalar(text: &str, style: ScalarStyle) -> YamlContent {
+    let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
+    if is_null {
+        YamlContent::Null
+    } else {
+        YamlContent::Scalar(text.to_owned())
+    }
+}
+
+fn is_structure(event: &Event<'_>) -> bool {
+    event.is_node()
+        || matches!(
+            event,
+            Event::StreamStart
+                | Event::StreamEnd
+                | Event::DocumentStart(..)
+                | Event::DocumentEnd
+                | Event::SequenceEnd
+                | Event::MappingEnd
+        )
+}
+
+fn position(span: &Span) -> FilePosition {
+    FilePosition {
+        line: span.start.line().max(1),
+        column: span.start.col() + 1,
+    }
+}
+
+fn syntax(span: &Span, message: &str) -> YamlSyntaxError {
+    YamlSyntaxError {
+        at: position(span),
+        message: message.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the tree as one line. Scalars are quoted, and each has its position.
+    fn render(node: &YamlNode) -> String {
+        match &node.content {
+            YamlContent::Mapping(entries) => {
+                let entry = |(name, node): &(YamlKey, YamlNode)| {
+                    format!("{}@{}: {}", name.text, name.at, render(node))
+                };
+                format!(
+                    "{{{}}}",
+                    entries.iter().map(entry).collect::<Vec<_>>().join(", ")
+                )
+            }
+            YamlContent::Null => format!("null@{}", node.at),
+            YamlContent::Scalar(text) => format!("{text:?}@{}", node.at),
+            YamlContent::Sequence(items) => {
+                format!(
+                    "[{}]",
+                    items.iter().map(render).collect::<Vec<_>>().join(", ")
+                )
+            }
+        }
+    }
+
+    #[test]
+    fn yaml_tree_keeps_scalar_text_and_positions() {
+        for (text, expected) in [
+            ("", "null@1:1"),
+            ("# only a comment\n", "null@1:1"),
+            ("a: 007\n", "{a@1:1: \"007\"@1:4}"),
+            (
+                "a: 1_000 # so\nb: on\n",
+                "{a@1:1: \"1_000\"@1:4, b@2:1: \"on\"@2:4}",
+            ),
+            (
+                "a:\n  b: \"~\"\n  c: ~\n",
+                "{a@1:1: {b@2:3: \"~\"@2:6, c@3:3: null@3:6}}",
+            ),
+            ("a: [x, 'y']\n", "{a@1:1: [\"x\"@1:5, \"y\"@1:8]}"),
+            (
+                "a: &n {x: 1}\nb: *n\n",
+                "{a@1:1: {x@1:8: \"1\"@1:11}, b@2:1: {x@1:8: \"1\"@1:11}}",
+            ),
+            (
+                "a: &n {x: 1, y: 2}\nb:\n  <<: *n\n  y: 3\n",
+                "{a@1:1: {x@1:8: \"1\"@1:11, y@1:14: \"2\"@1:17}, b@2:1: {y@4:3: \"3\"@4:6, x@1:8: \"1\"@1:11}}",
+            ),
+        ] {
+            assert_eq!(render(&parse(text).unwrap()), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn yaml_errors_report_their_position() {
+        let depth = DEPTH_MAX + 2;
+        let deep = "[".repeat(depth) + &"]".repeat(depth);
+        for (text, line, message) in [
+            ("a: 1\na: 2\n", 2, "twice, first in line 1"),
+            ("a: b: c\n", 1, "mapping"),
+            ("a: [1\n", 1, ""),
+            ("a: 1\n---\nb: 2\n", 3, "second document"),
+            ("a: *nothing\n", 1, "unknown anchor"),
+            ("? [a]\n: b\n", 1, "a key must be a text"),
+            ("a:\n  <<: x\n", 2, "<< needs a mapping"),
+            (&deep, 1, "too deep"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.message.contains(message), "{text:?}: {error:?}");
+            assert!(error.at.line >= line, "{text:?}: {error:?}");
+        }
+    }
+
+    #[test]
+    fn yaml_alias_expansion_is_bounded() {
+        const TOO_LARGE: &str = "there are too many values, or too long ones";
+        let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
+        for level in 1..9 {
+            let below = format!("*a{}", level - 1);
+            let items = vec![below; 10].join(", ");
+            text += &format!("a{level}: &a{level} [{items}]\n");
+        }
+        assert_eq!(parse(&text).unwrap_err().message, TOO_LARGE);
+        // A long text counts each time it is used, and so does a key.
+        let long = "x".repeat(1 << 20);
+        for (first, alias) in [
+            (format!("&a {long}"), "*a"),
+            (format!("&a {{? {long} : 1}}"), "*a"),
+        ] {
+            let text = format!("[{first}{}]", format!(", {alias}").repeat(1_000));
+            assert_eq!(parse(&text).unwrap_err().message, TOO_LARGE);
+        }
+        let deep = "&a [".repeat(DEPTH_MAX) + &long + &"]".repeat(DEPTH_MAX);
+        assert_eq!(parse(&deep).unwrap_err().message, TOO_LARGE);
+    }
+
+    /// If each key was compared with all others, this would take minutes.
+    #[test]
+    fn yaml_with_many_keys_parses_quickly() {
+        let keys: String = (0..45_000).map(|key| format!("  key-{key}: 1\n")).collect();
+        for text in [
+            format!("a:\n{keys}"),
+            format!("a: &a\n{keys}b:\n  <<: *a\n"),
+        ] {
+            let _ = parse(&text);
+        }
+        assert!(parse(&keys).is_ok());
+    }
+}

@@ -1,0 +1,557 @@
+//! Tests of [`load`] as a whole, and of the files in the repository that repeat the schema. These
+//! are the example and the table of variables.
+
+mod access_control;
+mod camunda;
+mod tls_typos;
+
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use super::schema::{self, SettingKey};
+use super::*;
+use phalanx_messages::Compression;
+use phalanx_node::NodeSecurity;
+use phalanx_node::transport::Transport;
+use phalanx_protocol::admission::DialBackPolicy;
+use phalanx_trust::{KeyStore, SystemRoots};
+
+const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config.example.yaml");
+const TABLE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/configuration.md"
+);
+const SECTIONS: [Role; 2] = [Role::Broker, Role::Gateway];
+
+/// Loads variables. Each is written as `NAME=value`, and there are spaces between them.
+fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError> {
+    let variables = variables.split(' ').filter_map(|it| it.split_once('='));
+    let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+    load(section, None, variables.map(owned))
+}
+
+/// Returns the warnings or the errors, one per line.
+fn diagnostics_for(variables: &str) -> String {
+    let problems = match load_with(Role::Broker, variables) {
+        Ok(loaded) => loaded.warnings,
+        Err(ConfigError::Settings { problems, .. }) => problems,
+        Err(error) => panic!("{error}"),
+    };
+    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    lines.join("\n")
+}
+
+#[test]
+fn conflicting_settings_are_rejected() {
+    let chain = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=a.pem";
+    let tls = format!(
+        "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true {chain} ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key"
+    );
+    let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS";
+    let metrics = "MANAGEMENT_SERVER_METRICS_PORT=9600";
+    for row in [
+        // Without an error, TLS would be off although somebody asks for it.
+        "MANAGEMENT_SERVER_SSL_ENABLED=true => server.ssl.certificate ",
+        "MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE=a => server.ssl.certificate ",
+        "MANAGEMENT_SERVER_SSL_ENABLED=false => ",
+        "MANAGEMENT_SERVER_ADDRESS=0.0.0.0 => (MANAGEMENT_SERVER_TOKEN)",
+        // A scheme must agree with the switch.
+        &format!("{tls} {contacts}=tls://a:1 => "),
+        &format!("{tls} {contacts}=a:1 => "),
+        &format!("{contacts}=TCP://a:1 => "),
+        &format!("{contacts}=tls://a:1 => disagrees with"),
+        &format!("{tls} {contacts}=b:2,tcp://a:1 => disagrees with"),
+        &format!("{contacts}=http://a:1 => no scheme"),
+        // A cluster has only one token.
+        &format!("{contacts}=12345678@a:1,12345678@b:1 => "),
+        &format!("{contacts}=12345678@a:1,123456789@b:1 => another token"),
+        &format!("{contacts}=1234@a:1 => at least 8"),
+        "ZEEBE_BROKER_CLUSTER_TOKEN=12345678 ZEEBE_BROKER_CLUSTER_TOKENFILE=/a => remove one of them",
+        &format!(
+            "{tls} ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH=a.p12 => remove one of them"
+        ),
+        // The ports of one node must differ.
+        &format!("{metrics} => MANAGEMENT_SERVER_PORT"),
+        "MANAGEMENT_SERVER_PORT=26502 => INTERNALAPI_PORT",
+        &format!("{metrics} MANAGEMENT_SERVER_METRICS_ADDRESS=127.0.0.2 => "),
+        &format!("{metrics} MANAGEMENT_SERVER_PORT=-1 => "),
+        "MANAGEMENT_SERVER_METRICS_PORT=0 MANAGEMENT_SERVER_PORT=0 => ",
+    ] {
+        let (variables, error) = row.split_once(" => ").unwrap();
+        let loaded = load_with(Role::Broker, variables);
+        assert_eq!(loaded.is_ok(), error.is_empty(), "{variables}");
+        assert!(
+            diagnostics_for(variables).contains(error),
+            "{variables}: {}",
+            diagnostics_for(variables)
+        );
+    }
+}
+
+#[test]
+fn admin_config_default_matches_loaded_default() {
+    let defaults = load_with(Role::Broker, "").unwrap();
+    assert_eq!(defaults.admin, Some(AdminConfig::default()));
+    assert_eq!(defaults.settings.cluster_size(), Some(1));
+    assert_eq!(Settings::default().cluster_size(), None);
+}
+
+#[test]
+fn cluster_size_makes_first_seven_brokers_voters() {
+    for (section, variables, count) in [
+        (Role::Broker, "", 0),
+        (Role::Broker, "CLUSTERSIZE=1", 1),
+        (Role::Broker, "CLUSTERSIZE=3", 3),
+        (Role::Broker, "CLUSTERSIZE=9", 7),
+        (Role::Broker, "CLUSTERSIZE=3 ZONE=east", 0),
+        (Role::Gateway, "", 0),
+        (Role::Gateway, "CLUSTERSIZE=3", 3),
+    ] {
+        let prefix = format!("ZEEBE_{}_CLUSTER_", section.as_str().to_uppercase());
+        let variables = variables.split(' ').map(|one| format!("{prefix}{one}"));
+        let variables = variables.collect::<Vec<_>>().join(" ");
+        let loaded = load_with(section, &variables).unwrap();
+        let voters: Vec<_> = loaded.node.voters.iter().map(ToString::to_string).collect();
+        let expected: Vec<_> = (0..count).map(|id| id.to_string()).collect();
+        assert_eq!(voters, expected, "{variables}");
+    }
+}
+
+#[test]
+fn example_config_equals_defaults() {
+    for section in SECTIONS {
+        let defaults = load(section, None, std::iter::empty()).unwrap();
+        let example = load(section, Some(Path::new(EXAMPLE)), std::iter::empty()).unwrap();
+        // The example explicitly switches TLS off, and sets the size of the cluster. The defaults
+        // do not.
+        let [ours, expected] = [&example, &defaults].map(|loaded| {
+            let mut node = loaded.node.clone();
+            node.explicit_plaintext = false;
+            node.voters.clear();
+            format!("{node:?}")
+        });
+        assert_eq!(ours, expected);
+        assert_eq!(example.admin, defaults.admin);
+        assert!(example.warnings.is_empty(), "{:?}", example.warnings);
+        for (ours, expected) in example.settings.entries().zip(defaults.settings.entries()) {
+            assert_eq!((ours.key, ours.value), (expected.key, expected.value));
+        }
+    }
+}
+
+#[test]
+fn example_config_lists_every_key_and_env_var() {
+    let text = fs::read_to_string(EXAMPLE).unwrap();
+    let root = source::yaml::parse(&text).unwrap();
+    let lines: Vec<&str> = text.lines().map(str::trim).collect();
+    for section in SECTIONS {
+        let leaves = source::flatten::leaves(&root);
+        for key in schema::keys_of(section) {
+            let is_present = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
+            assert!(is_present, "{} is missing", key.path);
+            let comment = format!("# {}", key.variable);
+            let at = lines.iter().position(|line| *line == comment);
+            let at = at.unwrap_or_else(|| panic!("{} is missing", key.variable));
+            let name = key.path.rsplit('.').next().unwrap();
+            assert!(
+                lines[at + 1].starts_with(&format!("{name}:")),
+                "{}",
+                lines[at + 1]
+            );
+        }
+    }
+}
+
+/// After a change of the schema, `UPDATE_DOCS=1 cargo test docs` updates the table.
+#[test]
+fn docs_list_every_env_var() {
+    compare(TABLE, [BEGIN, END], &tables());
+}
+
+/// Compares the text between two marks in a file of the documentation, or updates it.
+fn compare(file: &str, [begin, end]: [&str; 2], expected: &str) {
+    let text = fs::read_to_string(file).unwrap();
+    let (before, rest) = text.split_once(begin).unwrap();
+    let (_, after) = rest.split_once(end).unwrap();
+    let expected = format!("{before}{begin}{expected}{end}{after}");
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        fs::write(file, expected).unwrap();
+    } else {
+        assert!(
+            text == expected,
+            "{file} is out of date: UPDATE_DOCS=1 cargo test docs"
+        );
+    }
+}
+
+#[test]
+fn list_settings_accept_commas_or_indices() {
+    for (variables, expected) in [
+        ("=a:1,b:2", "a:1 b:2"),
+        ("=a:1,,b:2,", "a:1 b:2"),
+        ("=", ""),
+        ("_0_=a:1 _1_=b:2", "a:1 b:2"),
+        ("_0=a:1 _1= _2=c:3", "a:1 c:3"),
+        ("_0_=a:1 _1=b:2", "a:1 b:2"),
+        ("_0_=a:1 _2_=b:2", "element 1 is missing"),
+        ("_1=a:1", "element 0 is missing"),
+        // The shortest name counts.
+        ("=x:1 _0=a:1", "x:1"),
+        ("_0_=a:1 _0=b:2", "b:2"),
+    ] {
+        let name = |end| format!("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS{end}");
+        let variables: Vec<String> = variables.split(' ').map(name).collect();
+        match load_with(Role::Broker, &variables.join(" ")) {
+            Ok(loaded) => {
+                let contacts = loaded.node.contact_points.iter().map(ToString::to_string);
+                assert_eq!(contacts.collect::<Vec<_>>().join(" "), expected);
+            }
+            Err(error) => assert!(error.to_string().contains(expected), "{error}"),
+        }
+    }
+}
+
+/// In the checked sections of either kind of node, an unknown name is an error. In other sections,
+/// a name causes a warning if it is nearly a known one.
+#[test]
+fn misspelled_setting_gets_suggestion() {
+    for (name, expected) in [
+        ("zeebe.broker.network.hots", "broker.network.host?"),
+        ("zeebe.broker.network.port", "network.internalApi.port?"),
+        ("zeebe.broker.network.enabled", "network.security.enabled?"),
+        ("zeebe.broker.cluster.memberId", "cluster.nodeId?"),
+        ("zeebe.broker.cluster.partitionCount", ".partitionsCount?"),
+        ("ZEEBE_BROKER_NETWORK_SECURITY_DISABLED", "_ENABLED?"),
+        ("ZEEBE_BROKER_NETWORK_SECURITY", "SECURITY_ENABLED?"),
+        (
+            "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER",
+            "CLUSTER_ENABLED?",
+        ),
+        ("ZEEBE_GATEWAY_CLUSTER_PROT", "ZEEBE_GATEWAY_CLUSTER_PORT?"),
+        ("MANAGEMENT_SERVER_PROT", "MANAGEMENT_SERVER_PORT?"),
+        ("ZEEBE_BROKER_NETWROK_HOST", "ZEEBE_BROKER_NETWORK_HOST?"),
+        ("broker.cluster.nodeId", "zeebe.broker.cluster.nodeId?"),
+        ("CAMUNDA_CLUSTER_NODE_IDS", "CAMUNDA_CLUSTER_NODEID?"),
+        ("HOME", ""),
+        ("server.port", ""),
+        ("ZEEBE_CLIENT_ID", ""),
+        ("ZEEBE_GATEWAY_NETWORK_HOST", ""),
+        ("camunda.cluster.partition-count", ""),
+    ] {
+        let output = diagnostics_for(&format!("{name}=1"));
+        assert!(output.ends_with(expected), "{name}: {output}");
+        assert_eq!(output.is_empty(), expected.is_empty(), "{name}: {output}");
+    }
+}
+
+#[test]
+fn tls_names_of_other_products_get_suggestions() {
+    let sections = [
+        schema::security(Role::Broker),
+        schema::security(Role::Gateway),
+        "camunda.security.transport-layer-security.cluster",
+    ];
+    for (name, expected) in [
+        ("certPath", ".certificateChainPath?"),
+        ("caPath", ".trustedCertificatesPath?"),
+        ("requestCert", ".clientAuth?"),
+        ("commonNameRegex", ".peerIdentity.commonName?"),
+        ("passphrase", ".privateKeyPassword?"),
+        ("keystore.location", ".keyStore.filePath?"),
+        ("minVersion", "Phalanx always uses TLS 1.3"),
+        ("insecureSkipVerify", "you cannot switch verification off"),
+    ] {
+        for section in sections {
+            let output = diagnostics_for(&format!("{section}.{name}=1"));
+            assert!(output.contains(expected), "{section}.{name}: {output}");
+        }
+    }
+}
+
+/// Each row has the settings of a broker, and the host and port that it binds and advertises.
+#[test]
+fn broker_settings_determine_bind_and_advertised_address() {
+    for (settings, bound, advertised) in [
+        ("", "0.0.0.0:26502", "-:-"),
+        ("HOST=10.0.0.1", "10.0.0.1:26502", "10.0.0.1:-"),
+        ("HOST=[::]", ":::26502", "-:-"),
+        ("HOST=10.0.0.1 ADVERTISEDHOST=a", "10.0.0.1:26502", "a:-"),
+        ("INTERNALAPI_HOST=b ADVERTISEDHOST=a", "b:26502", "b:-"),
+        ("INTERNALAPI_HOST=[::] ADVERTISEDHOST=a", ":::26502", "a:-"),
+        (
+            "INTERNALAPI_ADVERTISEDHOST=b ADVERTISEDHOST=a",
+            "0.0.0.0:26502",
+            "b:-",
+        ),
+        ("PORTOFFSET=2", "0.0.0.0:26522", "-:-"),
+        (
+            "PORTOFFSET=2 INTERNALAPI_ADVERTISEDPORT=5",
+            "0.0.0.0:26522",
+            "-:25",
+        ),
+        ("PORTOFFSET=2 INTERNALAPI_PORT=0", "0.0.0.0:0", "-:-"),
+    ] {
+        let name = |end| format!("ZEEBE_BROKER_NETWORK_{end}");
+        let variables: Vec<String> = settings.split(' ').map(name).collect();
+        let node = load_with(Role::Broker, &variables.join(" ")).unwrap().node;
+        let port = node.advertised_port.map(|port| port.to_string());
+        let [host, port] =
+            [node.advertised_host, port].map(|it| it.unwrap_or_else(|| "-".to_owned()));
+        assert_eq!(format!("{}:{}", node.bind_host, node.bind_port), bound);
+        assert_eq!(format!("{host}:{port}"), advertised, "{settings}");
+    }
+}
+
+#[test]
+fn gateway_reads_settings_from_cluster_section() {
+    let variables = "ZEEBE_GATEWAY_CLUSTER_MEMBERID=gw-1 ZEEBE_GATEWAY_CLUSTER_HOST=10.0.0.9 \
+        ZEEBE_GATEWAY_CLUSTER_PORT=1 ZEEBE_GATEWAY_CLUSTER_ADVERTISEDPORT=2 \
+        ZEEBE_GATEWAY_CLUSTER_REQUESTTIMEOUT=3s ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED=true \
+        ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATECHAINPATH=a.pem \
+        ZEEBE_GATEWAY_CLUSTER_SECURITY_PRIVATEKEYPATH=a.key \
+        ZEEBE_GATEWAY_CLUSTER_SECURITY_DIALBACK=same-host \
+        ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_SUSPECTPROBES=5 MANAGEMENT_SERVER_PORT=-1";
+    let loaded = load_with(Role::Gateway, variables).unwrap();
+    let node = loaded.node;
+    assert_eq!(node.id.as_ref().unwrap().as_str(), "gw-1");
+    assert_eq!(node.contact_points[0].to_string(), "127.0.0.1:26502");
+    assert_eq!(node.advertised_host.as_deref(), Some("10.0.0.9"));
+    assert_eq!((node.bind_port, node.advertised_port), (1, Some(2)));
+    assert_eq!(node.messaging.request_timeout.as_secs(), 3);
+    assert_eq!(node.dial_back, Some(DialBackPolicy::SameHost));
+    let tls = node.tls_config().unwrap();
+    assert_eq!(tls.certificate_chain, Path::new("a.pem"));
+    assert_eq!(tls.system_roots, SystemRoots::Auto);
+    assert_eq!(node.membership.suspect_probes.get(), 5);
+    assert_eq!(loaded.admin, None);
+}
+
+#[test]
+fn likely_misconfiguration_causes_warning() {
+    let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=b:26502";
+    let size_3 = "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=3";
+    let none = "list all brokers in zeebe.broker.cluster.initialContactPoints";
+    for row in [
+        "ZEEBE_GATEWAY_CLUSTER_CLUSTERNAME=a => is this node a broker?",
+        "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS_0=a:1 => is this node a broker?",
+        "ZEEBE_BROKER_CLUSTER_CLUSTERNAME=a => ",
+        "MANAGEMENT_SERVER_ADDRESS=::1 => ",
+        &format!("{size_3} => {none}"),
+        &format!("{size_3} {contacts} => "),
+        "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=1 => ",
+        "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAIN=a => if you want TLS",
+        "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_DNS=a => if you want TLS",
+        &format!("ZEEBE_BROKER_CLUSTER_NODEID=3 {size_3} {contacts} => numbered from 0"),
+    ] {
+        let (variables, expected) = row.split_once(" => ").unwrap();
+        let output = diagnostics_for(variables);
+        assert!(output.contains(expected), "{variables}: {output}");
+        assert_eq!(
+            output.is_empty(),
+            expected.is_empty(),
+            "{variables}: {output}"
+        );
+    }
+}
+
+#[test]
+fn setting_defaults_match_node_config_defaults() {
+    let from_config = load_with(Role::Broker, "").unwrap().node;
+    let built_in = NodeConfig::new(from_config.id.clone().unwrap());
+    assert_eq!(format!("{from_config:?}"), format!("{built_in:?}"));
+    from_config.validate().unwrap();
+}
+
+#[test]
+fn env_vars_are_applied_to_node_config() {
+    let variables = "ZEEBE_BROKER_NETWORK_SOCKETSENDBUFFER=1MB ZEEBE_BROKER_NETWORK_UDPENABLED=false \
+        ZEEBE_BROKER_NETWORK_TRANSPORT=quic ZEEBE_BROKER_NETWORK_QUIC_PORT=4433 \
+        ZEEBE_BROKER_NETWORK_MAXMESSAGESIZE=8MB ZEEBE_BROKER_NETWORK_HEARTBEATINTERVAL=1s \
+        ZEEBE_BROKER_NETWORK_HEARTBEATTIMEOUT=4s ZEEBE_BROKER_CLUSTER_MESSAGECOMPRESSION=snappy \
+        ZEEBE_BROKER_NETWORK_ADVERTISEDHOST=node-1 ZEEBE_BROKER_CLUSTER_READYMEMBERS=2 \
+        ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,[::1]:2 \
+        ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL=2s ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true \
+        ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=a.pem \
+        ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key";
+    let config = load_with(Role::Broker, variables).unwrap().node;
+    assert_eq!(config.sockets.send_buffer, Some(1024 * 1024));
+    assert!(!config.udp);
+    let quic = (config.transport, config.quic_port);
+    assert_eq!(quic, (Transport::Quic, Some(4_433)));
+    assert_eq!((config.ready_members, config.cluster_size), (2, 2));
+    let messaging = config.messaging;
+    assert_eq!(messaging.message_len_max, 8 << 20);
+    assert_eq!(messaging.compression, Compression::Snappy);
+    let heartbeats = [messaging.heartbeat_interval, messaging.heartbeat_timeout];
+    assert_eq!(heartbeats.map(|it| it.as_secs()), [1, 4]);
+    assert_eq!(config.advertised_host.as_deref(), Some("node-1"));
+    let contacts = config.contact_points.iter().map(ToString::to_string);
+    assert_eq!(contacts.collect::<Vec<_>>(), ["a:1", "[::1]:2"]);
+    assert_eq!(config.membership.probe_interval.as_secs(), 2);
+    let Some(NodeSecurity::Files(files)) = config.security else {
+        panic!("TLS is on");
+    };
+    assert_eq!(files.private_key.to_str(), Some("a.key"));
+    assert_eq!(files.contact_hosts, ["a", "::1"]);
+}
+
+/// Each row of the table changes an option, except for those that `validate` reads itself.
+#[test]
+fn each_setting_changes_config() {
+    let checked = [
+        ".security.enabled",
+        ".portOffset",
+        ".nodeId",
+        ".nodeIdProvider.type",
+        ".zone",
+        ".ssl.enabled",
+        ".ssl.clientAuth",
+    ];
+    for section in SECTIONS {
+        for key in schema::keys_of(section) {
+            let value = match key.spec.kind {
+                ValueKind::Bool if key.spec.default == "true" => SettingValue::Bool(false),
+                ValueKind::Bool => SettingValue::Bool(true),
+                ValueKind::Choice(words) => SettingValue::Text(words[words.len() - 1].to_owned()),
+                ValueKind::ContactPoint => SettingValue::ContactPoint("a:1".parse().unwrap()),
+                ValueKind::Duration { max, .. } => SettingValue::Duration(max),
+                ValueKind::Int { max, .. } => SettingValue::Int(max),
+                ValueKind::Size { max, .. } => SettingValue::Size(max),
+                _ if key.spec.is_secret => SettingValue::Secret("a".into()),
+                _ => SettingValue::Text("a".to_owned()),
+            };
+            let setting = Setting {
+                key,
+                values: vec![(value, SettingSource::Default)],
+                source: SettingSource::Default,
+            };
+            let mut options = options::ConfigDraft::new(section);
+            options.trust.key_store = Some(KeyStore::default());
+            options.admin_tls.trust.key_store = Some(KeyStore::default());
+            options.admin.metrics = Some(MetricsPort {
+                address: String::new(),
+                port: 0,
+            });
+            let before = format!("{options:?}");
+            (key.spec.write)(&mut options, &setting);
+            let is_checked = checked.iter().any(|end| key.path.ends_with(end));
+            let is_changed = before != format!("{options:?}");
+            // A secret is masked, so a different one has the same text.
+            let is_hidden = key.path.to_lowercase().contains("keystore") && key.spec.is_secret;
+            assert_eq!(is_changed, !is_checked && !is_hidden, "{}", key.path);
+        }
+    }
+}
+
+proptest::proptest! {
+    /// For any text in a variable or a file, the result is a value or an error.
+    #[test]
+    fn config_parsing_never_panics(text in "\\PC{0,40}") {
+        for key in schema::keys() {
+            let _ = key.spec.kind.parse(&text);
+        }
+        let _ = source::yaml::parse(&text);
+        let name = format!("ZEEBE_BROKER_NETWORK_{text}");
+        let _ = load(Role::Broker, None, std::iter::once((name, text)));
+    }
+
+    /// A printed value can be read again.
+    #[test]
+    fn formatted_durations_and_sizes_round_trip(number in 0..1_u64 << 63) {
+        let duration = Duration::from_nanos(number);
+        let shown = value::parse::format_duration(duration);
+        proptest::prop_assert_eq!(value::parse::duration(&shown), Some(duration));
+        let shown = value::parse::format_size(number);
+        proptest::prop_assert_eq!(value::parse::size(&shown), Some(number));
+    }
+}
+
+const BEGIN: &str = "<!-- variables: written by a test -->\n";
+const END: &str = "<!-- end of variables -->\n";
+
+/// The beginnings of variables, and of most of Camunda's names for them.
+const PREFIXES: [[&str; 2]; 3] = [
+    [
+        "ZEEBE_BROKER_NETWORK_SECURITY_",
+        "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER_",
+    ],
+    ["ZEEBE_BROKER_NETWORK_", "CAMUNDA_CLUSTER_NETWORK_"],
+    ["ZEEBE_BROKER_CLUSTER_", "CAMUNDA_CLUSTER_"],
+];
+
+/// Returns Camunda's name for a variable, or `yes` if only its beginning differs.
+fn camunda(key: &SettingKey) -> String {
+    let Some(alias) = key.aliases.first() else {
+        return String::new();
+    };
+    let alias = schema::variable(alias);
+    let mut ends = PREFIXES
+        .iter()
+        .filter_map(|[ours, theirs]| Some((theirs, key.variable.strip_prefix(ours)?)));
+    match ends.next() {
+        Some((theirs, end)) if alias == format!("{theirs}{end}") => "yes".to_owned(),
+        _ => format!("`{alias}`"),
+    }
+}
+
+fn tables() -> String {
+    const GATEWAY: &str = "ZEEBE_GATEWAY_CLUSTER_";
+    let mut text =
+        "\n`yes` means that Camunda has the same name with another beginning:\n\n".to_owned();
+    for [ours, theirs] in PREFIXES {
+        writeln!(text, "* `{theirs}` for `{ours}`").unwrap();
+    }
+    let ours = |key: &&SettingKey| !key.spec.is_foreign;
+    for (title, section) in [
+        ("Broker", Some(Role::Broker)),
+        ("Gateway", Some(Role::Gateway)),
+        ("Management server", None),
+    ] {
+        let mut shared = Vec::new();
+        write!(
+            text,
+            "\n### {title}\n\n| variable | Camunda | default | takes | meaning |\n|---|---|---|---|---|\n"
+        )
+        .unwrap();
+        for key in schema::keys()
+            .iter()
+            .filter(ours)
+            .filter(|key| key.section == section)
+        {
+            let is_alike = |other: &&SettingKey| {
+                let (one, other) = (key.spec, other.spec);
+                (one.help, one.default, one.kind) == (other.help, other.default, other.kind)
+            };
+            let mut brokers = schema::keys()
+                .iter()
+                .filter(|key| key.section == Some(Role::Broker));
+            if section == Some(Role::Gateway) && brokers.any(|other| is_alike(&other)) {
+                shared.push(key.variable.trim_start_matches(GATEWAY));
+                continue;
+            }
+            let default = match key.spec.default {
+                "" => String::new(),
+                default => format!("`{default}`"),
+            };
+            let (takes, meaning) = (key.accepted_values(), key.spec.help);
+            writeln!(
+                text,
+                "| `{}` | {} | {default} | {takes} | {meaning} |",
+                key.variable,
+                camunda(key)
+            )
+            .unwrap();
+        }
+        if !shared.is_empty() {
+            let names = shared.join("`, `");
+            write!(
+                text,
+                "\nAfter `{GATEWAY}`, these names mean the same as for brokers: `{names}`.\n"
+            )
+            .unwrap();
+        }
+    }
+    text + "\n"
+}

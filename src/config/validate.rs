@@ -1,0 +1,484 @@
+//! All checks that need more than one setting.
+
+use std::net::IpAddr;
+
+use super::options::ConfigDraft;
+use super::schema;
+use super::settings::{Setting, Settings};
+use super::{AdminConfig, AdminTlsConfig, ContactScheme};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::value::kind::is_wildcard;
+use phalanx_gossip::member::{MemberId, Role};
+use phalanx_node::transport::Transport;
+use phalanx_node::{NodeConfig, NodeSecurity, TokenSource};
+use phalanx_protocol::crypto::JoinToken;
+use phalanx_trust::{Secret, TlsConfig};
+
+/// Pairs of settings for the same thing. Only one of each pair may be set. With TLS, a node without
+/// a key store needs one of each of the first two pairs.
+const EXCLUSIVE: [[&str; 2]; 10] = [
+    [
+        ".security.certificateChainPath",
+        ".security.certificateChain",
+    ],
+    [".security.privateKeyPath", ".security.privateKey"],
+    [
+        ".security.privateKeyPassword",
+        ".security.privateKeyPasswordFile",
+    ],
+    [".keyStore.filePath", ".security.certificateChainPath"],
+    [".keyStore.filePath", ".security.certificateChain"],
+    [".keyStore.filePath", ".security.privateKeyPath"],
+    [".keyStore.filePath", ".security.privateKey"],
+    [".cluster.token", ".cluster.tokenFile"],
+    [".server.token", ".server.tokenFile"],
+    [".ssl.keyStore", ".ssl.certificate"],
+];
+
+/// Adds a problem if the settings are only for the other kind of node, or if two names of the
+/// switch for TLS disagree. The environment may override a file that all nodes share, so only names
+/// are compared, not sources.
+pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
+    if !diagnostics.has_own_section
+        && let Some(source) = &diagnostics.other_section
+    {
+        let text = format!(
+            "there are no settings below zeebe.{section}, but this one is for another kind of node"
+        );
+        let remedy = format!("is this node a {section}?");
+        let warning = Diagnostic::new(None, source, text, remedy);
+        diagnostics.warnings.push(warning);
+    }
+    let mut switches = diagnostics.tls_switches.values();
+    let first = switches.next();
+    if let Some((is_on, source)) = first
+        && let Some((_, other)) = switches.find(|(other, _)| other != is_on)
+    {
+        let key = schema::security_key(section, "enabled");
+        let text = format!("disagrees with {other}");
+        let remedy = "remove one of them, or set both to the same value";
+        let error = Diagnostic::new(Some(key), source, text, remedy);
+        diagnostics.errors.push(error);
+    }
+}
+
+/// Returns the configuration of a node and of its management port, unless that is off. It checks
+/// everything, so that the operator sees all problems at once.
+pub(super) fn build_config(
+    section: Role,
+    settings: &Settings,
+    diagnostics: &mut Diagnostics,
+) -> (NodeConfig, Option<AdminConfig>) {
+    let mut options = ConfigDraft::new(section);
+    for setting in settings.iter().filter(|setting| setting.is_set()) {
+        (setting.key.spec.write)(&mut options, setting);
+    }
+    let ConfigDraft {
+        mut node,
+        trust,
+        mut admin,
+        mut admin_tls,
+    } = options;
+    let mut validator = ConfigValidator {
+        settings,
+        diagnostics,
+    };
+    let switch = validator.setting(".security.enabled");
+    validator.exclusive_settings();
+    if section == Role::Broker {
+        node.id = validator.broker_id();
+        if validator.setting(".zone").is_set() {
+            // Each zone numbers its own brokers, so the size does not determine their ids.
+            node.voters.clear();
+        }
+        validator.cluster_size(&node);
+        validator.shift_ports(&mut node);
+    }
+    validator.contact_points(&mut node);
+    validator.intervals(&mut node);
+    validator.security(&node);
+    node.cluster_size = node.cluster_size.max(node.ready_members);
+    node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
+    if validator.setting(".dialBack").source.is_default() {
+        node.dial_back = None;
+    }
+    // The management port refuses the same certificates as the nodes.
+    let revoked_certificates = trust.revoked_certificates.clone();
+    admin_tls.trust.revoked_certificates = revoked_certificates;
+    if switch.bool() {
+        let contacts = node.contact_points.iter();
+        node.security = Some(NodeSecurity::Files(Box::new(TlsConfig {
+            contact_hosts: contacts.map(|contact| contact.host.clone()).collect(),
+            ..trust
+        })));
+    }
+    if admin.port.is_none() && admin.metrics.is_none() {
+        return (node, None);
+    }
+    admin.tls = validator.management_tls(admin_tls);
+    validator.unused_client_ca(&admin);
+    validator.base_path(&mut admin);
+    validator.admin_auth(&admin);
+    validator.same_ports(&node, &admin);
+    (node, Some(admin))
+}
+
+struct ConfigValidator<'a> {
+    settings: &'a Settings,
+    diagnostics: &'a mut Diagnostics,
+}
+
+impl<'a> ConfigValidator<'a> {
+    /// Returns the setting whose path has this end.
+    fn setting(&self, suffix: &str) -> &'a Setting {
+        self.settings.by_suffix(suffix)
+    }
+
+    fn error(&mut self, setting: &Setting, text: impl Into<String>, remedy: &str) {
+        let error = Diagnostic::new(Some(setting.key), &setting.source, text, remedy);
+        self.diagnostics.errors.push(error);
+    }
+
+    fn warning(&mut self, setting: &Setting, text: impl Into<String>, remedy: &str) {
+        let warning = Diagnostic::new(Some(setting.key), &setting.source, text, remedy);
+        self.diagnostics.warnings.push(warning);
+    }
+
+    fn exclusive_settings(&mut self) {
+        let has_tls = self.setting(".security.enabled").bool();
+        for pair in EXCLUSIVE {
+            let [one, other] = pair.map(|suffix| self.setting(suffix));
+            let is_unused = !has_tls && one.key.path.contains(".security.");
+            if one.is_set() && other.is_set() && !is_unused {
+                let text = format!("{} is set too", other.key);
+                self.error(one, text, "remove one of them");
+            }
+        }
+    }
+
+    /// Returns the node id, with the zone before it if each zone numbers its brokers from 0.
+    fn broker_id(&mut self) -> Option<MemberId> {
+        let (zone, node_id) = (self.setting(".zone"), self.setting(".nodeId").int());
+        let id = match zone.is_set() {
+            true => format!("{}_{node_id}", zone.text()),
+            false => node_id.to_string(),
+        };
+        let checked = MemberId::new(&id);
+        checked
+            .map_err(|cause| self.error(zone, format!("{id:?}: {cause}"), "shorten it"))
+            .ok()
+    }
+
+    /// Adds warnings. Zeebe does not compare these settings. A broker with too high a number is
+    /// probably a mistake. One broker of a cluster may have no contact point, but if none has one,
+    /// each forms its own cluster.
+    fn cluster_size(&mut self, node: &NodeConfig) {
+        let (size, node_id) = (self.setting(".clusterSize"), self.setting(".nodeId"));
+        let brokers = size.int();
+        if node_id.int() >= brokers && !size.source.is_default() {
+            let text = format!(
+                "{} is too high, because the cluster has {brokers} brokers, numbered from 0",
+                node_id.int()
+            );
+            self.warning(node_id, text, "");
+        }
+        if brokers > 1 && node.contact_points.is_empty() {
+            let text = format!(
+                "the cluster has {brokers} brokers, but this one has no contact point, so it is alone until another broker connects to it"
+            );
+            let contacts = self.setting(".initialContactPoints").key;
+            self.warning(size, text, &format!("list all brokers in {contacts}"));
+        }
+    }
+
+    /// Adds ten times the offset to each port. 0 stands for a free port and stays 0.
+    fn shift_ports(&mut self, node: &mut NodeConfig) {
+        let offset = self.setting(".portOffset");
+        for (suffix, port) in [
+            (".internalApi.port", Some(&mut node.bind_port)),
+            (".advertisedPort", node.advertised_port.as_mut()),
+            (".quic.port", node.quic_port.as_mut()),
+        ] {
+            let Some(port) = port.filter(|port| **port != 0) else {
+                continue;
+            };
+            match u16::try_from(i64::from(*port) + 10 * offset.int()) {
+                Ok(shifted) => *port = shifted,
+                Err(_) => {
+                    let key = self.setting(suffix).key;
+                    let text = format!(
+                        "{key} is {port}, and with ten times the offset it would be above 65535"
+                    );
+                    self.error(offset, text, "lower one of them");
+                }
+            }
+        }
+    }
+
+    /// Checks schemes and tokens. A scheme does not switch TLS on, so a scheme that disagrees with
+    /// the switch is a mistake. A token in a contact point is for the whole node.
+    fn contact_points(&mut self, node: &mut NodeConfig) {
+        let (contacts, switch) = (
+            self.setting(".initialContactPoints"),
+            self.setting(".security.enabled"),
+        );
+        let token = self.setting(".cluster.token");
+        if token.is_set() {
+            self.token(token, &token.secret());
+        }
+        for (contact, source) in contacts.contacts() {
+            let implies_tls = contact.scheme.map(|scheme| scheme == ContactScheme::Tls);
+            if implies_tls.is_some_and(|implies_tls| implies_tls != switch.bool()) {
+                let text = format!("{contact} disagrees with {}", switch.key);
+                let remedy = "use the other scheme or none, or change the switch";
+                let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
+                self.diagnostics.errors.push(error);
+            }
+            let Some(token) = &contact.token else {
+                continue;
+            };
+            let token = TokenSource::Inline(token.clone());
+            match &node.token {
+                Some(known) if *known == token => {}
+                Some(_) => {
+                    let text = "there is another token in an earlier setting or element";
+                    let remedy = "a cluster has only one";
+                    let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
+                    self.diagnostics.errors.push(error);
+                }
+                None => node.token = Some(token),
+            }
+        }
+        if let Some(TokenSource::Inline(given)) = &node.token
+            && !token.is_set()
+        {
+            self.token(contacts, given);
+        }
+        if node.token.is_none()
+            && let Some(source) = &self.diagnostics.contact_token
+        {
+            let text =
+                format!("overrides the contact points at {source}, so the node has no join token");
+            self.warning(contacts, text, &format!("set {}", token.key));
+        }
+    }
+
+    fn token(&mut self, setting: &Setting, token: &Secret) {
+        if let Err(cause) = JoinToken::new(token.expose()) {
+            let remedy = "make one with `openssl rand -hex 32`";
+            self.error(setting, cause.to_string(), remedy);
+        }
+    }
+
+    fn intervals(&mut self, node: &mut NodeConfig) {
+        if node.messaging.heartbeat_timeout <= node.messaging.heartbeat_interval {
+            let (timeout, interval) = (
+                self.setting(".heartbeatTimeout"),
+                self.setting(".heartbeatInterval"),
+            );
+            let text = format!("must be longer than {}", interval.key);
+            self.error(timeout, text, "increase it, or reduce the other");
+        }
+        let params = &mut node.membership;
+        params.suspicion_floor = params.suspicion_floor.min(params.failure_timeout);
+        if params.probe_timeout * 3 > params.probe_interval {
+            let text = "more than a third of the probe interval, \
+                which is lengthened to three times the time-out";
+            self.warning(self.setting(".probeTimeout"), text, "");
+        }
+    }
+
+    /// Checks TLS. With it, a node needs a certificate and its key. Without it, no setting may
+    /// require it.
+    fn security(&mut self, node: &NodeConfig) {
+        let switch = self.setting(".security.enabled");
+        if !switch.bool() {
+            if node.transport == Transport::Quic {
+                let text = format!("quic requires TLS, but {} is false", switch.key);
+                self.error(
+                    self.setting(".transport"),
+                    text,
+                    "switch TLS on, or use tcp",
+                );
+            }
+            for setting in self.settings.iter() {
+                let is_explicit = setting.is_set() && setting.key.spec.default.is_empty();
+                if is_explicit && setting.key.path.contains(".security.") {
+                    let text = format!("has no effect, because {} is false", switch.key);
+                    self.warning(setting, text, "set it to true if you want TLS");
+                }
+            }
+        } else if !self.setting(".keyStore.filePath").is_set() {
+            for pair in &EXCLUSIVE[..2] {
+                let [path, text] = pair.map(|suffix| self.setting(suffix));
+                // A wrong value is reported on its own.
+                let is_wrong = |error: &Diagnostic| {
+                    let setting = error.setting;
+                    setting.is_some_and(|setting| setting.path == path.key.path)
+                };
+                let is_missing = !path.is_set() && !text.is_set();
+                if is_missing && !self.diagnostics.errors.iter().any(is_wrong) {
+                    let text = format!("switches TLS on, but {} is not set", path.key);
+                    self.error(switch, text, "set it to a PEM file, or switch TLS off");
+                }
+            }
+        }
+    }
+
+    /// Returns the certificate of the management port: two files or a key store, as in Spring.
+    /// Returns `None` if nothing is set or TLS is off.
+    fn management_tls(&mut self, mut tls: AdminTlsConfig) -> Option<AdminTlsConfig> {
+        let [enabled, certificate, key, store, authorities] = [
+            ".ssl.enabled",
+            ".ssl.certificate",
+            ".ssl.certificatePrivateKey",
+            ".ssl.keyStore",
+            ".ssl.trustCertificate",
+        ]
+        .map(|suffix| self.setting(suffix));
+        if enabled.is_set() && !enabled.bool() {
+            return None;
+        }
+        let settings = [enabled, certificate, key, store, authorities];
+        let trigger = settings.into_iter().find(|setting| setting.is_set())?;
+        for missing in [certificate, key] {
+            if !store.is_set() && !missing.is_set() {
+                let text = format!("is set, but {} is not", missing.key);
+                self.error(trigger, text, "set both");
+            }
+        }
+        match self.setting(".ssl.clientAuth").text().as_str() {
+            "none" => tls.clients = None,
+            mode => tls
+                .clients
+                .iter_mut()
+                .for_each(|clients| clients.is_required = mode == "need"),
+        }
+        Some(tls)
+    }
+
+    /// Reports client CAs that protect nothing. Without TLS and a token, that is an error, because
+    /// the metrics would be open.
+    fn unused_client_ca(&mut self, admin: &AdminConfig) {
+        let authorities = self.setting(".ssl.trustCertificate");
+        if !authorities.is_set() || admin.has_client_ca() {
+            return;
+        }
+        if admin.tls.is_some() {
+            let client_auth = self.setting(".ssl.clientAuth");
+            let text = format!("has no effect, because {} is none", client_auth.key);
+            return self.warning(authorities, text, "use want or need, or remove the CAs");
+        }
+        let switch = self.setting(".ssl.enabled");
+        let text = format!("has no effect, because {} is false", switch.key);
+        if admin.token.is_some() {
+            self.warning(authorities, text, "switch TLS on, or remove the CAs");
+        } else {
+            let text = format!("{text}, so every client could read the metrics");
+            let remedy = "switch TLS on, set management.server.token, or remove the CAs";
+            self.error(authorities, text, remedy);
+        }
+    }
+
+    /// Changes the prefix of all paths to the form `/phalanx`.
+    fn base_path(&mut self, admin: &mut AdminConfig) {
+        let Some(given) = admin.base_path.take() else {
+            return;
+        };
+        let path = given.trim_matches('/');
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._~/".contains(letter);
+        if !path.chars().all(is_plain) {
+            let setting = self.setting(".basePath");
+            self.error(
+                setting,
+                format!("{given:?} is not a path"),
+                "write it like /phalanx",
+            );
+        } else if !path.is_empty() {
+            admin.base_path = Some(format!("/{path}"));
+        }
+    }
+
+    /// Refuses addresses that other machines can reach without a token. A name is checked when it
+    /// is resolved.
+    fn admin_auth(&mut self, admin: &AdminConfig) {
+        let token = self.setting(".server.token");
+        if token.is_set() {
+            self.token(token, &token.secret());
+        }
+        let (address, metrics_address) = (
+            self.setting(".server.address"),
+            self.setting(".metrics.address"),
+        );
+        let ip = |setting: &Setting| setting.text().parse().ok();
+        let for_api = ip(address).filter(|_| admin.port.is_some());
+        let for_api = for_api.and_then(|ip| admin.missing_auth(ip));
+        let for_metrics = ip(metrics_address).filter(|_| admin.metrics.is_some());
+        let for_metrics = for_metrics.and_then(|ip| admin.missing_metrics_auth(ip));
+        for (setting, missing) in [(address, for_api), (metrics_address, for_metrics)] {
+            if let Some(missing) = missing {
+                let text = format!(
+                    "other machines can reach {}, so {} is required",
+                    setting.text(),
+                    schema::key(missing)
+                );
+                self.error(setting, text, "set it, or use 127.0.0.1");
+            }
+        }
+    }
+
+    /// Adds problems for equal ports on the same address, because the system would refuse the
+    /// second one.
+    fn same_ports(&mut self, node: &NodeConfig, admin: &AdminConfig) {
+        let node_port = match node.role {
+            Role::Broker => ".internalApi.port",
+            Role::Gateway => ".cluster.port",
+        };
+        let metrics = admin.metrics.as_ref();
+        let listeners = [
+            Some((node_port, &node.bind_host, node.bind_port)),
+            admin
+                .port
+                .map(|port| (".server.port", &admin.address, port)),
+            metrics.map(|metrics| (".metrics.port", &metrics.address, metrics.port)),
+        ];
+        let listeners: Vec<_> = listeners.into_iter().flatten().collect();
+        for (index, (suffix, address, port)) in listeners.iter().enumerate() {
+            let is_same = |(_, other, other_port): &&(&str, &String, u16)| {
+                let is_shared = other == address || is_wildcard(other) || is_wildcard(address);
+                *port != 0 && port == other_port && is_shared
+            };
+            if let Some((other, ..)) = listeners[..index].iter().find(is_same) {
+                let text = format!("{} also has port {port}", self.setting(other).key);
+                self.error(self.setting(suffix), text, "give each its own port");
+            }
+        }
+    }
+}
+
+impl AdminConfig {
+    /// Returns whether there are CAs for client certificates. Then metrics need a certificate or
+    /// the token on every address, unless they are public.
+    #[must_use]
+    pub fn has_client_ca(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
+    }
+
+    /// Returns the setting that is missing before the management port may use `ip`, or `None`.
+    /// Loopback needs nothing.
+    #[must_use]
+    pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
+        let is_protected = self.token.is_some() || ip.to_canonical().is_loopback();
+        (!is_protected).then_some("management.server.token")
+    }
+
+    /// Returns the setting that is missing before the port for metrics may use `ip`, or `None`.
+    /// Metrics need a token or a certificate, unless they are public.
+    #[must_use]
+    pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
+        let is_open = !self.metrics_public && !self.has_client_ca();
+        self.missing_auth(ip)
+            .filter(|_| is_open)
+            .map(|_| "management.server.metricsPublic")
+    }
+}

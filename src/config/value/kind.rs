@@ -1,0 +1,283 @@
+//! [`ValueKind`]: the type of a setting. [`SettingValue`]: a checked value.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde::{Serialize, Serializer};
+
+use super::contact_point::ContactUrl;
+use super::parse;
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::member::contact_point;
+use phalanx_trust::{IdentityRuleKind, Secret};
+
+/// The type and the range of a value, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueKind {
+    /// `true`, `on`, `yes`, `1` or their opposites.
+    Bool,
+    /// One of these words. Capitals, dashes and underscores do not matter.
+    Choice(&'static [&'static str]),
+    /// `host:port`.
+    ContactPoint,
+    /// A duration.
+    Duration {
+        /// The shortest.
+        min: Duration,
+        /// The longest.
+        max: Duration,
+    },
+    /// A DNS name or an IP address.
+    Host,
+    /// A whole number.
+    Int {
+        /// The least.
+        min: i64,
+        /// The greatest.
+        max: i64,
+    },
+    /// A member id.
+    MemberId,
+    /// The name of a cluster. It has 1 to 128 bytes, because it must fit into the first message of
+    /// a connection.
+    ClusterName,
+    /// The path of a file. Relative ones start from the working directory.
+    Path,
+    /// An identity rule.
+    IdentityRule(IdentityRuleKind),
+    /// A number of bytes.
+    Size {
+        /// The least, in bytes.
+        min: u64,
+        /// The greatest, in bytes.
+        max: u64,
+    },
+    /// Any text.
+    Text,
+}
+
+/// A checked scalar.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettingValue {
+    /// A value of [`ValueKind::Bool`].
+    Bool(bool),
+    /// A value of [`ValueKind::ContactPoint`].
+    ContactPoint(ContactUrl),
+    /// A value of [`ValueKind::Duration`].
+    Duration(Duration),
+    /// A value of [`ValueKind::Int`].
+    Int(i64),
+    /// A value of a secret key, whatever its kind.
+    Secret(Secret),
+    /// A value of [`ValueKind::Size`], in bytes.
+    Size(u64),
+    /// A value of any other kind. A word is spelled as [`ValueKind::Choice`] spells it, and a host has
+    /// no brackets.
+    Text(String),
+}
+
+/// The reason why a text is not a value of its kind.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ValueError(String);
+
+impl ValueError {
+    fn new(cause: impl ToString) -> Self {
+        Self(cause.to_string())
+    }
+}
+
+impl ValueKind {
+    /// Checks `text`, which is not empty.
+    ///
+    /// # Errors
+    ///
+    /// [`ValueError`] if the text has another type or is out of range.
+    pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
+        let value = match self {
+            Self::Bool => parse::boolean(text).map(SettingValue::Bool),
+            Self::Choice(choices) => {
+                parse::choice(text, choices).map(|word| SettingValue::Text(word.to_owned()))
+            }
+            Self::ContactPoint => Some(SettingValue::ContactPoint(
+                text.parse().map_err(ValueError::new)?,
+            )),
+            Self::Duration { min, max } => {
+                let value = parse::duration(text);
+                if let Some(number @ 1..) = parse::integer(text)
+                    && value.is_some_and(|value| value < min)
+                {
+                    return Err(ValueError(format!(
+                        "a number without a unit is in milliseconds. Write {number}s for seconds"
+                    )));
+                }
+                let is_allowed = |value: &Duration| (min..=max).contains(value);
+                value.filter(is_allowed).map(SettingValue::Duration)
+            }
+            Self::Host => {
+                let host = contact_point::parse_host(text).map_err(ValueError::new)?;
+                Some(SettingValue::Text(host.to_owned()))
+            }
+            Self::Int { .. } if text.contains("://") => {
+                return Err(ValueError::new(
+                    "Kubernetes has set this variable for a service of that name. \
+                     Set enableServiceLinks: false for the pod, or rename the service",
+                ));
+            }
+            Self::Int { min, max } => {
+                let is_allowed = |number: &i64| (min..=max).contains(number);
+                parse::integer(text)
+                    .filter(is_allowed)
+                    .map(SettingValue::Int)
+            }
+            Self::MemberId => {
+                let id = MemberId::new(text).map_err(ValueError::new)?;
+                Some(SettingValue::Text(id.to_string()))
+            }
+            Self::IdentityRule(kind) => {
+                kind.check(text).map_err(ValueError::new)?;
+                Some(SettingValue::Text(text.to_owned()))
+            }
+            Self::Size { min, max } => {
+                let is_allowed = |bytes: &u64| (min..=max).contains(bytes);
+                parse::size(text).filter(is_allowed).map(SettingValue::Size)
+            }
+            Self::ClusterName if text.len() > NAME_LEN_MAX => None,
+            Self::ClusterName | Self::Path | Self::Text => {
+                Some(SettingValue::Text(text.to_owned()))
+            }
+        };
+        value.ok_or_else(|| ValueError::new("not allowed"))
+    }
+
+    /// Returns the format of the value, for the end of an error message.
+    pub(crate) const fn hint(self) -> &'static str {
+        match self {
+            Self::ContactPoint => ", with or without tls:// or tcp:// before it",
+            Self::Duration { .. } => ", such as 250ms, 10s, 5m or PT1.5S",
+            Self::Int { .. } => ", a whole number",
+            Self::MemberId => ", printable ASCII without spaces",
+            Self::Size { .. } => ", with the units B, KB, MB, GB and TB in capitals",
+            _ => "",
+        }
+    }
+}
+
+impl fmt::Display for ValueKind {
+    /// Prints the accepted values in a few words, such as `1ms to 1h`, `tcp, quic` or `path`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Bool => f.write_str("true, false"),
+            Self::Choice(choices) => f.write_str(&choices.join(", ")),
+            Self::ContactPoint => f.write_str("host:port"),
+            Self::Duration { min, max } => {
+                let (min, max) = (parse::format_duration(min), parse::format_duration(max));
+                write!(f, "{min} to {max}")
+            }
+            Self::Host => f.write_str("host"),
+            Self::Int { min, max } => write!(f, "{min} to {max}"),
+            Self::MemberId => f.write_str("1 to 64 characters"),
+            Self::ClusterName => write!(f, "1 to {NAME_LEN_MAX} bytes"),
+            Self::Path => f.write_str("path"),
+            Self::IdentityRule(IdentityRuleKind::CommonName) => f.write_str("regular expression"),
+            Self::IdentityRule(kind) => kind.fmt(f),
+            Self::Size { min, max } => {
+                write!(
+                    f,
+                    "{} to {}",
+                    parse::format_size(min),
+                    parse::format_size(max)
+                )
+            }
+            Self::Text => f.write_str("text"),
+        }
+    }
+}
+
+impl fmt::Display for SettingValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bool(value) => value.fmt(f),
+            Self::ContactPoint(point) => point.fmt(f),
+            Self::Duration(duration) => f.write_str(&parse::format_duration(*duration)),
+            Self::Int(number) => number.fmt(f),
+            Self::Secret(secret) => secret.fmt(f),
+            Self::Size(bytes) => f.write_str(&parse::format_size(*bytes)),
+            Self::Text(text) => f.write_str(text),
+        }
+    }
+}
+
+impl Serialize for SettingValue {
+    /// Writes truth values and whole numbers as such, and everything else as text.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Bool(value) => serializer.serialize_bool(*value),
+            Self::Int(number) => serializer.serialize_i64(*number),
+            other => serializer.collect_str(other),
+        }
+    }
+}
+
+/// The longest [`ValueKind::ClusterName`], in bytes.
+const NAME_LEN_MAX: usize = 128;
+
+/// Returns whether `parse_host` is `0.0.0.0` or `::`.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    bare.parse::<IpAddr>()
+        .is_ok_and(|address| address.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn setting_ranges_include_both_ends() {
+        let int = ValueKind::Int {
+            min: -1,
+            max: 65_535,
+        };
+        let duration = ValueKind::Duration {
+            min: Duration::from_millis(500),
+            max: Duration::from_secs(300),
+        };
+        let size = ValueKind::Size {
+            min: 1_024,
+            max: 1 << 30,
+        };
+        for (kind, text, expected) in [
+            (int, "-1", Ok(SettingValue::Int(-1))),
+            (int, "65535", Ok(SettingValue::Int(65_535))),
+            (int, "007", Ok(SettingValue::Int(7))),
+            (int, "-2", Err("not allowed")),
+            (int, "65536", Err("not allowed")),
+            (int, "1.0", Err("not allowed")),
+            (
+                duration,
+                "500ms",
+                Ok(SettingValue::Duration(Duration::from_millis(500))),
+            ),
+            (
+                duration,
+                "5m",
+                Ok(SettingValue::Duration(Duration::from_secs(300))),
+            ),
+            (duration, "15", Err("Write 15s for seconds")),
+            (duration, "-5s", Err("not allowed")),
+            (duration, "301s", Err("not allowed")),
+            (size, "1KB", Ok(SettingValue::Size(1_024))),
+            (size, "1GB", Ok(SettingValue::Size(1 << 30))),
+            (size, "1023", Err("not allowed")),
+            (size, "-1", Err("not allowed")),
+            (size, "4mb", Err("not allowed")),
+        ] {
+            match (kind.parse(text), expected) {
+                (Err(error), Err(words)) => assert!(error.to_string().ends_with(words)),
+                (parsed, expected) => assert_eq!(parsed.ok(), expected.ok(), "{text}"),
+            }
+        }
+    }
+}

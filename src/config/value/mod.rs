@@ -1,0 +1,5 @@
+//! The types of settings, and the parsers for their values.
+
+pub(crate) mod contact_point;
+pub(crate) mod kind;
+pub(crate) mod parse;

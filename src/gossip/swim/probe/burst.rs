@@ -1,0 +1,180 @@
+//! [`ProbeBurst`] finds out whether many members are gone, or whether this node itself is at fault.
+//!
+//! A node probes one member at a time, and after several probes without an answer it assumes that
+//! it is itself at fault. So it would need minutes to notice that most members are gone. For this
+//! reason, it pings several members at once when two pings in a row got no answer:
+//!
+//! * If no member answers, this node is at fault, and nothing follows.
+//! * If a member answers, this node probes each silent member at once, through a member that has
+//!   just answered.
+//! * If most of them are still silent after half a probe interval, a larger call follows. The first
+//!   call is small, because its answers would keep a slow node busy for seconds.
+//!
+//! A roll call itself causes no accusation. A probe that follows it causes one, if it fails and a
+//! relay got no answer from the member either.
+
+use std::time::Duration;
+
+use super::prober::ProbeHandler;
+use crate::member::MemberState;
+use crate::swim::state::members::MemberIndex;
+use phalanx_time::Timestamp;
+
+/// The number of members in the first call.
+const BURST_SIZE_MIN: usize = 4;
+/// The number of members in the calls that follow it.
+const BURST_SIZE_MAX: usize = 32;
+/// The number of pings to each of them.
+const PINGS: u32 = 3;
+/// The number of unanswered pings that cause a roll call.
+const TIMEOUTS_THRESHOLD: u32 = 2;
+/// The highest count of unanswered pings.
+const TIMEOUTS_MAX: u32 = 4;
+/// A roll call starts only if a probe has failed within this many probe intervals, and if no call
+/// has misled this node within the same time.
+pub(crate) const FAILURE_WINDOW_INTERVALS: u32 = 10;
+
+/// The conditions for the next roll call, and the running one.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeBurst {
+    /// The number of pings of probes without an answer in time. Each answer reduces it by one.
+    timeouts: u32,
+    failed_at: Option<Timestamp>,
+    /// The earliest time of the next call, because a member that seemed to be silent has answered.
+    pub(crate) not_before: Timestamp,
+    running: Option<ActiveBurst>,
+}
+
+#[derive(Debug)]
+struct ActiveBurst {
+    /// The probe number of its pings.
+    seq: u64,
+    /// The number of members that it should have.
+    size: usize,
+    start: Timestamp,
+    unacked: Vec<MemberIndex>,
+    has_acks: bool,
+    pings: u32,
+    next_at: Timestamp,
+}
+
+impl ProbeBurst {
+    /// Counts a ping of a probe without an answer in time.
+    pub(crate) fn record_timeout(&mut self) {
+        self.timeouts = (self.timeouts + 1).min(TIMEOUTS_MAX);
+    }
+
+    /// Counts an answer to a probe.
+    pub(crate) const fn record_ack(&mut self) {
+        self.timeouts = self.timeouts.saturating_sub(1);
+    }
+
+    /// Records that a probe has failed.
+    pub(crate) const fn record_failure(&mut self, now: Timestamp) {
+        self.failed_at = Some(now);
+    }
+
+    /// Takes an answer to a ping. Returns whether the ping belongs to the running roll call.
+    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> bool {
+        let Some(burst) = self.running.as_mut().filter(|burst| burst.seq == seq) else {
+            return false;
+        };
+        let unacked = burst.unacked.len();
+        burst.unacked.retain(|index| *index != from);
+        let is_new_ack = burst.unacked.len() < unacked;
+        burst.has_acks |= is_new_ack;
+        is_new_ack
+    }
+
+    /// Removes a forgotten member.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        if let Some(burst) = &mut self.running {
+            burst.unacked.retain(|unacked| *unacked != index);
+        }
+    }
+
+    /// Returns when the next step is due.
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        self.running.as_ref().map(|burst| burst.next_at)
+    }
+
+    fn is_needed(&self, now: Timestamp, interval: Duration) -> bool {
+        self.running.is_none()
+            && now >= self.not_before
+            && self.timeouts >= TIMEOUTS_THRESHOLD
+            && self
+                .failed_at
+                .is_some_and(|at| now < at + interval * FAILURE_WINDOW_INTERVALS)
+    }
+}
+
+impl ProbeHandler<'_> {
+    /// Starts a roll call if the last pings got no answer.
+    pub(crate) fn start_burst_if_needed(&mut self) {
+        let interval = self.sender.context.config.effective_probe_interval();
+        if self.prober.burst.is_needed(self.now, interval) {
+            self.start_burst(BURST_SIZE_MIN);
+        }
+    }
+
+    fn start_burst(&mut self, size: usize) {
+        if self.prober.is_slow() {
+            return;
+        }
+        let mut unacked = self.order.sample(&mut self.sender.context.rng, size);
+        unacked.retain(|index| self.is_alive(*index) && !self.prober.probes.is_probing(*index));
+        let seq = self.prober.next_seq();
+        self.prober.burst.running = Some(ActiveBurst {
+            seq,
+            size,
+            start: self.now,
+            unacked,
+            has_acks: false,
+            pings: 0,
+            next_at: self.now,
+        });
+    }
+
+    /// Takes the next step of the roll call, if it is due.
+    pub(crate) fn advance_burst(&mut self) {
+        let running = &mut self.prober.burst.running;
+        let Some(mut burst) = running.take_if(|burst| burst.next_at <= self.now) else {
+            return;
+        };
+        let config = &self.sender.context.config;
+        let (timeout, interval) = (config.probe_timeout, config.effective_probe_interval());
+        // If this node was late or could not send, the missing answers prove nothing.
+        let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
+        if is_late || self.sender.context.blocked_timers.is_blocked() {
+            return;
+        }
+        burst.unacked.retain(|index| self.is_alive(*index));
+        burst.next_at = self.now + timeout;
+        if burst.pings < PINGS {
+            for index in &burst.unacked {
+                self.sender.ping(*index, burst.seq);
+            }
+        } else if burst.pings == PINGS {
+            if burst.has_acks {
+                for index in &burst.unacked {
+                    self.probe_out_of_turn(*index, true);
+                }
+            }
+            burst.next_at = self.now + interval / 2;
+        } else {
+            // Answers to older pings show that this node is slow.
+            let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);
+            let is_useful = burst.has_acks || (!is_late && burst.size < BURST_SIZE_MAX);
+            if 2 * burst.unacked.len() > burst.size && is_useful {
+                self.start_burst(BURST_SIZE_MAX);
+            }
+            return;
+        }
+        burst.pings += 1;
+        self.prober.burst.running = Some(burst);
+    }
+
+    fn is_alive(&self, index: MemberIndex) -> bool {
+        self.sender.view.members.version(index).state == MemberState::Alive
+    }
+}

@@ -1,0 +1,480 @@
+//! [`InFlightProbes`] has this node's own probes in flight (SWIM, DSN 2002, section 3.1; Lifeguard,
+//! arXiv:1707.00788, section IV-A).
+//!
+//! ```text
+//! start          probe_timeout                 probe_interval           + one interval
+//!   |-- ping ------|-- ping-req, fallback --------|                         |
+//!   |              |                              verdict, unless the       verdict in any case
+//!   |                                             fallback is still open
+//!   |                                             and a process listens
+//! ```
+//!
+//! Both times are multiplied by the local health score plus one when the probe starts. An answer
+//! from the target itself ends the probe at once. After an answer through a relay or over a
+//! connection, the target counts as alive. But the probe still waits for the direct answer, to find
+//! out whether datagrams get lost or are only slow.
+
+use std::time::Duration;
+
+use crate::member::{MemberId, MemberVersion};
+use crate::swim::state::members::MemberIndex;
+use crate::swim::{FallbackOutcome, PortState};
+use phalanx_time::Timestamp;
+
+/// One probe of one member.
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    /// The number of the probe. No number is used twice in a generation.
+    pub(crate) seq: u64,
+    pub(crate) target: MemberIndex,
+    pub(crate) target_id: MemberId,
+    /// The target's version when the probe started. An accusation is about this version.
+    pub(crate) version: MemberVersion,
+    /// The members that were asked to probe the target. The next field has the number of that
+    /// request.
+    pub(crate) relays: Vec<MemberIndex>,
+    relay_nonce: Option<u64>,
+    nacks: Vec<MemberIndex>,
+    has_relayed_ack: bool,
+    /// When the ping was sent.
+    started: Timestamp,
+    /// True if its sends are blocked. See [`crate::swim::context::BlockedTimers`].
+    is_paused: bool,
+    fallback: FallbackState,
+    /// The check of the target's port, until it shows that a process listens there. While this is
+    /// set, the probe does not wait for the fallback after the verdict is due.
+    port_check: Option<u64>,
+    /// True if it follows a roll call.
+    pub(crate) follows_burst: bool,
+    indirect_at: Timestamp,
+    ends_at: Timestamp,
+    /// The time from the request to relays until the verdict. It stays the same if the request is
+    /// late. If it is `None`, the verdict is not delayed.
+    indirect_timeout: Option<Duration>,
+    /// The time after the verdict for which the probe waits for the fallback.
+    interval: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FallbackState {
+    NotStarted,
+    Pending,
+    Acked,
+    Failed,
+    Refused,
+}
+
+/// A step that is due.
+#[derive(Debug)]
+pub(crate) enum ProbeStep {
+    /// Ask relays, and start a probe over a connection.
+    StartIndirect {
+        /// The number of the probe.
+        seq: u64,
+        /// The target of the probe.
+        target: MemberIndex,
+    },
+    /// The probe is over.
+    Finished(Probe),
+}
+
+/// The outcome of a probe that is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeOutcome {
+    /// The target did not answer in any way.
+    Failed {
+        /// The number of relays that did not send a nack either.
+        nacks_missing: u32,
+    },
+    /// The target is up, but does not know this node. This happens while the news that this node
+    /// has joined spreads.
+    Refused,
+    /// A relay reached the target, or the target answered over a connection.
+    Indirect {
+        /// True if the target answered over a connection, which shows that datagrams between it and
+        /// this node get lost.
+        udp_unreachable: bool,
+    },
+}
+
+impl Probe {
+    pub(crate) fn new(
+        now: Timestamp,
+        seq: u64,
+        (target, target_id): (MemberIndex, MemberId),
+        version: MemberVersion,
+        (timeout, interval): (Duration, Duration),
+    ) -> Self {
+        Self {
+            seq,
+            target,
+            target_id,
+            version,
+            relays: Vec::new(),
+            relay_nonce: None,
+            nacks: Vec::new(),
+            has_relayed_ack: false,
+            started: now,
+            is_paused: false,
+            fallback: FallbackState::NotStarted,
+            port_check: None,
+            follows_burst: false,
+            indirect_at: now + timeout,
+            ends_at: now + interval,
+            indirect_timeout: Some(interval.saturating_sub(timeout)),
+            interval,
+        }
+    }
+
+    /// Returns the outcome. Call this only if the target itself did not answer by datagram.
+    pub(crate) fn outcome(&self) -> ProbeOutcome {
+        if self.has_indirect_ack() {
+            return ProbeOutcome::Indirect {
+                udp_unreachable: self.fallback == FallbackState::Acked,
+            };
+        }
+        if self.fallback == FallbackState::Refused {
+            return ProbeOutcome::Refused;
+        }
+        let missing = self.relays.len().saturating_sub(self.nacks.len());
+        ProbeOutcome::Failed {
+            nacks_missing: u32::try_from(missing).unwrap_or(u32::MAX),
+        }
+    }
+
+    /// Returns whether a relay has sent a nack, because the target did not answer it either.
+    pub(crate) fn has_nack(&self) -> bool {
+        !self.nacks.is_empty()
+    }
+
+    /// Returns whether other members were asked to probe the target, because it did not answer in
+    /// time.
+    pub(crate) fn has_started_indirect(&self) -> bool {
+        self.fallback != FallbackState::NotStarted
+    }
+
+    /// Returns when the ping was sent.
+    pub(crate) const fn started(&self) -> Timestamp {
+        self.started
+    }
+
+    /// Returns the time since its start.
+    pub(crate) fn age(&self, now: Timestamp) -> Duration {
+        now.saturating_since(self.started)
+    }
+
+    fn has_indirect_ack(&self) -> bool {
+        self.has_relayed_ack || self.fallback == FallbackState::Acked
+    }
+
+    fn deadline(&self) -> Timestamp {
+        match self.fallback {
+            FallbackState::NotStarted => self.indirect_at,
+            FallbackState::Pending if !self.has_indirect_ack() && self.port_check.is_none() => {
+                self.ends_at + self.interval
+            }
+            _ => self.ends_at,
+        }
+    }
+}
+
+/// This node's probes in flight. There is one for each interval, and earlier ones whose fallback
+/// has no result yet.
+#[derive(Debug, Default)]
+pub(crate) struct InFlightProbes {
+    in_flight: Vec<Probe>,
+}
+
+impl InFlightProbes {
+    /// Adds a probe whose ping is sent now.
+    pub(crate) fn start(&mut self, probe: Probe) {
+        self.in_flight.push(probe);
+    }
+
+    /// Takes an ack with this number. If it comes from the target itself, the probe ends and is
+    /// returned. If it comes from a relay of the probe, the target counts as alive.
+    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<Probe> {
+        if let Some(probe) = self.find_by_relay_nonce(seq) {
+            probe.has_relayed_ack |= probe.relays.contains(&from);
+            return None;
+        }
+        let index = self.position(seq)?;
+        let is_target = self.in_flight[index].target == from;
+        is_target.then(|| self.in_flight.remove(index))
+    }
+
+    /// Takes a nack. It shows that a relay is alive, but has no answer from the target so far.
+    pub(crate) fn handle_nack(&mut self, seq: u64, from: MemberIndex) {
+        if let Some(probe) = self.find_by_relay_nonce(seq)
+            && probe.relays.contains(&from)
+            && !probe.nacks.contains(&from)
+        {
+            probe.nacks.push(from);
+        }
+    }
+
+    /// Takes the outcome of the probe over a connection. Returns the target if the outcome counts.
+    pub(crate) fn handle_fallback(
+        &mut self,
+        seq: u64,
+        outcome: FallbackOutcome,
+    ) -> Option<MemberIndex> {
+        let index = self.position(seq)?;
+        let probe = &mut self.in_flight[index];
+        if probe.fallback != FallbackState::Pending {
+            return None;
+        }
+        probe.fallback = match outcome {
+            FallbackOutcome::Acked { .. } => FallbackState::Acked,
+            FallbackOutcome::Failed => FallbackState::Failed,
+            FallbackOutcome::Refused => FallbackState::Refused,
+        };
+        Some(probe.target)
+    }
+
+    /// Records the port check that runs for this probe.
+    pub(crate) fn set_port_check(&mut self, seq: u64, check: Option<u64>) {
+        if let Some(index) = self.position(seq) {
+            self.in_flight[index].port_check = check;
+        }
+    }
+
+    /// Takes the result of a port check. If a process listens, the probe waits for the fallback.
+    pub(crate) fn handle_port(&mut self, check: u64, state: PortState) {
+        let mut in_flight = self.in_flight.iter_mut();
+        let probe = in_flight.find(|probe| probe.port_check == Some(check));
+        if let Some(probe) = probe.filter(|_| state == PortState::Open) {
+            probe.port_check = None;
+        }
+    }
+
+    /// Returns whether a probe of this member is in flight.
+    pub(crate) fn is_probing(&self, target: MemberIndex) -> bool {
+        self.in_flight.iter().any(|probe| probe.target == target)
+    }
+
+    /// Records the relays that were asked, and the number of the request. If the request was late,
+    /// the verdict is delayed by the same time.
+    pub(crate) fn set_relays(
+        &mut self,
+        now: Timestamp,
+        seq: u64,
+        (relay_nonce, relays): (u64, Vec<MemberIndex>),
+    ) {
+        if let Some(index) = self.position(seq) {
+            let probe = &mut self.in_flight[index];
+            probe.fallback = FallbackState::Pending;
+            probe.relays = relays;
+            probe.relay_nonce = Some(relay_nonce);
+            let ends_at = probe.indirect_timeout.map(|indirect| now + indirect);
+            probe.ends_at = ends_at.unwrap_or_default().max(probe.ends_at);
+        }
+    }
+
+    /// Pauses a probe whose sends are blocked.
+    pub(crate) fn pause(&mut self, seq: u64) {
+        if let Some(index) = self.position(seq) {
+            self.in_flight[index].is_paused = true;
+        }
+    }
+
+    /// Continues the paused probes. Neither they nor their fallbacks get additional time.
+    pub(crate) fn resume(&mut self) {
+        for probe in self.in_flight.iter_mut().filter(|probe| probe.is_paused) {
+            probe.is_paused = false;
+            probe.indirect_timeout = None;
+            probe.interval = Duration::ZERO;
+        }
+    }
+
+    /// Returns the next step that is due by `now`.
+    pub(crate) fn step(&mut self, now: Timestamp) -> Option<ProbeStep> {
+        let index = self
+            .in_flight
+            .iter()
+            .position(|probe| !probe.is_paused && probe.deadline() <= now)?;
+        let probe = &self.in_flight[index];
+        if probe.fallback == FallbackState::NotStarted {
+            return Some(ProbeStep::StartIndirect {
+                seq: probe.seq,
+                target: probe.target,
+            });
+        }
+        Some(ProbeStep::Finished(self.in_flight.remove(index)))
+    }
+
+    /// Returns the target of the probe whose request to relays has this number.
+    pub(crate) fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
+        let mut in_flight = self.in_flight.iter();
+        let probe = in_flight.find(|probe| probe.relay_nonce == Some(seq))?;
+        Some(&probe.target_id)
+    }
+
+    /// Returns the target of the latest probe in flight.
+    pub(crate) fn last_target(&self) -> Option<&MemberId> {
+        self.in_flight.last().map(|probe| &probe.target_id)
+    }
+
+    /// Removes a forgotten member.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.in_flight.retain(|probe| probe.target != index);
+        for probe in &mut self.in_flight {
+            probe.relays.retain(|relay| *relay != index);
+        }
+    }
+
+    /// Drops all probes, because this node leaves.
+    pub(crate) fn clear(&mut self) {
+        self.in_flight.clear();
+    }
+
+    /// Returns when the next step is due.
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        let active = self.in_flight.iter().filter(|probe| !probe.is_paused);
+        active.map(Probe::deadline).min()
+    }
+
+    fn find_by_relay_nonce(&mut self, seq: u64) -> Option<&mut Probe> {
+        let mut in_flight = self.in_flight.iter_mut();
+        in_flight.find(|probe| probe.relay_nonce == Some(seq))
+    }
+
+    fn position(&self, seq: u64) -> Option<usize> {
+        self.in_flight.iter().position(|probe| probe.seq == seq)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::{Generation, Incarnation, MemberState};
+
+    const TARGET: MemberIndex = MemberIndex(1);
+    const RELAYS: [MemberIndex; 2] = [MemberIndex(2), MemberIndex(3)];
+
+    fn millis(millis: u64) -> Timestamp {
+        Timestamp::from_millis(millis)
+    }
+
+    /// A probe that started at 0 with Zeebe's times, and asked its relays on time.
+    fn indirect_probe() -> InFlightProbes {
+        let version = MemberVersion {
+            generation: Generation::new(1),
+            incarnation: Incarnation::FIRST,
+            state: MemberState::Alive,
+        };
+        let times = (Duration::from_millis(100), Duration::from_secs(1));
+        let target = (TARGET, MemberId::new("1").unwrap());
+        let mut probes = InFlightProbes::default();
+        probes.start(Probe::new(Timestamp::ZERO, 7, target, version, times));
+        assert_eq!(probes.next_timeout(), Some(millis(100)));
+        assert!(probes.step(millis(99)).is_none());
+        let step = probes.step(millis(100));
+        assert!(matches!(
+            step,
+            Some(ProbeStep::StartIndirect {
+                seq: 7,
+                target: TARGET
+            })
+        ));
+        probes.set_relays(millis(100), 7, (70, RELAYS.to_vec()));
+        probes
+    }
+
+    fn poll_outcome(probes: &mut InFlightProbes, now: Timestamp) -> Option<ProbeOutcome> {
+        match probes.step(now)? {
+            ProbeStep::Finished(probe) => Some(probe.outcome()),
+            ProbeStep::StartIndirect { .. } => panic!("asked twice"),
+        }
+    }
+
+    #[test]
+    fn direct_ack_ends_probe() {
+        let mut probes = indirect_probe();
+        assert!(
+            probes.handle_ack(8, TARGET).is_none(),
+            "another probe's number"
+        );
+        assert!(probes.handle_ack(7, TARGET).is_some());
+        assert_eq!(probes.next_timeout(), None);
+        assert!(probes.handle_ack(7, TARGET).is_none(), "twice");
+    }
+
+    #[test]
+    fn indirect_ack_counts_only_from_chosen_relay() {
+        let mut probes = indirect_probe();
+        probes.handle_ack(70, MemberIndex(9));
+        probes.handle_ack(7, RELAYS[1]);
+        probes.handle_fallback(7, FallbackOutcome::Failed);
+        assert_eq!(probes.relayed_target(7), None);
+        assert!(probes.relayed_target(70).is_some());
+        probes.handle_ack(70, RELAYS[0]);
+        assert!(poll_outcome(&mut probes, millis(999)).is_none());
+        let expected = ProbeOutcome::Indirect {
+            udp_unreachable: false,
+        };
+        assert_eq!(poll_outcome(&mut probes, millis(1_000)), Some(expected));
+    }
+
+    #[test]
+    fn missing_nacks_are_counted_per_relay() {
+        for (nacks, nacks_missing) in [
+            (&[][..], 2),
+            (&[RELAYS[0]], 1),
+            (&[RELAYS[0], RELAYS[0]], 1),
+            (&[MemberIndex(9)], 2),
+            (&RELAYS, 0),
+        ] {
+            let mut probes = indirect_probe();
+            probes.handle_fallback(7, FallbackOutcome::Failed);
+            nacks
+                .iter()
+                .for_each(|relay| probes.handle_nack(70, *relay));
+            let expected = ProbeOutcome::Failed { nacks_missing };
+            assert_eq!(
+                poll_outcome(&mut probes, millis(1_000)),
+                Some(expected),
+                "{nacks:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn probe_waits_one_interval_for_pending_fallback() {
+        let mut probes = indirect_probe();
+        assert!(poll_outcome(&mut probes, millis(1_999)).is_none());
+        let failed = ProbeOutcome::Failed { nacks_missing: 2 };
+        assert_eq!(poll_outcome(&mut probes, millis(2_000)), Some(failed));
+
+        let mut probes = indirect_probe();
+        assert!(poll_outcome(&mut probes, millis(1_500)).is_none());
+        assert_eq!(
+            probes.handle_fallback(7, FallbackOutcome::Failed),
+            Some(TARGET)
+        );
+        assert_eq!(poll_outcome(&mut probes, millis(1_500)), Some(failed));
+
+        let mut probes = indirect_probe();
+        assert_eq!(
+            probes.handle_fallback(7, FallbackOutcome::Acked { view: 0 }),
+            Some(TARGET)
+        );
+        assert_eq!(
+            probes.handle_fallback(7, FallbackOutcome::Failed),
+            None,
+            "only one outcome counts"
+        );
+        let expected = ProbeOutcome::Indirect {
+            udp_unreachable: true,
+        };
+        assert_eq!(poll_outcome(&mut probes, millis(1_000)), Some(expected));
+    }
+
+    #[test]
+    fn late_ping_req_extends_probe_deadline() {
+        let mut probes = indirect_probe();
+        probes.set_relays(millis(5_000), 7, (70, RELAYS.to_vec()));
+        probes.handle_fallback(7, FallbackOutcome::Failed);
+        assert_eq!(probes.next_timeout(), Some(millis(5_900)));
+    }
+}

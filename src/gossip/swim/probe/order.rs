@@ -1,0 +1,484 @@
+//! [`ProbeOrder`] has the live members that this node has reached, and decides which one to probe
+//! next. It uses shuffled round robin (SWIM, DSN 2002, section 4.3).
+//!
+//! ```text
+//! round   [ a  c  f | e  b  d ]        probed | still to be probed in this round
+//! ```
+//!
+//! Each round probes every member once, in a new random order. So the time between two probes of
+//! one member is at most 2n − 1 periods. A new member gets a random place among those that this
+//! round has not probed yet. If a member was probed, removed and added again, it waits for the next
+//! round. Otherwise, members that come and go could prevent the end of a round. For the same
+//! reason, two probes out of turn never follow each other. To insert, remove or bring forward a
+//! member takes constant time.
+//!
+//! Random members are chosen from the same list.
+//!
+//! # Voices
+//!
+//! The holder of a certificate can invent any number of members, and answer for them. For this
+//! reason, members whose certificates have the same key share one *voice*. They share one place in
+//! the list. When one of them has been probed, the next one takes the place. Members with the same
+//! key as this node have a voice each, because the holder of that key can act as this node anyway.
+//! Without TLS, each member has its own voice.
+//!
+//! ```text
+//! keys     own  own  K   K   K   L
+//! round  [  a    b   c           f ]        d and e wait for the place of c
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+
+use rand::RngExt;
+use rand::seq::{IteratorRandom, SliceRandom};
+use rand_pcg::Pcg64;
+
+use crate::swim::state::members::MemberIndex;
+use crate::swim::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX};
+
+/// The most members that can wait for a probe out of turn. Further ones wait for their turn.
+pub(crate) const PRIORITY_PROBES_MAX: usize = 64;
+
+/// The place of a member that is not in the list.
+const UNLISTED: u32 = u32::MAX;
+/// The place of a member that was probed in this round and then removed.
+const PROBED: u32 = UNLISTED - 1;
+/// The place of a member that waits, because another one with the same voice has the place in the
+/// list.
+const WAITING: u32 = PROBED - 1;
+
+/// The SHA-256 of a certificate's public key.
+type PublicKeyHash = [u8; 32];
+
+/// The members that count as one in random choices and limits. See the documentation of this
+/// module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeyGroup {
+    /// All members with this key. It is not this node's own key.
+    Key(PublicKeyHash),
+    /// One member, by its row.
+    Member(u32),
+}
+
+/// The live members that this node has reached, in the order in which it probes them.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeOrder {
+    round: Vec<MemberIndex>,
+    probed: usize,
+    /// The place of each member in `round`, by row, or one of the constants above.
+    slots: Vec<u32>,
+    priority: VecDeque<MemberIndex>,
+    /// True if the last probe was out of turn.
+    was_extra: bool,
+    /// The keys of the members whose key is not this node's own.
+    keys: BTreeMap<MemberIndex, PublicKeyHash>,
+    /// The members that share each key. The first one has the place in `round`.
+    groups: BTreeMap<PublicKeyHash, VecDeque<MemberIndex>>,
+}
+
+impl ProbeOrder {
+    /// Adds a member at a random place in the rest of the round. If this round has probed it
+    /// already, it waits for the next round.
+    pub(crate) fn insert(&mut self, rng: &mut Pcg64, index: MemberIndex) {
+        let row = index.0 as usize;
+        if self.slots.len() <= row {
+            self.slots.resize(row + 1, UNLISTED);
+        }
+        if self.is_listed(index) {
+            return;
+        }
+        if let Some(key) = self.keys.get(&index) {
+            let sharing = self.groups.entry(*key).or_default();
+            sharing.push_back(index);
+            if sharing.len() > 1 {
+                self.slots[row] = WAITING;
+                return;
+            }
+        }
+        let last = self.round.len();
+        self.round.push(index);
+        match std::mem::replace(&mut self.slots[row], encode_slot(last)) {
+            PROBED => {
+                self.swap(self.probed, last);
+                self.probed += 1;
+            }
+            _ => self.swap(rng.random_range(self.probed..=last), last),
+        }
+    }
+
+    /// Removes a member.
+    pub(crate) fn remove(&mut self, index: MemberIndex) {
+        if !self.is_listed(index) {
+            return;
+        }
+        self.priority.retain(|urgent| *urgent != index);
+        self.rotate_group(index);
+        if let Some(key) = self.keys.get(&index)
+            && let Some(sharing) = self.groups.get_mut(key)
+        {
+            sharing.retain(|other| *other != index);
+            if sharing.is_empty() {
+                self.groups.remove(key);
+            }
+        }
+        let Some(mut slot) = self.slot(index) else {
+            self.slots[index.0 as usize] = UNLISTED;
+            return;
+        };
+        let was_probed = slot < self.probed;
+        if was_probed {
+            self.probed -= 1;
+            self.swap(slot, self.probed);
+            slot = self.probed;
+        }
+        self.swap(slot, self.round.len() - 1);
+        self.round.pop();
+        self.slots[index.0 as usize] = if was_probed { PROBED } else { UNLISTED };
+    }
+
+    /// Sets the key of a member's certificate, unless this node has the same key.
+    pub(crate) fn set_key(
+        &mut self,
+        rng: &mut Pcg64,
+        index: MemberIndex,
+        key: Option<PublicKeyHash>,
+    ) {
+        if self.keys.get(&index) == key.as_ref() {
+            return;
+        }
+        let is_listed = self.is_listed(index);
+        self.remove(index);
+        match key {
+            Some(key) => self.keys.insert(index, key),
+            None => self.keys.remove(&index),
+        };
+        if is_listed {
+            self.insert(rng, index);
+        }
+    }
+
+    /// Makes a member the next one to be probed, once. If this round has probed it already, it is
+    /// probed again. At most one such probe waits for each voice.
+    pub(crate) fn prioritize(&mut self, index: MemberIndex) {
+        let key_group = self.key_group(index);
+        let waits = self
+            .priority
+            .iter()
+            .any(|other| self.key_group(*other) == key_group);
+        if self.is_listed(index) && !waits && self.priority.len() < PRIORITY_PROBES_MAX {
+            self.priority.push_back(index);
+        }
+    }
+
+    /// Returns the next member to probe.
+    pub(crate) fn next(&mut self, rng: &mut Pcg64) -> Option<MemberIndex> {
+        let is_due = std::mem::take(&mut self.was_extra);
+        if !is_due && let Some(index) = self.priority.pop_front() {
+            match self.slot(index).filter(|slot| *slot >= self.probed) {
+                Some(slot) => {
+                    self.swap(slot, self.probed);
+                    self.probed += 1;
+                    self.rotate_group(index);
+                }
+                None => self.was_extra = true,
+            }
+            return Some(index);
+        }
+        if self.probed == self.round.len() {
+            self.shuffle(rng);
+        }
+        let index = self.round.get(self.probed).copied()?;
+        self.probed += 1;
+        self.rotate_group(index);
+        Some(index)
+    }
+
+    /// Returns a member at the mirrored place of the one probed last. The one probed last is as far
+    /// from the beginning of the round as this one is from the end. So half a round is enough to
+    /// handle all members.
+    pub(crate) fn opposite(&self) -> Option<MemberIndex> {
+        let slot = self.round.len().checked_sub(self.probed)?;
+        self.round.get(slot).copied()
+    }
+
+    /// Gives the place of a member to the next one with the same voice.
+    fn rotate_group(&mut self, index: MemberIndex) {
+        if let Some(slot) = self.slot(index)
+            && let Some(key) = self.keys.get(&index)
+            && let Some(sharing) = self.groups.get_mut(key)
+        {
+            sharing.rotate_left(1);
+            self.slots[index.0 as usize] = WAITING;
+            self.round[slot] = sharing[0];
+            self.slots[sharing[0].0 as usize] = encode_slot(slot);
+        }
+    }
+
+    /// Returns `count` different members at random, or all if there are fewer. Two of them share a
+    /// voice only if there are fewer voices than `count`.
+    ///
+    /// It uses R. Floyd's method (Bentley, Programming Pearls, CACM 30:9, 1987), which needs one
+    /// random number for each returned member.
+    pub(crate) fn sample(&self, rng: &mut Pcg64, count: usize) -> Vec<MemberIndex> {
+        let len = self.round.len();
+        let mut slots: Vec<usize> = Vec::with_capacity(count.min(len));
+        for upper in len.saturating_sub(count)..len {
+            let slot = rng.random_range(0..=upper);
+            let is_taken = slots.contains(&slot);
+            slots.push(if is_taken { upper } else { slot });
+        }
+        // The shuffle is necessary, because the method returns later places more often at the end.
+        slots.shuffle(rng);
+        let mut sampled: Vec<_> = slots.into_iter().map(|slot| self.round[slot]).collect();
+        if sampled.len() < count {
+            let others = self.groups.values();
+            let others = others.flat_map(|sharing| sharing.iter().skip(1).copied());
+            sampled.extend(others.sample(rng, count - sampled.len()));
+        }
+        sampled
+    }
+
+    /// Returns the members to which a broadcast goes. In a small cluster these are all, in a larger
+    /// one some at random.
+    pub(crate) fn broadcast_targets(&self, rng: &mut Pcg64) -> Vec<MemberIndex> {
+        let count = match self.round.len() < BROADCAST_MEMBERS_MAX {
+            true => BROADCAST_MEMBERS_MAX,
+            false => BROADCAST_FANOUT,
+        };
+        self.sample(rng, count)
+    }
+
+    /// Returns the voice of a member.
+    pub(crate) fn key_group(&self, index: MemberIndex) -> KeyGroup {
+        let key = self.keys.get(&index).copied();
+        key.map_or(KeyGroup::Member(index.0), KeyGroup::Key)
+    }
+
+    /// Returns the number of voices.
+    pub(crate) const fn len(&self) -> usize {
+        self.round.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.round.is_empty()
+    }
+
+    fn slot(&self, index: MemberIndex) -> Option<usize> {
+        let slot = self.slots.get(index.0 as usize).copied()?;
+        (slot < WAITING).then_some(slot as usize)
+    }
+
+    fn is_listed(&self, index: MemberIndex) -> bool {
+        let slot = self.slots.get(index.0 as usize);
+        slot.is_some_and(|slot| *slot <= WAITING)
+    }
+
+    fn shuffle(&mut self, rng: &mut Pcg64) {
+        self.round.shuffle(rng);
+        self.probed = 0;
+        for slot in self.slots.iter_mut().filter(|slot| **slot != WAITING) {
+            *slot = UNLISTED;
+        }
+        for (slot, index) in self.round.iter().enumerate() {
+            self.slots[index.0 as usize] = encode_slot(slot);
+        }
+    }
+
+    fn swap(&mut self, a: usize, b: usize) {
+        self.round.swap(a, b);
+        self.slots[self.round[a].0 as usize] = encode_slot(a);
+        self.slots[self.round[b].0 as usize] = encode_slot(b);
+    }
+}
+
+fn encode_slot(slot: usize) -> u32 {
+    u32::try_from(slot).expect("no more places than rows")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::SeedableRng;
+
+    use super::*;
+
+    fn order(rng: &mut Pcg64, n: u32) -> ProbeOrder {
+        let mut order = ProbeOrder::default();
+        for row in 0..n {
+            order.insert(rng, MemberIndex(row));
+        }
+        order
+    }
+
+    #[test]
+    fn every_member_is_probed_within_two_rounds() {
+        for (seed, n) in [(1, 2), (2, 3), (3, 10), (4, 57)] {
+            let mut rng = Pcg64::seed_from_u64(seed);
+            let mut order = order(&mut rng, n);
+            let mut last: BTreeMap<MemberIndex, u32> = BTreeMap::new();
+            for period in 0..n * 50 {
+                let index = order.next(&mut rng).unwrap();
+                if let Some(before) = last.insert(index, period) {
+                    assert!(period - before < 2 * n, "seed {seed}, n {n}: {index:?}");
+                }
+            }
+            assert_eq!(last.len(), n as usize);
+        }
+    }
+
+    #[test]
+    fn probe_order_stays_consistent_under_churn() {
+        let mut rng = Pcg64::seed_from_u64(5);
+        let mut order = order(&mut rng, 20);
+        for step in 0..2_000u32 {
+            let index = MemberIndex(rng.random_range(0..40));
+            match rng.random_range(0..4) {
+                0 => order.insert(&mut rng, index),
+                1 => order.remove(index),
+                2 => order.prioritize(index),
+                _ => {
+                    let key = rng.random_bool(0.5).then_some([(index.0 % 3) as u8; 32]);
+                    order.set_key(&mut rng, index, key);
+                }
+            }
+            order.next(&mut rng);
+            let slots: Vec<_> = order.round.iter().map(|index| order.slot(*index)).collect();
+            let expected: Vec<_> = (0..order.round.len()).map(Some).collect();
+            assert_eq!(slots, expected, "step {step}");
+            let listed = (0..40)
+                .map(MemberIndex)
+                .filter(|index| order.is_listed(*index));
+            let key_groups: BTreeSet<_> =
+                listed.clone().map(|index| order.key_group(index)).collect();
+            assert_eq!(key_groups.len(), order.len(), "step {step}");
+            assert_eq!(
+                order.sample(&mut rng, 40).len(),
+                listed.count(),
+                "step {step}"
+            );
+        }
+    }
+
+    #[test]
+    fn members_sharing_key_rotate_through_one_slot() {
+        let mut rng = Pcg64::seed_from_u64(16);
+        let mut order = order(&mut rng, 8);
+        for row in 3..8 {
+            order.set_key(&mut rng, MemberIndex(row), Some([7; 32]));
+        }
+        assert_eq!(order.len(), 4);
+        let mut probed = BTreeMap::new();
+        for _ in 0..4 * 10 {
+            *probed.entry(order.next(&mut rng).unwrap()).or_insert(0) += 1;
+        }
+        let counts: Vec<_> = probed.into_values().collect();
+        assert_eq!(counts, [10, 10, 10, 2, 2, 2, 2, 2]);
+        for _ in 0..100 {
+            let sampled = order.sample(&mut rng, 4);
+            let shared = sampled.iter().filter(|index| index.0 >= 3).count();
+            assert_eq!((sampled.len(), shared), (4, 1));
+        }
+    }
+
+    /// Returns the longest time between two probes of the same member, in periods. `churn` runs
+    /// before each probe.
+    fn longest_wait(seed: u64, n: u32, churn: fn(&mut ProbeOrder, &mut Pcg64, u32)) -> u32 {
+        let mut rng = Pcg64::seed_from_u64(seed);
+        let mut order = order(&mut rng, n);
+        let mut last: BTreeMap<_, _> = (0..n).map(|row| (MemberIndex(row), 0)).collect();
+        let mut longest = 0;
+        for period in 0..n * 500 {
+            churn(&mut order, &mut rng, n);
+            let index = order.next(&mut rng).unwrap();
+            longest = longest.max(period - last.insert(index, period).unwrap());
+        }
+        longest.max(last.into_values().map(|at| n * 500 - at).max().unwrap())
+    }
+
+    #[test]
+    fn flapping_members_do_not_starve_probes() {
+        let revive = |order: &mut ProbeOrder, rng: &mut Pcg64, n| {
+            for _ in 0..3 {
+                let index = MemberIndex(rng.random_range(0..n));
+                order.remove(index);
+                order.insert(rng, index);
+            }
+        };
+        for (seed, n) in [(10, 2), (11, 10), (12, 57)] {
+            let longest = longest_wait(seed, n, revive);
+            assert!(longest < 2 * n, "seed {seed}, n {n}: {longest}");
+        }
+    }
+
+    #[test]
+    fn priority_probes_do_not_starve_others() {
+        let prioritize =
+            |order: &mut ProbeOrder, _: &mut Pcg64, _| order.prioritize(MemberIndex(0));
+        for (seed, n) in [(13, 2), (14, 10), (15, 57)] {
+            let longest = longest_wait(seed, n, prioritize);
+            assert!(longest < 4 * n, "seed {seed}, n {n}: {longest}");
+        }
+    }
+
+    #[test]
+    fn removing_probed_member_skips_no_other() {
+        let mut rng = Pcg64::seed_from_u64(6);
+        let mut order = order(&mut rng, 5);
+        let first = order.next(&mut rng).unwrap();
+        let second = order.next(&mut rng).unwrap();
+        order.remove(first);
+        let mut rest: Vec<_> = (0..3).map(|_| order.next(&mut rng).unwrap()).collect();
+        rest.extend([first, second]);
+        rest.sort_unstable();
+        assert_eq!(rest, (0..5).map(MemberIndex).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn prioritized_member_is_probed_next_once() {
+        let mut rng = Pcg64::seed_from_u64(7);
+        let mut order = order(&mut rng, 4);
+        let first = order.next(&mut rng).unwrap();
+        order.prioritize(first);
+        order.prioritize(first);
+        assert_eq!(order.next(&mut rng), Some(first));
+        let mut rest: Vec<_> = (0..3).map(|_| order.next(&mut rng).unwrap()).collect();
+        rest.push(first);
+        rest.sort_unstable();
+        assert_eq!(rest, (0..4).map(MemberIndex).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn priority_probe_queue_is_bounded() {
+        let mut rng = Pcg64::seed_from_u64(8);
+        let n = u32::try_from(PRIORITY_PROBES_MAX).unwrap() + 1;
+        let mut order = order(&mut rng, n);
+        for row in 0..n {
+            order.prioritize(MemberIndex(row));
+        }
+        assert_eq!(order.priority.len(), PRIORITY_PROBES_MAX);
+    }
+
+    #[test]
+    fn random_samples_are_distinct_and_uniform() {
+        let mut rng = Pcg64::seed_from_u64(9);
+        let order = order(&mut rng, 10);
+        let mut sampled = [0u32; 10];
+        for _ in 0..10_000 {
+            let mut sample = order.sample(&mut rng, 3);
+            sample
+                .iter()
+                .for_each(|index| sampled[index.0 as usize] += 1);
+            sample.sort_unstable();
+            sample.dedup();
+            assert_eq!(sample.len(), 3);
+        }
+        // The expected count is 3,000. Six standard deviations are about 275.
+        assert!(
+            sampled.iter().all(|count| count.abs_diff(3_000) < 275),
+            "{sampled:?}"
+        );
+        assert_eq!(order.sample(&mut rng, 99).len(), 10);
+        assert!(ProbeOrder::default().sample(&mut rng, 3).is_empty());
+    }
+}

@@ -1,0 +1,205 @@
+//! [`PortChecks`] collects evidence that the process of a member has ended.
+//!
+//! Probes need seconds to notice that a process was killed. The kernel of its host shows it at
+//! once, because it closes the connections of the process (FIN) and refuses new ones. A refusal
+//! alone proves nothing, because a firewall refuses connections too. But a firewall never closes an
+//! open connection, it can only reset one. So both together are a proof:
+//!
+//! ```text
+//! this node                          host of X
+//!   |<-- FIN of a proven connection ----|   nobody has said goodbye
+//!   |--- connect ---------------------->|
+//!   |<-- refused -----------------------|
+//! ```
+//!
+//! Then this node tells the others that X is dead, and begins its final check (see
+//! [`crate::swim::state::suspicion`]).
+//!
+//! | this node knows | then a refused port |
+//! |---|---|
+//! | that a connection with X was closed without a goodbye | proves the death |
+//! | that the last connection with X was reset or lost | proves nothing |
+//! | no connection with X, and another member says that X is dead | proves the death |
+//! | none of this | proves nothing |
+//!
+//! The end of a connection counts as evidence for `failure_timeout`, and the accusation by another
+//! member for one probe interval. The evidence is void when a process listens at the port, or when
+//! X answers a ping that was sent later. A newer record of X does not make it void, because another
+//! member may have delayed that record. In this case, this node checks the port again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::prober::{ProbeHandler, ProbeResult};
+use crate::member::Generation;
+use crate::swim::state::members::MemberIndex;
+use crate::swim::{LinkEnd, PortState, Swim, SwimAction};
+use phalanx_time::Timestamp;
+
+/// The most port checks that run at the same time. At most a quarter of them are for members of one
+/// voice.
+const PORT_CHECKS_MAX: usize = 256;
+
+/// The running port checks, and the evidence about each member.
+#[derive(Debug, Default)]
+pub(crate) struct PortChecks {
+    /// The checked members, by the numbers of the checks.
+    running: BTreeMap<u64, MemberIndex>,
+    evidence: BTreeMap<MemberIndex, ExitEvidence>,
+}
+
+/// The meaning of a refused port for a member.
+#[derive(Clone, Copy, Debug)]
+struct ExitEvidence {
+    generation: Generation,
+    /// True if a refused port proves that the process has ended.
+    is_proof: bool,
+    until: Timestamp,
+    /// The last probe number given out before. Only an answer to a later number shows that the
+    /// member still runs.
+    seq: u64,
+}
+
+impl PortChecks {
+    /// Removes a forgotten member.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.running.retain(|_, target| *target != index);
+        self.evidence.remove(&index);
+    }
+}
+
+// Inputs.
+impl Swim {
+    /// Takes the result of [`SwimAction::CheckPort`].
+    pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
+        let result = self.probes(now).handle_port(check, state);
+        self.handle_probe_result(now, result);
+        self.finish(now);
+    }
+
+    /// Reports that a proven connection with this generation of a member has ended without a
+    /// goodbye. This node checks the port of the member, and probes the member next. `end` is
+    /// `None` if it is not known how the connection ended.
+    pub fn handle_link_lost(
+        &mut self,
+        now: Timestamp,
+        (member, generation): (&str, Generation),
+        end: Option<LinkEnd>,
+    ) {
+        if let Some(index) = self.view.members.find(member) {
+            self.order.prioritize(index);
+            if let Some(end) = end {
+                self.probes(now).record_link_end(index, generation, end);
+            }
+            self.probes(now).check_port(index);
+        }
+        self.finish(now);
+    }
+}
+
+impl ProbeHandler<'_> {
+    fn record_link_end(&mut self, member: MemberIndex, generation: Generation, end: LinkEnd) {
+        let is_current = self.sender.view.members.version(member).generation == generation;
+        let has_proof = self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof);
+        if is_current && (end == LinkEnd::Closed || !has_proof) {
+            let ttl = self.sender.context.config.failure_timeout;
+            self.record_evidence(member, end == LinkEnd::Closed, ttl);
+        }
+    }
+
+    /// Handles another member's accusation that this one is dead. If there is no evidence from a
+    /// connection, this node checks the port.
+    pub(crate) fn handle_death_accusation(&mut self, member: MemberIndex) {
+        if self.evidence(member).is_none() {
+            let ttl = self.sender.context.config.effective_probe_interval();
+            self.record_evidence(member, true, ttl);
+            if self.start_port_check(member, true).is_none() {
+                self.prober.ports.evidence.remove(&member);
+            }
+        }
+    }
+
+    /// Checks the port of a member again if there is evidence that its process has ended. Call this
+    /// when a newer record has ended a suspicion.
+    pub(crate) fn recheck_port(&mut self, member: MemberIndex) {
+        if self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof)
+        {
+            self.check_port(member);
+        }
+    }
+
+    /// Checks whether a process listens at the port of a live member. Returns the number of the
+    /// check, or `None` if none was started.
+    pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
+        self.start_port_check(member, false)
+    }
+
+    /// Takes the result of a check.
+    pub(crate) fn handle_port(&mut self, seq: u64, state: PortState) -> Option<ProbeResult> {
+        self.prober.probes.handle_port(seq, state);
+        let member = self.prober.ports.running.remove(&seq)?;
+        let is_proof = self
+            .evidence(member)
+            .is_some_and(|evidence| evidence.is_proof);
+        let is_live = self.sender.view.members.version(member).state.is_live();
+        if state == PortState::Open {
+            self.record_alive(member, seq);
+        }
+        let has_ended = state == PortState::Refused && is_proof && is_live;
+        has_ended.then_some(ProbeResult::ProcessEnded(member))
+    }
+
+    /// Records that a member still runs, because it has answered a message with this number. The
+    /// number must come from the counter, because it is compared by size.
+    pub(crate) fn record_alive(&mut self, member: MemberIndex, seq: u64) {
+        let evidence = self.prober.ports.evidence.get(&member);
+        if evidence.is_some_and(|evidence| evidence.is_proof && evidence.seq < seq) {
+            let ttl = self.sender.context.config.effective_probe_interval();
+            self.record_evidence(member, false, ttl);
+        }
+    }
+
+    fn record_evidence(&mut self, member: MemberIndex, is_proof: bool, ttl: Duration) {
+        let evidence = ExitEvidence {
+            generation: self.sender.view.members.version(member).generation,
+            is_proof,
+            until: self.now + ttl,
+            seq: self.prober.next_seq(),
+        };
+        self.prober.ports.evidence.insert(member, evidence);
+    }
+
+    /// Returns the evidence about the current generation of a member, if it is still valid.
+    fn evidence(&self, member: MemberIndex) -> Option<&ExitEvidence> {
+        let generation = self.sender.view.members.version(member).generation;
+        let evidence = self.prober.ports.evidence.get(&member)?;
+        (evidence.generation == generation && evidence.until > self.now).then_some(evidence)
+    }
+
+    fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
+        let (view, order) = (self.sender.view, &*self.order);
+        let key_group = order.key_group(member);
+        let running = self.prober.ports.running.values();
+        let in_group = running.filter(|other| order.key_group(**other) == key_group);
+        let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX
+            && in_group.count() < PORT_CHECKS_MAX / 4;
+        let is_live = view.members.version(member).state.is_live();
+        if !is_live || view.local.has_left() || !has_capacity {
+            return None;
+        }
+        let check = self.prober.next_seq();
+        let to = view.members.member(member).id().clone();
+        let action = SwimAction::CheckPort {
+            to,
+            check,
+            is_remote_accusation,
+        };
+        self.sender.context.push(action);
+        self.prober.ports.running.insert(check, member);
+        Some(check)
+    }
+}

@@ -1,0 +1,539 @@
+//! [`Prober`] finds out whether members answer, and how well this node itself works.
+//! [`ProbeHandler`] executes its steps.
+//!
+//! A member does not answer datagrams from nodes that it does not know. So a new member gets no
+//! answer from members that have not heard of it yet. Over a connection, such a member answers with
+//! a refusal. This shows that it is up, so the probe causes no accusation.
+//!
+//! # Private accusations
+//!
+//! A node with a bad network gets no answers, and would accuse all others. For this reason, an
+//! accusation stays private if one of these is true, unless a relay got no answer from the target
+//! either:
+//!
+//! * no member has answered a ping since the probe began,
+//! * its local health score was [`UNHEALTHY_SCORE`] or more before this failure,
+//! * the probe follows a roll call.
+//!
+//! After a private accusation, this node probes the target again soon, because no other member
+//! tells the target about the suspicion. A death can be private too, for similar reasons (see
+//! [`Prober::may_accuse`]).
+
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::awareness::Awareness;
+use super::burst::{FAILURE_WINDOW_INTERVALS, ProbeBurst};
+use super::in_flight::{InFlightProbes, Probe, ProbeOutcome, ProbeStep};
+use super::order::{KeyGroup, ProbeOrder};
+use super::port_check::PortChecks;
+use super::relay::{RelayRequest, RelayedProbes};
+use super::rtt::{PeerProbeStats, ProbeStats};
+use super::unvalidated::UnvalidatedMembers;
+use crate::member::{Generation, MemberId, MemberState};
+use crate::swim::context::SwimContext;
+use crate::swim::spread::dissemination::MessageSender;
+use crate::swim::state::members::MemberIndex;
+use crate::swim::{SwimAction, SwimConfig, SwimTimer};
+use crate::wire::hash::sha256;
+use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};
+use phalanx_time::Timestamp;
+
+/// The local health score from which on all accusations stay private.
+const UNHEALTHY_SCORE: u32 = 3;
+/// The number of members in [`Prober::responders`].
+const RESPONDERS_MAX: usize = 4;
+
+/// This node's own probes, those for others, and the local health that follows from them.
+#[derive(Debug)]
+pub struct Prober {
+    pub(crate) probes: InFlightProbes,
+    pub(crate) relays: RelayedProbes,
+    pub(crate) awareness: Awareness,
+    pub(crate) peer_stats: ProbeStats,
+    pub(crate) ports: PortChecks,
+    pub(crate) unvalidated: UnvalidatedMembers,
+    pub(crate) burst: ProbeBurst,
+    /// When this node received the last answer to a ping, or the last nack of a relay.
+    last_response_at: Timestamp,
+    /// When this node received the last answer to a ping that it no longer waited for.
+    pub(crate) late_ack_at: Option<Timestamp>,
+    /// Up to two voices that have answered late since the last answer in time.
+    late_groups: Vec<KeyGroup>,
+    /// When a refutation last made local health worse.
+    refuted_at: Option<Timestamp>,
+    /// The members that answered a ping most recently, the latest one first.
+    responders: Vec<MemberIndex>,
+    /// The last probe number that was used.
+    last_seq: u64,
+    /// The numbers of requests to relays.
+    relay_nonces: ProbeNonces,
+    /// The numbers of pings that validate an address.
+    pub(crate) challenge_nonces: ProbeNonces,
+    /// When the next probe starts, if there is a member to probe.
+    next_at: Timestamp,
+}
+
+impl Prober {
+    pub(crate) fn new(now: Timestamp, config: &SwimConfig, seed: u64) -> Self {
+        Self {
+            probes: InFlightProbes::default(),
+            relays: RelayedProbes::default(),
+            awareness: Awareness::new(config.awareness_max),
+            peer_stats: ProbeStats::default(),
+            ports: PortChecks::default(),
+            unvalidated: UnvalidatedMembers::default(),
+            burst: ProbeBurst::default(),
+            last_response_at: now,
+            late_ack_at: None,
+            late_groups: Vec::new(),
+            refuted_at: None,
+            responders: Vec::new(),
+            last_seq: 0,
+            relay_nonces: ProbeNonces::new(b"Phalanx probe v1", seed),
+            challenge_nonces: ProbeNonces::new(b"Phalanx reach v1", seed),
+            next_at: now,
+        }
+    }
+
+    /// Sets a random time for the first probe, so that nodes that start together do not probe at
+    /// the same times. If a later probe is scheduled already, its time stays.
+    pub(crate) fn schedule_first(&mut self, now: Timestamp, context: &mut SwimContext) {
+        let interval = context.config.effective_probe_interval();
+        let first_at = now + interval.mul_f64(context.rng.random_range(0.0..1.0));
+        self.next_at = self.next_at.max(first_at);
+    }
+
+    /// Sets when the next probe starts.
+    pub(crate) const fn schedule(&mut self, at: Timestamp) {
+        self.next_at = at;
+    }
+
+    /// Returns a new probe number. All kinds of probes and checks take their numbers from here, so
+    /// no number is used twice.
+    pub(crate) const fn next_seq(&mut self) -> u64 {
+        self.last_seq += 1;
+        self.last_seq
+    }
+
+    /// Returns the position of an answered message among the probe numbers, if it has one. Secret
+    /// numbers are random, so their size does not tell when they were sent.
+    fn sequence_of(&self, seq: u64, from: MemberIndex) -> Option<u64> {
+        let counted = (seq <= self.last_seq).then_some(seq);
+        self.unvalidated.sequence_of(seq, from).or(counted)
+    }
+
+    /// Returns the target of the probe in flight whose request to relays has this number.
+    #[must_use]
+    pub fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
+        self.probes.relayed_target(seq)
+    }
+
+    /// Removes a forgotten member.
+    pub(crate) fn forget(&mut self, index: MemberIndex, id: &MemberId) {
+        self.probes.forget(index);
+        self.relays.forget(index);
+        self.peer_stats.forget(id);
+        self.ports.forget(index);
+        self.burst.forget(index);
+        self.responders.retain(|responder| *responder != index);
+    }
+
+    /// Drops all probes and checks of other members, because this node leaves.
+    pub(crate) fn stop(&mut self) {
+        self.probes.clear();
+        self.ports = PortChecks::default();
+        self.unvalidated = UnvalidatedMembers::default();
+        self.burst = ProbeBurst::default();
+    }
+
+    /// Returns whether this node itself is probably slow, because two voices in a row answered late.
+    pub(crate) const fn is_slow(&self) -> bool {
+        self.late_groups.len() > 1
+    }
+
+    /// Records that a member has answered a ping, or that a relay has sent a nack.
+    pub(crate) const fn record_response(&mut self, now: Timestamp) {
+        self.last_response_at = now;
+    }
+
+    /// Makes local health worse after a refutation by this node, at most once in a
+    /// `failure_timeout`.
+    pub(crate) fn record_refutation(&mut self, now: Timestamp, config: &SwimConfig) {
+        let has_counted = |at: &Timestamp| now < *at + config.failure_timeout;
+        if self.refuted_at.filter(has_counted).is_none() {
+            self.refuted_at = Some(now);
+            self.awareness.worsen(1);
+        }
+    }
+
+    /// Returns whether this node may tell others about an accusation. That is the case if its local
+    /// health is good and a member has answered it since this time.
+    pub(crate) fn may_accuse(&self, since: Timestamp) -> bool {
+        self.awareness.score() < UNHEALTHY_SCORE && self.last_response_at >= since
+    }
+
+    /// Returns when the next step of a probe or a roll call is due.
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        let timeouts = [
+            self.probes.next_timeout(),
+            self.unvalidated.next_timeout(),
+            self.burst.next_timeout(),
+        ];
+        timeouts.into_iter().flatten().min()
+    }
+
+    fn record_responder(&mut self, index: MemberIndex) {
+        self.responders.retain(|responder| *responder != index);
+        self.responders.insert(0, index);
+        self.responders.truncate(RESPONDERS_MAX);
+    }
+
+    /// Returns the local health score, from 0 (healthy) to [`SwimConfig::awareness_max`].
+    #[must_use]
+    pub const fn awareness(&self) -> u32 {
+        self.awareness.score()
+    }
+
+    /// Returns the target of the latest probe in flight.
+    #[must_use]
+    pub fn last_target(&self) -> Option<&MemberId> {
+        self.probes.last_target()
+    }
+
+    /// Returns the results of this node's probes of a member, or `None` before the first one has
+    /// ended.
+    #[must_use]
+    pub fn peer_stats(&self, id: &str) -> Option<PeerProbeStats> {
+        self.peer_stats.get(id)
+    }
+
+    /// Returns when the next probe starts, if there is a member to probe.
+    pub(crate) const fn next_at(&self) -> Timestamp {
+        self.next_at
+    }
+}
+
+/// Makes numbers that nobody can guess from the earlier ones. Otherwise, a relay could collect
+/// answers for later numbers in advance, and use them when the target is dead. And a member could
+/// answer a ping that went to a third party.
+#[derive(Debug)]
+pub(crate) struct ProbeNonces {
+    /// Separates the sequences that have the same seed.
+    label: &'static [u8; 16],
+    seed: u64,
+    counter: u64,
+}
+
+impl ProbeNonces {
+    const fn new(label: &'static [u8; 16], seed: u64) -> Self {
+        Self {
+            label,
+            seed,
+            counter: 0,
+        }
+    }
+
+    pub(crate) fn next(&mut self) -> u64 {
+        self.counter += 1;
+        let mut bytes = [0; 32];
+        bytes[..16].copy_from_slice(self.label);
+        bytes[16..24].copy_from_slice(&self.seed.to_be_bytes());
+        bytes[24..].copy_from_slice(&self.counter.to_be_bytes());
+        let hash = sha256(&bytes);
+        u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+}
+
+/// A result of probes. [`Swim`](crate::swim::Swim) acts upon it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeResult {
+    /// No node got an answer from this member. `is_public` is false if this node itself may be at
+    /// fault.
+    NoAck {
+        target: MemberIndex,
+        is_public: bool,
+    },
+    /// The process of this member has ended.
+    ProcessEnded(MemberIndex),
+    /// This member answers over a connection, but not by datagram.
+    UdpUnreachable(MemberIndex),
+}
+
+/// Executes the steps of [`Prober`]. It also borrows the parts that choose members and send
+/// messages.
+#[derive(Debug)]
+pub(crate) struct ProbeHandler<'a> {
+    pub(crate) now: Timestamp,
+    pub(crate) prober: &'a mut Prober,
+    pub(crate) order: &'a mut ProbeOrder,
+    pub(crate) sender: MessageSender<'a>,
+}
+
+impl ProbeHandler<'_> {
+    /// Starts the next probe, if there is a member to probe.
+    pub(crate) fn start(&mut self) {
+        let config = &self.sender.context.config;
+        let awareness = self.prober.awareness;
+        let timeout = awareness.scale(config.probe_timeout);
+        let interval = awareness.scale(config.effective_probe_interval());
+        self.prober.schedule(self.now + interval);
+        if let Some(target) = self.order.next(&mut self.sender.context.rng) {
+            self.probe(target, (timeout, interval), false);
+            for member in std::iter::once(target).chain(self.order.opposite()) {
+                let to = self.sender.view.members.member(member).id().clone();
+                self.sender.context.push(SwimAction::Connect { to });
+            }
+        }
+    }
+
+    /// Probes a member out of turn, because it did not answer a roll call (`follows_burst`), or because
+    /// this node has not reached it yet. Local health does not change the times of this probe,
+    /// because the silence of the member is probably not this node's fault.
+    pub(crate) fn probe_out_of_turn(&mut self, target: MemberIndex, follows_burst: bool) {
+        let config = &self.sender.context.config;
+        let times = (config.probe_timeout, config.effective_probe_interval());
+        self.probe(target, times, follows_burst);
+    }
+
+    fn probe(&mut self, target: MemberIndex, times: (Duration, Duration), follows_burst: bool) {
+        let seq = self.prober.next_seq();
+        let member = self.sender.view.members.member(target);
+        let (id, version) = (member.id().clone(), member.version());
+        let mut probe = Probe::new(self.now, seq, (target, id), version, times);
+        probe.follows_burst = follows_burst;
+        self.prober.probes.start(probe);
+        self.sender.context.stats.probes_started += 1;
+        self.sender.ping(target, seq);
+        if self.sender.context.blocked_timers.is_blocked() {
+            self.prober.probes.pause(seq);
+        }
+    }
+
+    /// Takes all steps that are due, such as nacks and requests to relays. Stops at the first probe
+    /// with a finding, and returns the finding.
+    pub(crate) fn advance(&mut self) -> Option<ProbeResult> {
+        while let Some(relay) = self.prober.relays.poll_nack(self.now) {
+            let RelayRequest {
+                probe, generation, ..
+            } = relay;
+            self.sender
+                .send(relay.requester, &GossipMessage::Nack { probe, generation });
+        }
+        self.advance_burst();
+        self.advance_validation();
+        while let Some(step) = self.prober.probes.step(self.now) {
+            match step {
+                ProbeStep::StartIndirect { seq, target } => self.start_indirect(seq, target),
+                ProbeStep::Finished(probe) => {
+                    let result = self.conclude(&probe);
+                    if result.is_some() {
+                        return result;
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Takes an ack. Returns whether it ends a probe of this node, because the target itself has
+    /// answered.
+    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex, mac: Option<AckMac>) -> bool {
+        self.prober.record_response(self.now);
+        if let Some(sequence) = self.prober.sequence_of(seq, from) {
+            self.record_alive(from, sequence);
+        }
+        let is_burst_ack = self.prober.burst.handle_ack(seq, from);
+        if is_burst_ack {
+            self.prober.record_responder(from);
+        }
+        if let Some(probe) = self.prober.probes.handle_ack(seq, from) {
+            let round_trip = probe.age(self.now);
+            self.sender.context.stats.round_trips.record(round_trip);
+            self.prober
+                .peer_stats
+                .record(&probe.target_id, Some(round_trip));
+            self.record_ack_timing(from, probe.has_started_indirect());
+            self.prober.burst.record_ack();
+            if probe.follows_burst {
+                let interval = self.sender.context.config.effective_probe_interval();
+                self.prober.burst.not_before = self.now + interval * FAILURE_WINDOW_INTERVALS;
+            }
+            self.prober.record_responder(from);
+            return true;
+        }
+        if let Some(relay) = self.prober.relays.handle_ack(seq, from) {
+            self.sender
+                .send_ack(relay.requester, relay.generation, relay.probe, mac);
+        } else if !is_burst_ack {
+            self.prober.late_ack_at = Some(self.now);
+        }
+        false
+    }
+
+    /// Counts the answer to a probe for local health.
+    fn record_ack_timing(&mut self, from: MemberIndex, is_late: bool) {
+        let key_group = self.order.key_group(from);
+        let late_groups = &mut self.prober.late_groups;
+        if !is_late {
+            late_groups.clear();
+            self.prober.awareness.improve(1);
+        } else if !late_groups.contains(&key_group) && !self.prober.is_slow() {
+            self.prober.late_groups.push(key_group);
+        }
+        // Distant members answer late too. So late answers alone do not make accusations private.
+        if self.prober.is_slow() && self.prober.awareness.score() + 1 < UNHEALTHY_SCORE {
+            self.prober.awareness.worsen(1);
+        }
+    }
+
+    /// Probes a member for another one. If this node knows no such live member, it sends a nack at
+    /// once.
+    pub(crate) fn handle_ping_req(
+        &mut self,
+        asker: MemberIndex,
+        generation: Generation,
+        probe: u64,
+        target: &str,
+    ) {
+        let view = self.sender.view;
+        if target == view.local.id().as_str() {
+            self.sender.send_ack(asker, generation, probe, None);
+            return;
+        }
+        let known = view.members.find(target);
+        let Some(target) = known.filter(|index| view.members.version(*index).state.is_live())
+        else {
+            self.sender
+                .send(asker, &GossipMessage::Nack { probe, generation });
+            return;
+        };
+        let relay = RelayRequest {
+            requester: asker,
+            key_group: self.order.key_group(asker),
+            generation,
+            probe,
+            target,
+        };
+        let seq = self.prober.next_seq();
+        let config = &self.sender.context.config;
+        let times = (config.probe_timeout, config.effective_probe_interval());
+        if self.prober.relays.start(self.now, seq, relay, times) {
+            let requester = view.members.member(asker).id().as_str();
+            let origin = ProbeOrigin { requester, probe };
+            self.sender.ping_for(Some(origin), target, seq);
+        } else {
+            self.sender.context.stats.relays_refused += 1;
+        }
+    }
+
+    /// Asks relays, starts a probe over a connection, and checks the port of the target.
+    fn start_indirect(&mut self, seq: u64, target: MemberIndex) {
+        // If this node has never reached the target, its silence tells nothing about other members
+        // or about this node.
+        if self.sender.view.members.member(target).is_validated() {
+            let check = self.check_port(target);
+            self.prober.probes.set_port_check(seq, check);
+            self.prober.burst.record_timeout();
+            self.start_burst_if_needed();
+        }
+        let relays = self.choose_relays(target);
+        let to = self.sender.view.members.member(target).id().clone();
+        let nonce = self.prober.relay_nonces.next();
+        let request = GossipMessage::PingReq {
+            probe: nonce,
+            target: to.as_str(),
+        };
+        for relay in &relays {
+            self.sender.send(*relay, &request);
+        }
+        let relay_request = (nonce, relays);
+        self.prober.probes.set_relays(self.now, seq, relay_request);
+        let context = &mut *self.sender.context;
+        if context.blocked_timers.is_blocked() {
+            self.prober.probes.pause(seq);
+            // The thread that blocks here would also start the next probe, so that one waits too.
+            context.blocked_timers.try_start(SwimTimer::ProbeInterval);
+        }
+        context.push(SwimAction::FallbackProbe { to, probe: seq });
+    }
+
+    /// Chooses relays. The first one is the member that has answered most recently, because a
+    /// missing nack means something only if the relay is known to be up. The others are random.
+    /// Alive members come before suspects, and members that answer by datagram come before others.
+    fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
+        let context = &mut *self.sender.context;
+        let count = context.config.suspect_probes.get() - 1;
+        let mut relays = self.order.sample(&mut context.rng, 2 * count + 1);
+        relays.retain(|relay| *relay != target);
+        relays.sort_by_key(|relay| {
+            let member = self.sender.view.members.member(*relay);
+            (member.state(), member.is_udp_unreachable())
+        });
+        let members = &self.sender.view.members;
+        let mut responders = self.prober.responders.iter().copied();
+        let responder = responders.find(|responder| {
+            *responder != target && members.version(*responder).state == MemberState::Alive
+        });
+        if let Some(responder) = responder {
+            relays.retain(|relay| *relay != responder);
+            relays.insert(0, responder);
+        }
+        relays.truncate(count);
+        relays
+    }
+
+    /// Evaluates a probe whose target did not answer by datagram.
+    fn conclude(&mut self, probe: &Probe) -> Option<ProbeResult> {
+        let target = probe.target;
+        let current = self.sender.view.members.version(target);
+        if !current.state.is_live() {
+            return None;
+        }
+        self.prober.peer_stats.record(&probe.target_id, None);
+        let is_validated = self.sender.view.members.member(target).is_validated();
+        match probe.outcome() {
+            ProbeOutcome::Failed { .. } if !is_validated => Some(ProbeResult::NoAck {
+                target,
+                is_public: false,
+            }),
+            ProbeOutcome::Indirect { udp_unreachable } => {
+                self.prober.awareness.improve(1);
+                udp_unreachable.then_some(ProbeResult::UdpUnreachable(target))
+            }
+            ProbeOutcome::Failed { nacks_missing } => {
+                self.sender.context.stats.probes_failed += 1;
+                self.prober.burst.record_failure(self.now);
+                let may_accuse = self.prober.may_accuse(probe.started()) && !probe.follows_burst;
+                let is_public = may_accuse || probe.has_nack();
+                // If a relay got no answer from the target either, this node is not at fault.
+                if !probe.has_nack() {
+                    let by = nacks_missing.saturating_add(1);
+                    self.prober.awareness.worsen(by);
+                }
+                // If the target has issued a newer record since the probe began, the failed probe
+                // is no reason to accuse it. But it may be dead by now, so it is probed again soon.
+                if !current.is_same_incarnation(&probe.version) {
+                    self.order.prioritize(target);
+                    return None;
+                }
+                if !is_public {
+                    self.order.prioritize(target);
+                }
+                Some(ProbeResult::NoAck { target, is_public })
+            }
+            ProbeOutcome::Refused => None,
+        }
+    }
+
+    /// Returns a random member that is alive, except this one.
+    pub(crate) fn sample_alive(&mut self, except: MemberIndex) -> Option<MemberIndex> {
+        let members = &self.sender.view.members;
+        let sampled = self.order.sample(&mut self.sender.context.rng, 3);
+        let is_alive = |index: &MemberIndex| {
+            *index != except && members.version(*index).state == MemberState::Alive
+        };
+        sampled.into_iter().find(is_alive)
+    }
+}

@@ -1,0 +1,127 @@
+//! [`RttHistogram`] and [`PeerProbeStats`] measure how long answers to this node's probes take. These
+//! figures are for operators only and have no effect on the protocol.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::member::MemberId;
+
+/// The upper bounds of the classes of [`RttHistogram`]. One more class is for longer round trips.
+pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
+    Duration::from_micros(100),
+    Duration::from_micros(250),
+    Duration::from_micros(500),
+    Duration::from_millis(1),
+    Duration::from_micros(2_500),
+    Duration::from_millis(5),
+    Duration::from_millis(10),
+    Duration::from_millis(25),
+    Duration::from_millis(50),
+    Duration::from_millis(100),
+    Duration::from_millis(250),
+    Duration::from_millis(500),
+    Duration::from_secs(1),
+    Duration::from_millis(2_500),
+];
+
+/// A histogram of round trips since the start. It counts either probes that their targets answered
+/// by datagram, or requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RttHistogram {
+    /// The number of round trips in each class. A class goes from the bound before it up to and
+    /// including the bound at the same index of [`RTT_BUCKET_BOUNDS`]. The last class is for round
+    /// trips longer than all bounds.
+    pub counts: [u64; RTT_BUCKET_BOUNDS.len() + 1],
+    /// The sum of all round trips.
+    pub sum: Duration,
+}
+
+impl RttHistogram {
+    /// Returns the number of round trips.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    /// Counts one round trip.
+    pub fn record(&mut self, round_trip: Duration) {
+        let bucket = RTT_BUCKET_BOUNDS.partition_point(|bound| *bound < round_trip);
+        self.counts[bucket] += 1;
+        self.sum = self.sum.saturating_add(round_trip);
+    }
+}
+
+/// The results of this node's probes of one member, since the member is in the view.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PeerProbeStats {
+    /// The number of probes that have ended.
+    pub probes: u64,
+    /// The number of these that the member itself did not answer by datagram.
+    pub lost: u64,
+    /// The round trip of the last probe that it answered by datagram.
+    pub round_trip: Option<Duration>,
+}
+
+/// The results of this node's probes, by member.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeStats(BTreeMap<MemberId, PeerProbeStats>);
+
+impl ProbeStats {
+    /// Counts a probe that has ended. `round_trip` is `None` if the target itself did not answer by
+    /// datagram.
+    pub(crate) fn record(&mut self, target: &MemberId, round_trip: Option<Duration>) {
+        let peer = self.0.entry(target.clone()).or_default();
+        peer.probes += 1;
+        peer.lost += u64::from(round_trip.is_none());
+        peer.round_trip = round_trip.or(peer.round_trip);
+    }
+
+    pub(crate) fn forget(&mut self, member: &MemberId) {
+        self.0.remove(member);
+    }
+
+    pub(crate) fn get(&self, member: &str) -> Option<PeerProbeStats> {
+        self.0.get(member).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rtt_histogram_uses_smallest_matching_bucket() {
+        let mut histogram = RttHistogram::default();
+        for (micros, bucket) in [
+            (0, 0),
+            (100, 0),
+            (101, 1),
+            (1_000, 3),
+            (2_500_000, 13),
+            (9_000_000, 14),
+        ] {
+            let before = histogram.counts[bucket];
+            histogram.record(Duration::from_micros(micros));
+            assert_eq!(histogram.counts[bucket], before + 1, "{micros} µs");
+        }
+        assert_eq!(histogram.count(), 6);
+        assert_eq!(histogram.sum, Duration::from_micros(11_501_201));
+    }
+
+    #[test]
+    fn probe_stats_last_until_member_is_forgotten() {
+        let (mut stats, member) = (ProbeStats::default(), MemberId::new("1").unwrap());
+        assert_eq!(stats.get("1"), None);
+        stats.record(&member, Some(Duration::from_millis(2)));
+        stats.record(&member, None);
+        let expected = PeerProbeStats {
+            probes: 2,
+            lost: 1,
+            round_trip: Some(Duration::from_millis(2)),
+        };
+        assert_eq!(stats.get("1"), Some(expected));
+        stats.forget(&member);
+        assert_eq!(stats.get("1"), None);
+    }
+}

@@ -1,0 +1,350 @@
+//! [`UnvalidatedMembers`] has the live members that this node has not reached yet, and decides when to ping
+//! them.
+//!
+//! Each holder of a certificate can invent members, and give them the addresses of others. For this
+//! reason, a member counts as *reached* only when this node itself has a proof that it is at its
+//! address. The proof is an answer to a ping, or a proven connection to that address. The ping is a
+//! datagram with a secret number, which only a receiver at that address learns.
+//!
+//! The application sees the members that are not reached yet, and this node passes on news about
+//! them. But they are not in the [`ProbeOrder`](super::order::ProbeOrder), so they get no gossip
+//! and no sync. If they do not answer, this node draws no conclusion about its own health or about
+//! others. It checks accusations of them like any others.
+//!
+//! ```text
+//! heard of   P      T        2T            4T                        doubled each time
+//!   |- ping ---|- ping -|- ping --|- ping -----|- probe ----------------|- probe ...
+//!                                                through relays, and over a connection
+//! ```
+//!
+//! If the probe fails too, this node declares the member dead at once, and does not tell the
+//! others. If a relay reaches the member, the member stays, because only the path from this node
+//! may be broken. If the member pings this node, this node pings it back at once. So two nodes that
+//! have heard of each other reach each other within a round trip.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use foldhash::HashMap;
+
+use super::prober::ProbeHandler;
+use crate::swim::SwimConfig;
+use crate::swim::state::members::MemberIndex;
+use phalanx_time::Timestamp;
+
+/// The number of pings before the first probe.
+const PINGS: u32 = 4;
+/// The most first probes that begin in one probe interval.
+const PROBES_MAX: u32 = 8;
+/// The most times that the pause between two steps doubles.
+const DOUBLINGS_MAX: u32 = 6;
+
+/// Live members that this node has not reached.
+#[derive(Debug, Default)]
+pub(crate) struct UnvalidatedMembers {
+    /// It is never iterated.
+    waiting: HashMap<MemberIndex, UnvalidatedMember>,
+    /// The next step of each member.
+    due: BTreeSet<(Timestamp, MemberIndex)>,
+    /// The earliest time for another first probe.
+    probes_from: Timestamp,
+}
+
+#[derive(Debug)]
+struct UnvalidatedMember {
+    /// The address of the member. A proof is valid for one address only.
+    addr: SocketAddr,
+    /// The challenge of all pings to it. The first ping sets it.
+    challenge: Option<AddressChallenge>,
+    steps: u32,
+    next_at: Timestamp,
+    pinged_at: Option<Timestamp>,
+}
+
+/// The numbers of the pings that validate an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct AddressChallenge {
+    /// The number in the pings. It is sent only to that address, and never to a relay.
+    nonce: u64,
+    /// The position of the first ping among this node's probe numbers.
+    sequence: u64,
+}
+
+/// The next step to reach a newcomer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValidationStep {
+    /// Ping it.
+    Ping,
+    /// Probe it like any other member.
+    Probe,
+}
+
+impl UnvalidatedMembers {
+    /// Starts to ping a member at this time, unless this node does so already at the same address.
+    pub(crate) fn insert(&mut self, at: Timestamp, index: MemberIndex, addr: SocketAddr) {
+        let held = self.waiting.get(&index);
+        if held.is_some_and(|held| held.addr == addr) {
+            return;
+        }
+        self.remove(index);
+        let entry = UnvalidatedMember {
+            addr,
+            challenge: None,
+            steps: 0,
+            next_at: at,
+            pinged_at: None,
+        };
+        self.due.insert((at, index));
+        self.waiting.insert(index, entry);
+    }
+
+    /// Removes a member that was reached or is no longer live.
+    pub(crate) fn remove(&mut self, index: MemberIndex) {
+        if let Some(entry) = self.waiting.remove(&index) {
+            self.due.remove(&(entry.next_at, index));
+            if self.due.is_empty() {
+                // This frees the memory that many newcomers took.
+                self.waiting = HashMap::default();
+            }
+        }
+    }
+
+    /// Returns whether an answer proves that a member is at its address.
+    pub(crate) fn validates(&self, nonce: u64, from: MemberIndex) -> bool {
+        self.sequence_of(nonce, from).is_some()
+    }
+
+    /// Returns the position of a ping among this node's probe numbers, if `nonce` is the secret of
+    /// the pings to this member.
+    pub(crate) fn sequence_of(&self, nonce: u64, from: MemberIndex) -> Option<u64> {
+        let challenge = self.waiting.get(&from)?.challenge?;
+        (challenge.nonce == nonce).then_some(challenge.sequence)
+    }
+
+    /// Returns whether to ping back a member that has pinged this node. That is the case if the
+    /// member is not reached yet and was not pinged within the last probe time-out.
+    pub(crate) fn should_ping_back(
+        &mut self,
+        now: Timestamp,
+        config: &SwimConfig,
+        index: MemberIndex,
+    ) -> bool {
+        let Some(entry) = self.waiting.get_mut(&index) else {
+            return false;
+        };
+        let is_late = |pinged_at: Timestamp| now >= pinged_at + config.probe_timeout;
+        let is_due = entry.pinged_at.is_none_or(is_late);
+        if is_due {
+            entry.pinged_at = Some(now);
+        }
+        is_due
+    }
+
+    /// Returns the number for pings to a member. Before the first ping, it takes `next` as the
+    /// challenge.
+    fn nonce(&mut self, index: MemberIndex, next: AddressChallenge) -> Option<u64> {
+        let entry = self.waiting.get_mut(&index)?;
+        Some(entry.challenge.get_or_insert(next).nonce)
+    }
+
+    /// Takes the next step that is due by `now`.
+    pub(crate) fn step(
+        &mut self,
+        now: Timestamp,
+        config: &SwimConfig,
+    ) -> Option<(MemberIndex, ValidationStep)> {
+        let &(at, index) = self.due.first().filter(|(at, _)| *at <= now)?;
+        let interval = config.effective_probe_interval();
+        let entry = self.waiting.get_mut(&index)?;
+        entry.steps += 1;
+        entry.next_at = match entry.steps {
+            1 => now + config.probe_timeout,
+            steps => now + interval * (1 << (steps - 2).min(DOUBLINGS_MAX)),
+        };
+        if entry.steps == PINGS {
+            entry.next_at = entry.next_at.max(self.probes_from);
+            self.probes_from = entry.next_at + interval / PROBES_MAX;
+        }
+        self.due.remove(&(at, index));
+        self.due.insert((entry.next_at, index));
+        if entry.steps > PINGS {
+            return Some((index, ValidationStep::Probe));
+        }
+        entry.pinged_at = Some(now);
+        Some((index, ValidationStep::Ping))
+    }
+
+    /// Returns the members in the order of their rows.
+    pub(crate) fn members(&self) -> impl Iterator<Item = MemberIndex> {
+        let members: BTreeSet<_> = self.due.iter().map(|(_, index)| *index).collect();
+        members.into_iter()
+    }
+
+    /// Returns the member that this node has tried to reach most often. It is removed if another
+    /// member needs its place.
+    pub(crate) fn eviction_candidate(&self) -> Option<MemberIndex> {
+        let waiting = self.due.iter().map(|(_, index)| *index);
+        waiting.max_by_key(|index| (self.waiting[index].steps, *index))
+    }
+
+    /// Returns when the next step is due.
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        self.due.first().map(|(at, _)| *at)
+    }
+}
+
+impl ProbeHandler<'_> {
+    /// Updates the place of a member after a change. A reached member goes into the order of
+    /// probes, and another live member goes among the newcomers.
+    pub(crate) fn enroll(&mut self, index: MemberIndex) {
+        let (now, view) = (self.now, self.sender.view);
+        let member = view.members.member(index);
+        if member.is_validated() || !member.state().is_live() {
+            self.prober.unvalidated.remove(index);
+        }
+        if !member.state().is_live() {
+            return;
+        }
+        if member.is_validated() {
+            if self.order.is_empty() {
+                self.prober.schedule_first(now, self.sender.context);
+            }
+            self.order.insert(&mut self.sender.context.rng, index);
+        } else if !view.local.has_left() {
+            // If this node has reached no member, it is joining, and the others do not know it yet.
+            // So it waits until they have heard of it and ping it.
+            let at = match self.order.is_empty() {
+                true => now + self.sender.context.config.effective_probe_interval(),
+                false => now,
+            };
+            let addr = member.record().addr;
+            self.prober.unvalidated.insert(at, index, addr);
+        }
+    }
+
+    /// Takes all steps that are due to reach newcomers.
+    pub(crate) fn advance_validation(&mut self) {
+        let now = self.now;
+        while let config = &self.sender.context.config
+            && let Some((index, step)) = self.prober.unvalidated.step(now, config)
+        {
+            match step {
+                ValidationStep::Ping => self.send_validation_ping(index),
+                ValidationStep::Probe => self.probe_out_of_turn(index, false),
+            }
+        }
+    }
+
+    /// Pings back a member that has pinged this node, if this node has not reached it yet.
+    pub(crate) fn ping_back(&mut self, from: MemberIndex) {
+        let config = &self.sender.context.config;
+        let is_validated = self.sender.view.members.member(from).is_validated();
+        if !is_validated
+            && self
+                .prober
+                .unvalidated
+                .should_ping_back(self.now, config, from)
+        {
+            self.send_validation_ping(from);
+        }
+    }
+
+    fn send_validation_ping(&mut self, index: MemberIndex) {
+        let sequence = self.prober.next_seq();
+        let view = self.sender.view;
+        if !(view.local.member().record().udp && view.members.member(index).record().udp) {
+            // This ping goes over a connection, which the member may have opened from anywhere. So
+            // it must not carry the secret. A dial to the address validates such a member.
+            self.sender.ping(index, sequence);
+            return;
+        }
+        let nonce = self.prober.challenge_nonces.next();
+        let challenge = AddressChallenge { nonce, sequence };
+        if let Some(number) = self.prober.unvalidated.nonce(index, challenge) {
+            self.sender.ping(index, number);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MEMBER: MemberIndex = MemberIndex(1);
+
+    fn addr(port: u16) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, 1], port))
+    }
+
+    fn challenge(nonce: u64) -> AddressChallenge {
+        AddressChallenge { nonce, sequence: 1 }
+    }
+
+    fn waiting() -> UnvalidatedMembers {
+        let mut unvalidated = UnvalidatedMembers::default();
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(1));
+        unvalidated
+    }
+
+    #[test]
+    fn validation_pings_then_probes_with_backoff() {
+        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
+        let mut steps = Vec::new();
+        for _ in 0..8 {
+            let now = unvalidated.next_timeout().unwrap();
+            let (_, step) = unvalidated.step(now, &config).unwrap();
+            steps.push((now.as_millis(), step));
+        }
+        let pings = [0, 100, 1_100, 3_100].map(|at| (at, ValidationStep::Ping));
+        assert_eq!(steps[..4], pings);
+        let probes = [7_100, 15_100, 31_100, 63_100].map(|at| (at, ValidationStep::Probe));
+        assert_eq!(steps[4..], probes);
+        unvalidated.remove(MEMBER);
+        assert_eq!(unvalidated.next_timeout(), None);
+    }
+
+    #[test]
+    fn ack_validates_only_the_pinged_address() {
+        let mut unvalidated = waiting();
+        assert!(!unvalidated.validates(7, MEMBER), "nobody has asked");
+        assert_eq!(unvalidated.nonce(MEMBER, challenge(7)), Some(7));
+        assert!(unvalidated.validates(7, MEMBER));
+        assert!(!unvalidated.validates(8, MEMBER) && !unvalidated.validates(7, MemberIndex(2)));
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(1));
+        assert_eq!(
+            unvalidated.nonce(MEMBER, challenge(8)),
+            Some(7),
+            "the same address"
+        );
+        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(2));
+        assert!(!unvalidated.validates(7, MEMBER));
+        assert_eq!(unvalidated.nonce(MEMBER, challenge(9)), Some(9));
+    }
+
+    #[test]
+    fn ping_back_is_rate_limited() {
+        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
+        let millis = Timestamp::from_millis;
+        assert!(unvalidated.should_ping_back(millis(5), &config, MEMBER));
+        assert!(!unvalidated.should_ping_back(millis(6), &config, MEMBER));
+        assert!(unvalidated.should_ping_back(millis(105), &config, MEMBER));
+        assert!(!unvalidated.should_ping_back(millis(105), &config, MemberIndex(2)));
+    }
+
+    #[test]
+    fn probes_of_unvalidated_members_are_paced() {
+        let (mut unvalidated, config) = (UnvalidatedMembers::default(), SwimConfig::lan());
+        for row in 0..50 {
+            unvalidated.insert(Timestamp::ZERO, MemberIndex(row), addr(1));
+        }
+        let mut probes = 0;
+        while let Some(at) = unvalidated
+            .next_timeout()
+            .filter(|at| at.as_millis() <= 8_000)
+        {
+            let (_, step) = unvalidated.step(at, &config).unwrap();
+            probes += u32::from(step == ValidationStep::Probe);
+        }
+        assert_eq!(probes, PROBES_MAX);
+    }
+}

@@ -1,0 +1,434 @@
+//! [`Dissemination`] keeps the updates that this node passes on, and the members that it tells
+//! about accusations first. [`MessageSender`] composes the body of every message.
+//!
+//! A body to a member that is suspect, dead or has left begins with the accusation. So the member
+//! hears of it from the next member that sends it anything (Lifeguard's buddy system,
+//! arXiv:1707.00788, section IV-C). Other updates follow, as many as fit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::queue::{UpdateBudget, UpdateQueue, transmissions_max};
+#[cfg(feature = "fault-injection")]
+use crate::fault_injection::FaultSwitch;
+use crate::member::{Generation, MemberId, MemberState};
+use crate::swim::SwimAction;
+use crate::swim::context::SwimContext;
+use crate::swim::state::members::{Member, MemberIndex, MemberTable};
+use crate::swim::state::view::MembershipView;
+use crate::wire::datagram;
+use crate::wire::message::{AckMac, GossipMessage, MessageKind, ProbeOrigin, encode_message};
+use crate::wire::update::AccusationKind;
+use phalanx_time::Timestamp;
+
+/// The most datagrams one gossip tick sends to one member.
+pub const GOSSIP_DATAGRAMS_MAX: usize = 8;
+/// The most members that a gossip tick tells about an accusation before it sends other updates.
+const NOTIFICATIONS_MAX: usize = 8;
+/// The time within which all members have heard that a member has started.
+const NEW_MEMBER_WINDOW: Duration = Duration::from_secs(5);
+/// The most members that a gossip tick tells about accusations from syncs.
+pub const REMOTE_ACCUSATIONS_MAX: usize = 64;
+
+/// Room for the message at the start of a body, and for header and tag of the datagram.
+const BODY_CAPACITY_MIN: usize = 128;
+
+/// The updates and accusations that wait to be sent, and the time of the next gossip tick.
+#[derive(Debug)]
+pub(crate) struct Dissemination {
+    pub(crate) queue: UpdateQueue,
+    /// The members that the next gossip tick tells about an accusation first.
+    to_notify: Vec<MemberIndex>,
+    /// The members that are alive in this view and were accused in a sync, each with its accuser.
+    /// Gossip ticks tell them about the accusation.
+    remote_accusations: BTreeMap<MemberIndex, MemberId>,
+    next_at: Timestamp,
+    /// True if something waited to be sent when the last input ended.
+    had_pending: bool,
+}
+
+impl Dissemination {
+    /// Begins with an empty queue. Gossip ticks are due at `first_tick`, and at regular intervals
+    /// from there.
+    pub(crate) fn new(first_tick: Timestamp) -> Self {
+        Self {
+            queue: UpdateQueue::default(),
+            to_notify: Vec::new(),
+            remote_accusations: BTreeMap::new(),
+            next_at: first_tick,
+            had_pending: false,
+        }
+    }
+
+    /// Drops all updates.
+    pub(crate) fn clear(&mut self) {
+        self.queue.clear();
+    }
+
+    /// Drops the old updates of the queue. Updates about this node stay. Updates about members that
+    /// have just started stay too, unless the queue is long, because others may have missed them.
+    /// See [`Swim::drop_old_updates`](crate::swim::Swim::drop_old_updates).
+    pub(crate) fn drop_old(
+        &mut self,
+        now: Timestamp,
+        context: &SwimContext,
+        members: &MemberTable,
+    ) {
+        let new_from = now
+            .as_millis()
+            .saturating_sub(NEW_MEMBER_WINDOW.as_millis() as u64);
+        let is_long = self.queue.len() >= context.config.count_received_queue_min;
+        let is_new = |member: &Member| !is_long && member.record().generation.get() >= new_from;
+        let new = members.live().filter(|(_, member)| is_new(member));
+        let kept = std::iter::once(MemberIndex::LOCAL).chain(new.map(|(index, _)| index));
+        let kept: Vec<_> = kept.collect();
+        self.queue.retain_about(&kept);
+    }
+
+    /// Records that `by` accuses a member, so that a gossip tick tells the member.
+    pub(crate) fn add_remote_accusation(&mut self, about: MemberIndex, by: MemberId) {
+        self.remote_accusations.insert(about, by);
+    }
+
+    /// Drops the accusation of a member from a sync, because there is newer news about the member.
+    pub(crate) fn drop_remote_accusation(&mut self, about: MemberIndex) {
+        self.remote_accusations.remove(&about);
+    }
+
+    /// Drops all accusations from syncs.
+    pub(crate) fn clear_remote_accusations(&mut self) {
+        self.remote_accusations.clear();
+    }
+
+    /// Removes a forgotten member.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.queue.remove(index);
+        self.cancel_notification(index);
+    }
+
+    /// Removes a member that is no longer live from those to tell first.
+    pub(crate) fn cancel_notification(&mut self, index: MemberIndex) {
+        self.to_notify.retain(|to_notify| *to_notify != index);
+    }
+
+    /// Updates the time of the next gossip tick. Call this at the end of every input.
+    pub(crate) fn finish(&mut self, now: Timestamp, context: &SwimContext, has_peers: bool) {
+        let config = &context.config;
+        if !self.had_pending && !config.eager_gossip {
+            self.next_at = next_tick(self.next_at, config.gossip_interval, now);
+        }
+        self.had_pending = self.has_pending(has_peers);
+    }
+
+    /// Returns whether a gossip tick is due.
+    pub(crate) fn is_due(&self, now: Timestamp, context: &SwimContext, has_peers: bool) -> bool {
+        let ticks = context.config.eager_gossip || self.had_pending;
+        ticks && self.has_pending(has_peers) && self.next_at <= now
+    }
+
+    /// Returns when the next gossip tick is due. Without news, or without members to tell, there is
+    /// none.
+    pub(crate) fn next_timeout(&self, has_peers: bool) -> Option<Timestamp> {
+        self.has_pending(has_peers).then_some(self.next_at)
+    }
+
+    fn has_pending(&self, has_peers: bool) -> bool {
+        let accusations = !self.to_notify.is_empty() || !self.remote_accusations.is_empty();
+        accusations || !self.queue.is_empty() && has_peers
+    }
+}
+
+/// Returns the first tick after `now`. The ticks are `interval` apart, and `tick` is one of them.
+fn next_tick(tick: Timestamp, interval: Duration, now: Timestamp) -> Timestamp {
+    if tick > now {
+        return tick;
+    }
+    let missed = now.saturating_since(tick).as_micros() / interval.as_micros().max(1);
+    let ticks = u32::try_from(missed).unwrap_or(u32::MAX).saturating_add(1);
+    tick + interval.saturating_mul(ticks)
+}
+
+/// Sends messages and the updates that follow them. It reads the view, and changes only the
+/// [`Dissemination`] and the [`SwimContext`].
+#[derive(Debug)]
+pub(crate) struct MessageSender<'a> {
+    pub(crate) view: &'a MembershipView,
+    pub(crate) dissemination: &'a mut Dissemination,
+    pub(crate) context: &'a mut SwimContext,
+}
+
+impl MessageSender<'_> {
+    /// Sends a message. Updates follow it if this node has reached the member before.
+    pub(crate) fn send(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
+        let mut bodies = vec![self.start_body(to, message)];
+        let is_validated = self.view.members.member(to).is_validated();
+        if is_validated && !self.dissemination.queue.is_empty() {
+            let mut budget = self.update_budget(to, 1);
+            if matches!(message, GossipMessage::Ack { .. }) {
+                // A new member pings all others, and gets an answer from each. If these answers
+                // used up the transmissions of an update, the other members would miss it.
+                budget.sent_max = budget.transmissions_max / 2;
+            }
+            self.dissemination.queue.fill(&mut bodies, &[], budget);
+        }
+        // Probes are always sent as datagrams, to find out whether datagrams get through again.
+        let is_probe = *message != GossipMessage::Gossip;
+        let by_frame = !is_probe && self.is_udp_unreachable(to);
+        self.push_bodies(to, bodies, by_frame);
+    }
+
+    /// Sends a ping with this number.
+    pub(crate) fn ping(&mut self, to: MemberIndex, probe: u64) {
+        self.ping_for(None, to, probe);
+    }
+
+    /// Sends a ping. `origin` names the member that has asked for it, if there is one.
+    pub(crate) fn ping_for(
+        &mut self,
+        origin: Option<ProbeOrigin<'_>>,
+        to: MemberIndex,
+        probe: u64,
+    ) {
+        let view = self.view.hash();
+        self.send(
+            to,
+            &GossipMessage::Ping {
+                probe,
+                view,
+                origin,
+            },
+        );
+    }
+
+    /// Answers a ping with this number.
+    pub(crate) fn send_ack(
+        &mut self,
+        to: MemberIndex,
+        generation: Generation,
+        probe: u64,
+        mac: Option<AckMac>,
+    ) {
+        let view = self.view.hash();
+        self.send(
+            to,
+            &GossipMessage::Ack {
+                probe,
+                generation,
+                view,
+                mac,
+            },
+        );
+    }
+
+    /// Says goodbye to one member. The ack proves that this node's `left` record has arrived.
+    pub(crate) fn send_leave(&mut self, to: MemberIndex, probe: u64) {
+        let view = self.view.hash();
+        let origin = None;
+        let mut body = self.start_body(
+            to,
+            &GossipMessage::Ping {
+                probe,
+                view,
+                origin,
+            },
+        );
+        body.extend_from_slice(self.view.local.member().encoded());
+        let by_frame = self.is_udp_unreachable(to);
+        self.push_bodies(to, vec![body], by_frame);
+    }
+
+    /// Sends a suspect the next ping of the final check, together with the accusation. If there is
+    /// a `relay`, it is asked to ping the suspect too, because the path from this node may be
+    /// broken.
+    pub(crate) fn check_suspect(
+        &mut self,
+        suspect: MemberIndex,
+        probe: u64,
+        relay: Option<MemberIndex>,
+    ) {
+        let Some(accusation) = self.accusation_of(suspect) else {
+            return;
+        };
+        let view = self.view.hash();
+        let target = self.view.members.member(suspect).id();
+        let request = GossipMessage::PingReq {
+            probe,
+            target: target.as_str(),
+        };
+        let ping = GossipMessage::Ping {
+            probe,
+            view,
+            origin: None,
+        };
+        let relay_request = relay.map(|relay| (relay, request));
+        for (to, message) in std::iter::once((suspect, ping)).chain(relay_request) {
+            let mut body = Vec::with_capacity(96);
+            encode_message(&message, &mut body);
+            body.extend_from_slice(&accusation);
+            // A datagram is sent in any case, because connections are slow if many packets get
+            // lost.
+            if self.is_udp_unreachable(to) {
+                self.push_bodies(to, vec![body.clone()], true);
+            }
+            self.push_bodies(to, vec![body], false);
+        }
+    }
+
+    /// Sends an update at once, before the next gossip tick. This does not count as a transmission
+    /// of the queued update.
+    pub(crate) fn broadcast(&mut self, targets: &[MemberIndex], update: &[u8]) {
+        for to in targets.iter().copied() {
+            let mut body = self.start_body(to, &GossipMessage::Gossip);
+            body.extend_from_slice(update);
+            let by_frame = self.is_udp_unreachable(to);
+            self.push_bodies(to, vec![body], by_frame);
+        }
+    }
+
+    /// Does one gossip tick. It tells accused members about the accusations, then sends updates to
+    /// the `targets`. Returns whether some updates did not fit.
+    pub(crate) fn gossip(&mut self, now: Timestamp, targets: &[MemberIndex]) -> bool {
+        let dissemination = &mut *self.dissemination;
+        dissemination.next_at = now + self.context.config.gossip_interval;
+        let mut to_notify = std::mem::take(&mut dissemination.to_notify);
+        to_notify.extend(
+            dissemination
+                .remote_accusations
+                .keys()
+                .take(REMOTE_ACCUSATIONS_MAX),
+        );
+        for to in to_notify {
+            self.send(to, &GossipMessage::Gossip);
+            self.dissemination.drop_remote_accusation(to);
+            if self.view.suspicions.is_private(to) {
+                // No other member knows of the suspicion. So this node tells the suspect again
+                // until the suspicion ends.
+                self.dissemination.to_notify.push(to);
+                if self.is_udp_unreachable(to) {
+                    let body = self.start_body(to, &GossipMessage::Gossip);
+                    self.push_bodies(to, vec![body], false);
+                }
+            }
+        }
+        let mut is_left_over = false;
+        for to in targets {
+            is_left_over |= self.gossip_to(*to);
+        }
+        is_left_over
+    }
+
+    /// Tells a suspect about the suspicion at once, with the next gossip tick, or not at all. This
+    /// depends on [`Params`](crate::swim::Params).
+    pub(crate) fn notify_suspect(&mut self, index: MemberIndex) {
+        if self.context.config.notify_suspect {
+            self.send(index, &GossipMessage::Gossip);
+        } else if self.context.config.buddy {
+            self.notify_on_next_tick(index);
+        }
+    }
+
+    /// Puts a member among those that the next gossip tick tells about an accusation first. Does
+    /// nothing if this node has left.
+    pub(crate) fn notify_on_next_tick(&mut self, index: MemberIndex) {
+        let to_notify = &mut self.dissemination.to_notify;
+        let has_capacity = to_notify.len() < NOTIFICATIONS_MAX && !to_notify.contains(&index);
+        if has_capacity && !self.view.local.has_left() {
+            to_notify.push(index);
+        }
+    }
+
+    /// If there is an accusation of this member, sends it as a frame, because the member has just
+    /// used a connection.
+    pub(crate) fn notify_by_frame(&mut self, index: MemberIndex) {
+        if self.accusation_of(index).is_some() {
+            let body = self.start_body(index, &GossipMessage::Gossip);
+            self.push_bodies(index, vec![body], true);
+        }
+    }
+
+    /// Sends updates to one member. Returns whether some did not fit.
+    fn gossip_to(&mut self, to: MemberIndex) -> bool {
+        let start = [MessageKind::Gossip as u8];
+        let mut bodies = vec![self.start_body(to, &GossipMessage::Gossip)];
+        let budget = self.update_budget(to, GOSSIP_DATAGRAMS_MAX);
+        let is_left_over = self.dissemination.queue.fill(&mut bodies, &start, budget);
+        bodies.retain(|body| body.len() > start.len());
+        let by_frame = self.is_udp_unreachable(to);
+        self.push_bodies(to, bodies, by_frame);
+        is_left_over
+    }
+
+    /// Begins a body with a message, and the accusation of the recipient if there is one. It
+    /// reserves memory for the updates that wait, and for the header and tag of the datagram.
+    fn start_body(&self, to: MemberIndex, message: &GossipMessage<'_>) -> Vec<u8> {
+        let member = self.view.members.member(to);
+        let has_updates = member.is_validated() && !self.dissemination.queue.is_empty();
+        let mut body = Vec::with_capacity(match has_updates {
+            true => self.context.config.datagram_len_max,
+            false => BODY_CAPACITY_MIN,
+        });
+        encode_message(message, &mut body);
+        let omits_accusation = member.state() == MemberState::Suspect && !self.context.config.buddy;
+        if !omits_accusation && let Some(accusation) = self.accusation_of(to) {
+            body.extend_from_slice(&accusation);
+        }
+        body
+    }
+
+    /// Returns the encoded accusation of a member, or the record with which it left.
+    fn accusation_of(&self, index: MemberIndex) -> Option<Arc<[u8]>> {
+        let members = &self.view.members;
+        let local = self.view.local.id();
+        match members.version(index).state {
+            MemberState::Suspect => {
+                let by = self.view.suspicions.accuser(index).unwrap_or(local);
+                Some(members.accusation(index, AccusationKind::Suspect, by.as_str()))
+            }
+            MemberState::Dead => {
+                Some(members.accusation(index, AccusationKind::Dead, local.as_str()))
+            }
+            MemberState::Left => Some(Arc::clone(members.member(index).encoded())),
+            _ => {
+                let by = self.dissemination.remote_accusations.get(&index)?;
+                Some(members.accusation(index, AccusationKind::Suspect, by.as_str()))
+            }
+        }
+    }
+
+    /// Returns the room for updates in messages to a member.
+    fn update_budget(&self, to: MemberIndex, bodies_max: usize) -> UpdateBudget {
+        let (local, to) = (self.view.local.id(), self.view.members.member(to).id());
+        let config = &self.context.config;
+        let overhead = datagram::overhead(local.as_str(), to.as_str(), config.tagged);
+        let transmissions_max = transmissions_max(self.view.live_len());
+        #[cfg(feature = "fault-injection")]
+        let transmissions_max = match self.context.fault_switch {
+            Some(FaultSwitch::RetransmitLimitIgnored) => u32::MAX,
+            _ => transmissions_max,
+        };
+        UpdateBudget {
+            bodies_max,
+            len_max: config.datagram_len_max.saturating_sub(overhead),
+            datagram_len_max: config.datagram_len_max,
+            sent_max: u32::MAX,
+            transmissions_max,
+        }
+    }
+
+    /// Returns whether datagrams to or from a member get lost.
+    fn is_udp_unreachable(&self, index: MemberIndex) -> bool {
+        self.view.members.member(index).is_udp_unreachable()
+    }
+
+    fn push_bodies(&mut self, to: MemberIndex, bodies: Vec<Vec<u8>>, by_frame: bool) {
+        for body in bodies {
+            self.context.stats.sends += 1;
+            let to = self.view.members.member(to).id().clone();
+            self.context.push(match by_frame {
+                true => SwimAction::SendFrame { to, body },
+                false => SwimAction::Send { to, body },
+            });
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! [`LeaveAnnouncer`] says goodbye until enough members have acknowledged it.
+//!
+//! The goodbye is a ping, followed by this node's `left` record. So the ack proves that the record
+//! has arrived. In a small cluster it goes to every member. In a larger one it goes to some
+//! members, and gossip spreads it. Members that do not answer get it again, [`LEAVE_ATTEMPTS_MAX`] times
+//! in total.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::swim::state::members::MemberIndex;
+use phalanx_time::Timestamp;
+
+/// The most times that this node says goodbye to one member.
+pub const LEAVE_ATTEMPTS_MAX: u32 = 5;
+/// The number of acknowledgements that are enough. A smaller cluster needs one from each member.
+pub const LEAVE_ACKS: usize = 3;
+
+/// The goodbye of this node. The default value has nothing to do, like a goodbye that is over.
+#[derive(Debug, Default)]
+pub(crate) struct LeaveAnnouncer {
+    /// The probe number of all its pings.
+    probe: u64,
+    unacked: BTreeSet<MemberIndex>,
+    acks: usize,
+    acks_needed: usize,
+    rounds: u32,
+    next_at: Option<Timestamp>,
+}
+
+impl LeaveAnnouncer {
+    /// Begins a goodbye to these members. The first round is due at once.
+    pub(crate) fn new(now: Timestamp, probe: u64, to: &[MemberIndex]) -> Self {
+        Self {
+            probe,
+            unacked: to.iter().copied().collect(),
+            acks: 0,
+            acks_needed: to.len().min(LEAVE_ACKS),
+            rounds: 0,
+            next_at: Some(now),
+        }
+    }
+
+    /// Counts an acknowledgement. If this was the last one needed, returns the number of
+    /// acknowledgements.
+    pub(crate) fn handle_ack(&mut self, probe: u64, from: MemberIndex) -> Option<usize> {
+        if probe != self.probe || !self.unacked.remove(&from) {
+            return None;
+        }
+        self.acks += 1;
+        let is_enough = self.next_at.is_some() && self.acks >= self.acks_needed;
+        is_enough.then(|| {
+            self.next_at = None;
+            self.acks
+        })
+    }
+
+    /// Returns the next step, with the members that get the goodbye now.
+    pub(crate) fn step(&mut self, now: Timestamp, interval: Duration) -> LeaveStep {
+        if self.next_at.is_none_or(|next_at| next_at > now) {
+            return LeaveStep::NotDue;
+        }
+        if self.rounds >= LEAVE_ATTEMPTS_MAX || self.acks >= self.acks_needed {
+            self.next_at = None;
+            return LeaveStep::Finished { acks: self.acks };
+        }
+        self.rounds += 1;
+        self.next_at = Some(now + interval);
+        LeaveStep::Announce {
+            probe: self.probe,
+            members: self.unacked.iter().copied().collect(),
+        }
+    }
+
+    /// Removes a member that is no longer live.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.unacked.remove(&index);
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        self.next_at
+    }
+}
+
+/// The next step of a goodbye.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LeaveStep {
+    /// The next round is not due yet, or the goodbye is over.
+    NotDue,
+    /// The goodbye has just ended. `acks` is the number of members that have acknowledged it.
+    Finished { acks: usize },
+    /// Say goodbye to these members, with a ping of this number.
+    Announce {
+        probe: u64,
+        members: Vec<MemberIndex>,
+    },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(100);
+
+    fn members(n: u32) -> Vec<MemberIndex> {
+        (0..n).map(MemberIndex).collect()
+    }
+
+    fn announce(members: Vec<MemberIndex>) -> LeaveStep {
+        LeaveStep::Announce { probe: 1, members }
+    }
+
+    #[test]
+    fn leave_finishes_after_enough_acks() {
+        for (n, needed) in [(1, 1), (2, 2), (3, 3), (10, 3)] {
+            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(n));
+            assert_eq!(leave.step(Timestamp::ZERO, INTERVAL), announce(members(n)));
+            for row in 0..needed {
+                let member = MemberIndex(row);
+                let last = (row + 1 == needed).then_some(needed as usize);
+                assert_eq!(leave.handle_ack(2, member), None, "another number");
+                assert_eq!(leave.handle_ack(1, member), last, "{row} of {n}");
+                assert_eq!(leave.handle_ack(1, member), None, "twice");
+            }
+            assert_eq!(leave.next_timeout(), None);
+        }
+    }
+
+    #[test]
+    fn leave_retries_unacked_members_up_to_limit() {
+        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(2));
+        let mut now = Timestamp::ZERO;
+        assert_eq!(leave.step(now, INTERVAL), announce(members(2)));
+        assert_eq!(leave.step(now, INTERVAL), LeaveStep::NotDue);
+        leave.handle_ack(1, MemberIndex(0));
+        for _ in 1..LEAVE_ATTEMPTS_MAX {
+            now += INTERVAL;
+            assert_eq!(leave.step(now, INTERVAL), announce(vec![MemberIndex(1)]));
+        }
+        now += INTERVAL;
+        assert_eq!(leave.step(now, INTERVAL), LeaveStep::Finished { acks: 1 });
+        assert_eq!(leave.next_timeout(), None);
+    }
+}

@@ -1,0 +1,446 @@
+//! [`UpdateQueue`] has the updates that wait to be sent (SWIM, DSN 2002, sections 4.1 and 5).
+//!
+//! The queue has at most one update about each member, because a newer one replaces an older one.
+//! Each datagram takes the updates that were sent least often. Among these, newer ones come first.
+//! After [`transmissions_max`] transmissions, an update is dropped. If an update does not fit into
+//! a datagram, it waits for the next one.
+//!
+//! If this node receives an update that is in the queue, that counts as a transmission too
+//! ([`UpdateQueue::count_received`]). So an update that most members know already is dropped early,
+//! and others are sent more often. Demers et al. (PODC 1987, section 1.4) call this counters with
+//! feedback.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::swim::state::members::{MEMBERS_MAX, MemberIndex};
+
+/// The most updates that are skipped because they do not fit, to find one that does.
+const SKIPPED_MAX: usize = 8;
+/// The number by which replaced updates can exceed the others before they are removed.
+const REPLACED_EXTRA_MAX: usize = 64;
+
+/// The number of updates for which a list reserves memory at first. Few datagrams hold more.
+const LIST_LEN: usize = 40;
+
+/// ⌊e^k⌋ for each k from 0. The last number is above the largest number of members.
+const POWERS_OF_E: [usize; 13] = [
+    1, 2, 7, 20, 54, 148, 403, 1_096, 2_980, 8_103, 22_026, 59_874, 162_754,
+];
+const _: () = assert!(MEMBERS_MAX + 2 < POWERS_OF_E[12]);
+
+/// Returns how often an update is sent in a cluster of `n` members. This is 3 · ⌈ln(n + 1)⌉ times,
+/// the λ log n of the SWIM paper with the λ of its figures.
+pub fn transmissions_max(n: usize) -> u32 {
+    // This avoids a logarithm, because it runs for every datagram.
+    3 * POWERS_OF_E.partition_point(|power| *power <= n) as u32
+}
+
+/// The updates that wait to be sent.
+///
+/// There is one list for each number of transmissions, with the newest update first. To fill a
+/// datagram, the lists are read from the front. An update that was sent moves to the next list. A
+/// replaced update stays in its list until it is read, or until there are too many replaced ones.
+#[derive(Debug, Default)]
+pub struct UpdateQueue {
+    lists: Vec<VecDeque<QueuedUpdate>>,
+    /// The newest update about each member. The function [`slot_of`] returns the index.
+    newest: Vec<LatestUpdate>,
+    /// The number of waiting updates, without replaced ones.
+    len: usize,
+    pushed: u64,
+    /// The number of replaced updates in the lists.
+    replaced: usize,
+}
+
+#[derive(Debug)]
+struct QueuedUpdate {
+    /// The number of the update. Newer updates have higher numbers.
+    seq: u64,
+    about: MemberIndex,
+    bytes: Arc<[u8]>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct LatestUpdate {
+    /// The number of the update, or 0 if none waits.
+    seq: u64,
+    /// The number of times that this node has received the update while it waits.
+    times_received: u32,
+}
+
+impl UpdateQueue {
+    /// Adds an encoded update. It replaces an older one about the same member.
+    pub(crate) fn push(&mut self, about: MemberIndex, bytes: Arc<[u8]>) {
+        self.remove(about);
+        self.pushed += 1;
+        let (seq, slot) = (self.pushed, slot_of(about));
+        if self.newest.len() <= slot {
+            self.newest.resize(slot + 1, LatestUpdate::default());
+        }
+        self.newest[slot] = LatestUpdate {
+            seq,
+            times_received: 0,
+        };
+        self.len += 1;
+        let update = QueuedUpdate { seq, about, bytes };
+        self.insert(0, update);
+    }
+
+    /// Counts that this node has received the queued update about a member from another member.
+    /// This is a transmission less for this node, because the sender knows the update already.
+    pub(crate) fn count_received(&mut self, about: MemberIndex) {
+        if let Some(newest) = self.newest.get_mut(slot_of(about)) {
+            newest.times_received = newest.times_received.saturating_add(1);
+        }
+    }
+
+    /// Removes the update about a member.
+    pub(crate) fn remove(&mut self, about: MemberIndex) {
+        self.replaced += usize::from(self.mark_replaced(about));
+        if self.replaced > self.len() + REPLACED_EXTRA_MAX {
+            for list in &mut self.lists {
+                list.retain(|update| update.is_newest(&self.newest));
+            }
+            self.replaced = 0;
+        }
+    }
+
+    /// Marks the update about a member as replaced. Returns whether there was one.
+    fn mark_replaced(&mut self, about: MemberIndex) -> bool {
+        let is_queued = self.contains(about);
+        if is_queued {
+            self.newest[slot_of(about)].seq = 0;
+            self.len -= 1;
+        }
+        is_queued
+    }
+
+    /// Writes updates into the last one of `bodies`, then into new bodies that begin with `start`,
+    /// within the limits of `budget`. Returns whether some updates did not fit.
+    ///
+    /// It makes one pass, so that no update is written twice. Its cost depends on the number of
+    /// written updates, not on the length of the queue.
+    pub(crate) fn fill(
+        &mut self,
+        bodies: &mut Vec<Vec<u8>>,
+        start: &[u8],
+        budget: UpdateBudget,
+    ) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let (mut skipped, mut written) = (0, VecDeque::new());
+        let transmissions_max = budget.transmissions_max as usize;
+        let lists = self.lists.len().min(budget.sent_max as usize);
+        for transmissions in 0..lists {
+            let list = &mut self.lists[transmissions];
+            let (mut sent, mut too_long) = (VecDeque::new(), Vec::new());
+            while skipped <= SKIPPED_MAX
+                && let Some(update) = list.pop_front()
+            {
+                let newest = &mut self.newest[slot_of(update.about)];
+                if newest.seq != update.seq {
+                    self.replaced -= 1;
+                } else if !budget.try_append(bodies, start, &update.bytes) {
+                    too_long.push(update);
+                    skipped += 1;
+                } else if transmissions + 1 + (newest.times_received as usize) < transmissions_max {
+                    if sent.is_empty() {
+                        sent.reserve(LIST_LEN.min(list.len() + 1));
+                    }
+                    sent.push_back(update);
+                } else {
+                    newest.seq = 0;
+                    self.len -= 1;
+                }
+            }
+            for update in too_long.into_iter().rev() {
+                list.push_front(update);
+            }
+            // These updates come from the list before. This list was read without them, so that no
+            // update is written twice.
+            self.requeue(transmissions, std::mem::replace(&mut written, sent));
+        }
+        self.requeue(lists, written);
+        if self.is_empty() {
+            self.clear();
+        }
+        skipped > 0
+    }
+
+    /// Moves updates, the newest first, to the list for this number of transmissions.
+    fn requeue(&mut self, transmissions: usize, updates: VecDeque<QueuedUpdate>) {
+        match self.lists.get_mut(transmissions) {
+            Some(list) if list.is_empty() && !updates.is_empty() => *list = updates,
+            _ => {
+                // The oldest update comes first, so that each one goes to the front of the list or
+                // near it.
+                for update in updates.into_iter().rev() {
+                    self.insert(transmissions, update);
+                }
+            }
+        }
+    }
+
+    /// Inserts an update into the list for this number of transmissions, after the newer ones.
+    fn insert(&mut self, transmissions: usize, update: QueuedUpdate) {
+        if self.lists.len() <= transmissions {
+            self.lists.resize_with(transmissions + 1, VecDeque::new);
+        }
+        let list = &mut self.lists[transmissions];
+        match list.front() {
+            Some(newest) if newest.seq > update.seq => {
+                let slot = list.partition_point(|other| other.seq > update.seq);
+                list.insert(slot, update);
+            }
+            _ => list.push_front(update),
+        }
+    }
+
+    /// Removes all updates except those about these members. The kept ones count as never sent.
+    pub(crate) fn retain_about(&mut self, kept: &[MemberIndex]) {
+        let updates = self.lists.iter_mut().flat_map(|list| list.drain(..));
+        let newest = updates.filter(|update| update.is_newest(&self.newest));
+        let mut newest: BTreeMap<_, _> =
+            newest.map(|update| (update.about, update.bytes)).collect();
+        self.clear();
+        for about in kept {
+            if let Some(bytes) = newest.remove(about) {
+                self.push(*about, bytes);
+            }
+        }
+    }
+
+    /// Removes all updates, and frees the memory of the queue.
+    pub(crate) fn clear(&mut self) {
+        self.lists.fill_with(VecDeque::new);
+        self.newest = Vec::new();
+        (self.len, self.replaced) = (0, 0);
+    }
+
+    /// Returns the highest number of transmissions of any update so far.
+    #[must_use]
+    pub fn highest_transmission_count(&self) -> u32 {
+        u32::try_from(self.lists.len().saturating_sub(1)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns whether no update waits.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns whether an update about a member waits.
+    pub(crate) fn contains(&self, about: MemberIndex) -> bool {
+        let newest = self.newest.get(slot_of(about));
+        newest.is_some_and(|newest| newest.seq > 0)
+    }
+
+    /// Returns the number of waiting updates.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+}
+
+impl QueuedUpdate {
+    /// Returns whether the update is valid, because no newer one has replaced it.
+    fn is_newest(&self, newest: &[LatestUpdate]) -> bool {
+        newest[slot_of(self.about)].seq == self.seq
+    }
+}
+
+/// Returns the index of a member in [`UpdateQueue::newest`]. The local member has the index 0.
+const fn slot_of(MemberIndex(row): MemberIndex) -> usize {
+    row.wrapping_add(1) as usize
+}
+
+/// The limits of [`UpdateQueue::fill`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UpdateBudget {
+    /// The most bodies, including the given ones.
+    pub(crate) bodies_max: usize,
+    /// The longest body, in bytes.
+    pub(crate) len_max: usize,
+    /// The longest datagram, in bytes.
+    pub(crate) datagram_len_max: usize,
+    /// Only updates that were sent fewer times than this are written.
+    pub(crate) sent_max: u32,
+    /// The number of transmissions after which an update is removed.
+    pub(crate) transmissions_max: u32,
+}
+
+impl UpdateBudget {
+    /// Appends an update to the last body, or to a new one that begins with `start`. Returns
+    /// whether it fits.
+    fn try_append(self, bodies: &mut Vec<Vec<u8>>, start: &[u8], update: &[u8]) -> bool {
+        if let Some(last) = bodies.last_mut()
+            && last.len() + update.len() <= self.len_max
+        {
+            last.extend_from_slice(update);
+            return true;
+        }
+        if bodies.len() >= self.bodies_max || start.len() + update.len() > self.len_max {
+            return false;
+        }
+        let mut body = Vec::with_capacity(self.datagram_len_max);
+        body.extend_from_slice(start);
+        body.extend_from_slice(update);
+        bodies.push(body);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::swim::state::suspicion::ln;
+
+    fn budget(bodies_max: usize, len_max: usize) -> UpdateBudget {
+        UpdateBudget {
+            bodies_max,
+            len_max,
+            datagram_len_max: len_max,
+            sent_max: u32::MAX,
+            transmissions_max: 9,
+        }
+    }
+
+    fn push(queue: &mut UpdateQueue, about: u32, bytes: &[u8]) {
+        queue.push(MemberIndex(about), bytes.into());
+    }
+
+    fn take(queue: &mut UpdateQueue, budget: UpdateBudget) -> Vec<Vec<u8>> {
+        let mut bodies = Vec::new();
+        queue.fill(&mut bodies, b"", budget);
+        bodies
+    }
+
+    #[test]
+    fn retransmit_limit_matches_swim_paper() {
+        // The expected numbers are 3 · ⌈ln(n + 1)⌉. The figures of the paper step at 19 → 20 and 53
+        // → 54.
+        for (n, expected) in [
+            (1, 3),
+            (2, 6),
+            (6, 6),
+            (7, 9),
+            (8, 9),
+            (19, 9),
+            (20, 12),
+            (53, 12),
+            (54, 15),
+            (56, 15),
+            (147, 15),
+            (148, 18),
+            (1_000, 21),
+            (10_000, 30),
+        ] {
+            assert_eq!(transmissions_max(n), expected, "n = {n}");
+        }
+        for n in 0..=MEMBERS_MAX {
+            let logarithm = ln(n as u64 + 1).ceil() as u32;
+            assert_eq!(transmissions_max(n), 3 * logarithm, "n = {n}");
+        }
+    }
+
+    #[test]
+    fn queue_sends_least_transmitted_then_newest_first() {
+        let mut queue = UpdateQueue::default();
+        for (about, bytes) in [(1, b"a"), (2, b"b"), (3, b"c")] {
+            push(&mut queue, about, bytes);
+        }
+        assert_eq!(take(&mut queue, budget(1, 2)), [b"cb"]);
+        assert_eq!(take(&mut queue, budget(1, 2)), [b"ac"]);
+        push(&mut queue, 4, b"d");
+        assert_eq!(take(&mut queue, budget(1, 3)), [b"dba"]);
+    }
+
+    #[test]
+    fn replaced_updates_do_not_accumulate() {
+        let mut queue = UpdateQueue::default();
+        push(&mut queue, 1, b"old");
+        take(&mut queue, budget(1, 9));
+        for _ in 0..10_000 {
+            push(&mut queue, 1, b"a");
+            push(&mut queue, 2, b"b");
+        }
+        assert_eq!(queue.len(), 2);
+        let stored: usize = queue.lists.iter().map(VecDeque::len).sum();
+        assert!(stored <= 2 + 2 + REPLACED_EXTRA_MAX + 1, "{stored}");
+        assert_eq!(take(&mut queue, budget(1, 9)), [b"ba"]);
+    }
+
+    #[test]
+    fn update_is_dropped_at_retransmit_limit() {
+        let mut queue = UpdateQueue::default();
+        push(&mut queue, 1, b"a");
+        for sent in 0..9 {
+            assert_eq!(
+                take(&mut queue, budget(1, 9)),
+                [b"a"],
+                "transmission {sent}"
+            );
+        }
+        assert!(queue.is_empty());
+        assert!(take(&mut queue, budget(1, 9)).is_empty());
+    }
+
+    #[test]
+    fn fill_skips_updates_sent_too_often() {
+        let mut queue = UpdateQueue::default();
+        push(&mut queue, 1, b"a");
+        let few = UpdateBudget {
+            sent_max: 4,
+            ..budget(1, 9)
+        };
+        let sent = (0..9).take_while(|_| !take(&mut queue, few).is_empty());
+        assert_eq!(sent.count(), 4);
+        assert_eq!(take(&mut queue, budget(1, 9)), [b"a"]);
+        // The cluster has shrunk, so the update was sent too often already.
+        let shrunk = UpdateBudget {
+            transmissions_max: 3,
+            ..budget(1, 9)
+        };
+        take(&mut queue, shrunk);
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn received_duplicates_count_as_transmissions() {
+        let mut queue = UpdateQueue::default();
+        push(&mut queue, 1, b"old");
+        queue.count_received(MemberIndex(1));
+        push(&mut queue, 1, b"a");
+        for _ in 0..4 {
+            queue.count_received(MemberIndex(1));
+            queue.count_received(MemberIndex(2));
+        }
+        let sent = (0..9).take_while(|_| !take(&mut queue, budget(1, 9)).is_empty());
+        assert_eq!(sent.count(), 5, "of nine");
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn oversized_update_yields_to_shorter_one() {
+        let mut queue = UpdateQueue::default();
+        push(&mut queue, 1, b"a");
+        push(&mut queue, 2, b"long");
+        let mut bodies = vec![b"m".to_vec()];
+        assert!(queue.fill(&mut bodies, b"m", budget(1, 3)));
+        assert_eq!(bodies, [b"ma"]);
+        assert_eq!(take(&mut queue, budget(1, 4)), [b"long"]);
+    }
+
+    #[test]
+    fn long_queue_fills_several_bodies_without_duplicates() {
+        let mut queue = UpdateQueue::default();
+        for about in 0..6u8 {
+            push(&mut queue, u32::from(about), &[about]);
+        }
+        let mut bodies = Vec::new();
+        assert!(queue.fill(&mut bodies, b"-", budget(2, 3)));
+        assert_eq!(bodies, [[b'-', 5, 4], [b'-', 3, 2]]);
+    }
+}

@@ -1,0 +1,307 @@
+//! [`SyncScheduler`] decides when this node starts a sync, and with which member. Some names in the
+//! code use the older term *push-pull* for a sync.
+//!
+//! | cause | time |
+//! |---|---|
+//! | by schedule | every `sync_interval`, with a random member |
+//! | sooner | one probe interval after a gossip tick that could not send all updates |
+//! | on a difference | the answer to a probe has a different view hash, and this node's view has not changed for the time that news takes to spread |
+//!
+//! If the hashes differ, only the node that has probed starts a sync. Otherwise, each sync would
+//! run twice. It waits first, because views always differ for a short time while news spreads. If a
+//! sync has not made two hashes equal, this node does not start another one for the same pair of
+//! hashes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::member::{MemberId, MemberVersion};
+use crate::swim::context::SwimContext;
+use crate::swim::state::members::MemberIndex;
+use crate::swim::state::suspicion::ln;
+use crate::swim::state::view::{MembershipView, page_entry};
+use crate::swim::{Swim, SwimAction};
+use crate::wire::codec::DecodeError;
+use crate::wire::frame::PageEntry;
+use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
+use phalanx_time::Timestamp;
+
+/// The most syncs that run at the same time because views differ.
+pub const SYNCS_MAX: usize = 4;
+
+/// Returns how long news takes to reach `n` members. This is ⌈log2 n⌉ gossip ticks, because in each
+/// tick every member that has the news tells it to one that does not.
+fn spread_time(n: usize, gossip_interval: Duration) -> Duration {
+    let members = u64::try_from(n).unwrap_or(u64::MAX);
+    let ticks = (ln(members) / std::f64::consts::LN_2 - 1e-9).ceil();
+    gossip_interval.saturating_mul(ticks as u32)
+}
+
+/// The schedule of syncs, and the running ones.
+#[derive(Debug)]
+pub(crate) struct SyncScheduler {
+    due: Timestamp,
+    /// The members with which a sync runs. Each has the time from which the sync counts as
+    /// abandoned.
+    running: BTreeMap<MemberIndex, Timestamp>,
+    /// This node's view hash and the other member's, when they last caused a sync.
+    tried: BTreeMap<MemberIndex, (u64, u64)>,
+    view_hash: u64,
+    stable_since: Timestamp,
+}
+
+impl SyncScheduler {
+    pub(crate) fn new(now: Timestamp, due: Timestamp, view_hash: u64) -> Self {
+        Self {
+            due,
+            running: BTreeMap::new(),
+            tried: BTreeMap::new(),
+            view_hash,
+            stable_since: now,
+        }
+    }
+
+    /// Records this node's current view hash.
+    pub(crate) fn record_view_hash(&mut self, now: Timestamp, view: u64) {
+        if self.view_hash != view {
+            self.view_hash = view;
+            self.stable_since = now;
+        }
+    }
+
+    /// Returns whether this node should start a sync with a member because of the member's view
+    /// hash.
+    pub(crate) fn is_needed(
+        &self,
+        now: Timestamp,
+        with: MemberIndex,
+        theirs: u64,
+        spread: Duration,
+    ) -> bool {
+        theirs != self.view_hash
+            && now >= self.stable_since + spread
+            && self.running.len() < SYNCS_MAX
+            && !self.is_running(now, with)
+            && self.tried.get(&with) != Some(&(self.view_hash, theirs))
+    }
+
+    /// Records the start of a sync because views differ.
+    pub(crate) fn start_on_difference(
+        &mut self,
+        with: MemberIndex,
+        theirs: u64,
+        expires_at: Timestamp,
+    ) {
+        self.tried.insert(with, (self.view_hash, theirs));
+        self.running.insert(with, expires_at);
+    }
+
+    /// Starts the scheduled sync with the randomly chosen member, unless one with it runs already.
+    pub(crate) fn start_scheduled(
+        &mut self,
+        now: Timestamp,
+        context: &mut SwimContext,
+        view: &MembershipView,
+        peer: Option<MemberIndex>,
+    ) {
+        let interval = context.config.sync_interval;
+        self.schedule(now + interval);
+        self.expire(now);
+        if let Some(with) = peer.filter(|with| !self.is_running(now, *with)) {
+            self.start(with, now + interval * 2);
+            request_sync(context, view, with);
+        }
+    }
+
+    /// Starts a sync with a member if the view hash in its answer requires one.
+    pub(crate) fn compare_hash(
+        &mut self,
+        now: Timestamp,
+        context: &mut SwimContext,
+        view: &MembershipView,
+        with: MemberIndex,
+        theirs: u64,
+    ) {
+        let member = view.members.member(with);
+        if !member.state().is_live() || !member.is_validated() || view.local.has_left() {
+            return;
+        }
+        self.record_view_hash(now, view.hash());
+        let live_len = view.live_len();
+        let spread = spread_time(live_len, context.config.gossip_interval);
+        if self.is_needed(now, with, theirs, spread) {
+            let expires_at = now + context.config.sync_interval * 2;
+            self.start_on_difference(with, theirs, expires_at);
+            request_sync(context, view, with);
+        }
+    }
+
+    /// Records the start of a scheduled sync.
+    pub(crate) fn start(&mut self, with: MemberIndex, expires_at: Timestamp) {
+        self.running.insert(with, expires_at);
+    }
+
+    /// Records the end of a sync. After a failure, the same hashes can cause another one.
+    pub(crate) fn end(&mut self, with: MemberIndex, done: bool) {
+        self.running.remove(&with);
+        if !done {
+            self.tried.remove(&with);
+        }
+    }
+
+    /// Drops the syncs whose end was never reported.
+    pub(crate) fn expire(&mut self, now: Timestamp) {
+        self.running.retain(|_, expires_at| *expires_at > now);
+    }
+
+    /// Removes a member that is no longer live.
+    pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.running.remove(&index);
+        self.tried.remove(&index);
+    }
+
+    /// Sets the time of the next scheduled sync.
+    pub(crate) fn schedule(&mut self, due: Timestamp) {
+        self.due = due;
+    }
+
+    /// Makes the next scheduled sync start at `due`, if that is sooner.
+    pub(crate) fn reschedule_earlier(&mut self, due: Timestamp) {
+        self.due = self.due.min(due);
+    }
+
+    /// Returns whether a sync with this member runs.
+    pub(crate) fn is_running(&self, now: Timestamp, with: MemberIndex) -> bool {
+        self.running
+            .get(&with)
+            .is_some_and(|expires_at| *expires_at > now)
+    }
+
+    /// Returns the time of the next scheduled sync.
+    pub(crate) fn due(&self) -> Timestamp {
+        self.due
+    }
+}
+
+// The merging of views.
+impl Swim {
+    /// Merges one entry of a page from `from` into the view. If this view has an entry that
+    /// supersedes it, returns that entry for a page to `from`. If `from` sees this node as dead, no
+    /// gossip reaches it, so this is the only way to refute.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the entry has no valid record. Then end the sync. The entries merged
+    /// before stay.
+    pub fn merge(
+        &mut self,
+        now: Timestamp,
+        from: &MemberId,
+        entry: &PageEntry,
+    ) -> Result<Option<PageEntry>, DecodeError> {
+        let record = entry.record()?;
+        let kind = entry.accusation.map(AccusationKind::from);
+        let (id, version) = (record.id, record.version());
+        let remote = MemberVersion {
+            state: kind.map_or(version.state, AccusationKind::state),
+            ..version
+        };
+        if id == self.view.local.id().as_str() {
+            self.apply(now, &UpdateRef::Record(record));
+            if let Some(kind) = kind {
+                let accusation = AccusationRef {
+                    id,
+                    generation: version.generation,
+                    incarnation: version.incarnation,
+                    kind,
+                    accuser: from.as_str(),
+                };
+                self.apply(now, &UpdateRef::Accusation(accusation));
+            }
+            self.finish(now);
+            let local = self.view.local.member();
+            let is_newer = local.version().supersedes(&remote);
+            return Ok(is_newer.then(|| page_entry(local)));
+        }
+        let compared = self.updates(now).compare_with_tombstone(&record, remote);
+        if compared.is_continue() {
+            self.apply(now, &UpdateRef::Record(record));
+        }
+        if compared.is_continue() && kind.is_some() {
+            let changed = self.updates(now).apply_remote_accusation(from, id, remote);
+            self.handle_change(now, changed);
+        }
+        self.finish(now);
+        Ok(compared.break_value().flatten())
+    }
+}
+
+fn request_sync(context: &mut SwimContext, view: &MembershipView, with: MemberIndex) {
+    let with = view.members.member(with).id().clone();
+    context.push(SwimAction::StartSync { with });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: MemberIndex = MemberIndex(1);
+    const SPREAD: Duration = Duration::from_millis(500);
+
+    fn secs(secs: u64) -> Timestamp {
+        Timestamp::from_secs(secs)
+    }
+
+    #[test]
+    fn spread_time_is_logarithmic_in_cluster_size() {
+        for (n, ticks) in [
+            (1, 0),
+            (2, 1),
+            (3, 2),
+            (4, 2),
+            (5, 3),
+            (100, 7),
+            (1_000, 10),
+            (1_024, 10),
+        ] {
+            let tick = Duration::from_millis(250);
+            assert_eq!(spread_time(n, tick), tick * ticks, "n = {n}");
+        }
+    }
+
+    #[test]
+    fn hash_mismatch_triggers_sync_once_view_is_stable() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
+        assert!(!syncs.is_needed(secs(5), PEER, 1, SPREAD), "equal");
+        syncs.record_view_hash(secs(5), 2);
+        assert!(
+            !syncs.is_needed(secs(5), PEER, 1, SPREAD),
+            "news is on its way"
+        );
+        assert!(syncs.is_needed(secs(6), PEER, 1, SPREAD));
+    }
+
+    #[test]
+    fn sync_repeats_same_hashes_only_after_failure() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
+        syncs.start_on_difference(PEER, 2, secs(20));
+        assert!(!syncs.is_needed(secs(6), PEER, 3, SPREAD), "one runs");
+        syncs.end(PEER, true);
+        assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD), "tried");
+        assert!(syncs.is_needed(secs(6), PEER, 3, SPREAD), "other hashes");
+        syncs.start_on_difference(PEER, 2, secs(20));
+        syncs.end(PEER, false);
+        assert!(syncs.is_needed(secs(6), PEER, 2, SPREAD), "failed");
+    }
+
+    #[test]
+    fn concurrent_syncs_are_limited_and_expire() {
+        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
+        for row in 0..SYNCS_MAX as u32 {
+            syncs.start(MemberIndex(100 + row), secs(20));
+        }
+        assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD));
+        syncs.expire(secs(20));
+        assert!(syncs.is_needed(secs(20), PEER, 2, SPREAD));
+    }
+}

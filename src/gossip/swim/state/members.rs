@@ -1,0 +1,472 @@
+//! [`MemberTable`] has the other members, including tombstones, and the hash of the live ones.
+//!
+//! The parts of [`Swim`](crate::swim::Swim) refer to a member by its [`MemberIndex`]. The nodes of one
+//! process can share the records.
+//!
+//! The local member is not in the table, because this node never probes itself, writes to itself or
+//! declares itself dead.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use foldhash::HashMap;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+use super::intern::{RecordStore, StoredRecord};
+use super::local_record::RecordSigner;
+use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion};
+use crate::swim::SwimConfig;
+use crate::swim::spread::queue::UpdateQueue;
+use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, encode_accusation};
+use phalanx_time::Timestamp;
+
+/// The most live members in the table.
+pub const MEMBERS_MAX: usize = 65_536;
+/// The number of tombstones that the table can have in addition to two for each live member.
+pub const TOMBSTONES_EXTRA_MAX: usize = 1_024;
+
+/// The number of a row in the table. It refers to the same member until that member is forgotten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct MemberIndex(pub(crate) u32);
+
+impl MemberIndex {
+    /// The index of the local member, which has no row.
+    pub(crate) const LOCAL: Self = Self(u32::MAX);
+
+    const fn row(self) -> usize {
+        self.0 as usize
+    }
+}
+
+/// One member in this node's view.
+#[derive(Clone, Debug)]
+pub struct Member {
+    stored: Arc<StoredRecord>,
+    state: MemberState,
+    /// When the member entered this state.
+    since: Timestamp,
+    is_validated: bool,
+    is_udp_unreachable: bool,
+    is_flapping: bool,
+}
+
+impl Member {
+    fn new(now: Timestamp, stored: Arc<StoredRecord>) -> Self {
+        Self {
+            state: stored.record.version().state,
+            stored,
+            since: now,
+            is_validated: false,
+            is_udp_unreachable: false,
+            is_flapping: false,
+        }
+    }
+
+    /// Creates the local member, and encodes its record.
+    pub(crate) fn local(now: Timestamp, record: MemberRecord, signer: &RecordSigner) -> Self {
+        let encoded = signer.encode(&record);
+        Self::new(now, Arc::new(StoredRecord::new(record, encoded)))
+    }
+
+    /// Returns its newest record.
+    #[must_use]
+    pub fn record(&self) -> &MemberRecord {
+        &self.stored.record
+    }
+
+    /// Returns its id.
+    #[must_use]
+    pub fn id(&self) -> &MemberId {
+        &self.stored.record.id
+    }
+
+    /// Returns the record in the bytes of its owner. Pass them on unchanged.
+    #[must_use]
+    pub fn encoded(&self) -> &Arc<[u8]> {
+        &self.stored.encoded
+    }
+
+    /// Returns its state in this node's view.
+    #[must_use]
+    pub fn state(&self) -> MemberState {
+        self.state
+    }
+
+    /// Returns when it entered this state.
+    #[must_use]
+    pub fn since(&self) -> Timestamp {
+        self.since
+    }
+
+    /// Returns its generation, incarnation and state in this node's view.
+    #[must_use]
+    pub fn version(&self) -> MemberVersion {
+        MemberVersion {
+            state: self.state,
+            ..self.stored.record.version()
+        }
+    }
+
+    /// Returns whether datagrams to it or from it get lost, although it answers over a connection.
+    #[must_use]
+    pub fn is_udp_unreachable(&self) -> bool {
+        self.is_udp_unreachable
+    }
+
+    /// Returns whether this node itself has reached the member at its address. The proof is an
+    /// answer to a ping, or a connection to that address.
+    #[must_use]
+    pub fn is_validated(&self) -> bool {
+        self.is_validated
+    }
+
+    /// Returns whether it is marked as unstable, because it has died repeatedly although its
+    /// process continues. For its current state, see [`Member::state`].
+    #[must_use]
+    pub fn is_flapping(&self) -> bool {
+        self.is_flapping
+    }
+
+    /// Returns its [`id_hash`](crate::wire::hash::id_hash).
+    #[must_use]
+    pub fn id_hash(&self) -> u64 {
+        self.stored.id_hash
+    }
+
+    /// Returns its term in the view hash.
+    pub(crate) fn hash_term(&self) -> u64 {
+        self.stored.hash_term
+    }
+
+    fn enter_state(&mut self, now: Timestamp, state: MemberState) {
+        self.state = state;
+        self.since = now;
+    }
+}
+
+/// The table of the other members. See the documentation of this module.
+#[derive(Debug, Default)]
+pub(crate) struct MemberTable {
+    /// The rows by member id. The ids themselves are only in the records. This map is never
+    /// iterated.
+    by_id: HashTable<MemberIndex>,
+    hasher: RandomState,
+    rows: Vec<Option<Member>>,
+    free: Vec<MemberIndex>,
+    store: Option<RecordStore>,
+    live_len: usize,
+    /// The number of live members that this node has reached.
+    validated_len: usize,
+    live_hash: u64,
+    tombstones: BTreeSet<(Timestamp, MemberIndex)>,
+    /// The tombstones that an operator has ordered to forget, each with the earliest time for that.
+    forgetting: BTreeMap<MemberIndex, Timestamp>,
+}
+
+impl MemberTable {
+    /// Shares the records in memory with all tables that have the same store.
+    pub(crate) fn share(&mut self, store: RecordStore) {
+        self.store = Some(store);
+    }
+
+    /// Adds a live member. Returns `None` if the table is full.
+    pub(crate) fn insert(&mut self, now: Timestamp, record: &RecordRef<'_>) -> Option<MemberIndex> {
+        if self.live_len >= MEMBERS_MAX {
+            return None;
+        }
+        let member = Member::new(now, self.store_record(record, None));
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.rows.push(None);
+            MemberIndex(u32::try_from(self.rows.len() - 1).expect("bounded by MEMBERS_MAX"))
+        });
+        self.live_len += 1;
+        self.live_hash = self.live_hash.wrapping_add(member.hash_term());
+        self.rows[index.row()] = Some(member);
+        let (rows, hasher) = (&self.rows, &self.hasher);
+        let hash = |index: &MemberIndex| {
+            let member = rows[index.row()].as_ref();
+            hasher.hash_one(member.map_or("", |member| member.id().as_str()).as_bytes())
+        };
+        self.by_id.insert_unique(hash(&index), index, hash);
+        Some(index)
+    }
+
+    /// Takes over a newer record. If the member has a later generation or comes back, its state
+    /// begins again.
+    pub(crate) fn replace_record(
+        &mut self,
+        now: Timestamp,
+        index: MemberIndex,
+        record: &RecordRef<'_>,
+    ) {
+        self.forgetting.remove(&index);
+        self.set_record(now, index, record);
+    }
+
+    /// Takes over a newer record of a member that stays dead.
+    pub(crate) fn replace_dead_record(
+        &mut self,
+        now: Timestamp,
+        index: MemberIndex,
+        record: &RecordRef<'_>,
+    ) {
+        self.set_record(now, index, record);
+        self.set_state(now, index, MemberState::Dead);
+    }
+
+    fn set_record(&mut self, now: Timestamp, index: MemberIndex, record: &RecordRef<'_>) {
+        let stored = self.store_record(record, Some(&self.member(index).stored));
+        self.change(now, index, |member| {
+            let is_same_generation =
+                member.state().is_live() && member.record().generation == stored.record.generation;
+            let is_udp_unreachable = member.is_udp_unreachable() && is_same_generation;
+            // At a new address, the member must be reached again.
+            let is_validated = member.is_validated() && member.record().addr == stored.record.addr;
+            let state = stored.record.version().state;
+            if state != member.state {
+                member.enter_state(now, state);
+            }
+            member.is_udp_unreachable = is_udp_unreachable;
+            member.is_validated = is_validated;
+            member.stored = stored;
+        });
+    }
+
+    /// Changes the state of a member.
+    pub(crate) fn set_state(&mut self, now: Timestamp, index: MemberIndex, state: MemberState) {
+        self.change(now, index, |member| member.enter_state(now, state));
+    }
+
+    /// Records whether datagrams to or from a member get lost. Returns whether that is a change.
+    pub(crate) fn set_udp_unreachable(&mut self, index: MemberIndex, unreachable: bool) -> bool {
+        self.set_flag(index, unreachable, |member| &mut member.is_udp_unreachable)
+    }
+
+    /// Marks a member as unstable, or removes the mark. Returns whether that is a change.
+    pub(crate) fn set_flapping(&mut self, index: MemberIndex, flapping: bool) -> bool {
+        self.set_flag(index, flapping, |member| &mut member.is_flapping)
+    }
+
+    /// Records that this node has reached a member. Returns whether that is news.
+    pub(crate) fn set_validated(&mut self, index: MemberIndex) -> bool {
+        let is_changed = self.set_flag(index, true, |member| &mut member.is_validated);
+        self.validated_len += usize::from(is_changed && self.version(index).state.is_live());
+        is_changed
+    }
+
+    /// Sets or removes a flag of a member. Returns whether that is a change.
+    fn set_flag(
+        &mut self,
+        index: MemberIndex,
+        is_set: bool,
+        flag: impl FnOnce(&mut Member) -> &mut bool,
+    ) -> bool {
+        let member = self.rows[index.row()].as_mut();
+        member.is_some_and(|member| std::mem::replace(flag(member), is_set) != is_set)
+    }
+
+    /// Marks a tombstone to be forgotten. This happens after `not_before`, when this node has told the
+    /// others to forget it too.
+    pub(crate) fn schedule_forget(&mut self, index: MemberIndex, not_before: Timestamp) {
+        self.forgetting.insert(index, not_before);
+    }
+
+    /// Returns whether a tombstone is marked to be forgotten.
+    pub(crate) fn is_forgetting(&self, index: MemberIndex) -> bool {
+        self.forgetting.contains_key(&index)
+    }
+
+    /// Forgets one tombstone, if one is due. A tombstone is due if it has expired, or if it is the
+    /// oldest of too many. It is also due if an operator has ordered to forget it, and the order no
+    /// longer waits in the `queue`. If there are too many tombstones, the oldest still stays while
+    /// its member may be restarting.
+    pub(crate) fn forget_next(
+        &mut self,
+        now: Timestamp,
+        config: &SwimConfig,
+        queue: &UpdateQueue,
+    ) -> Option<ForgottenMember> {
+        let &(died, oldest) = self.tombstones.first()?;
+        let is_free = died + config.id_reservation_time() <= now;
+        let is_over_limit = self.tombstones.len() > self.tombstones_max() && is_free
+            || self.tombstones.len() > 2 * MEMBERS_MAX;
+        let expired = (died + config.tombstone_ttl <= now || is_over_limit).then_some(oldest);
+        let mut requested = self.forgetting.iter();
+        let index = expired.or_else(|| {
+            let is_due = |(index, from): &(&MemberIndex, &Timestamp)| {
+                let is_dead = !self.version(**index).state.is_live();
+                **from <= now && is_dead && !queue.contains(**index)
+            };
+            requested.find(is_due).map(|(index, _)| *index)
+        })?;
+        Some(ForgottenMember {
+            index,
+            id: self.forget(index)?,
+            is_expired: expired.is_some(),
+        })
+    }
+
+    fn forget(&mut self, index: MemberIndex) -> Option<MemberId> {
+        self.forgetting.remove(&index);
+        let member = self.rows[index.row()].as_ref()?;
+        if !self.tombstones.remove(&(member.since(), index)) {
+            return None;
+        }
+        let id = member.id().clone();
+        let hash = self.hasher.hash_one(id.as_str().as_bytes());
+        if let Ok(entry) = self.by_id.find_entry(hash, |other| *other == index) {
+            entry.remove();
+        }
+        self.rows[index.row()] = None;
+        self.free.push(index);
+        Some(id)
+    }
+
+    /// Returns the row of the member with this id.
+    pub(crate) fn find(&self, id: &str) -> Option<MemberIndex> {
+        let is_match = |index: &MemberIndex| self.member(*index).id().as_str() == id;
+        let hash = self.hasher.hash_one(id.as_bytes());
+        self.by_id.find(hash, is_match).copied()
+    }
+
+    /// Returns the row of the member with this id if `intern_record` has exactly the bytes of its record.
+    pub(crate) fn find_by_encoding(&self, id: &[u8], record: &[u8]) -> Option<MemberIndex> {
+        let is_match = |index: &MemberIndex| **self.member(*index).encoded() == *record;
+        self.by_id.find(self.hasher.hash_one(id), is_match).copied()
+    }
+
+    /// Returns the rows by [`Member::id_hash`], to compare views.
+    pub(crate) fn by_hash(&self) -> HashMap<u64, MemberIndex> {
+        let members = self.iter();
+        members
+            .map(|(index, member)| (member.id_hash(), index))
+            .collect()
+    }
+
+    /// Converts a text into a member id. If a member has this id, the result shares the memory of
+    /// the member's record.
+    pub(crate) fn id_of(&self, id: &str) -> Option<MemberId> {
+        match self.find(id) {
+            Some(index) => Some(self.member(index).id().clone()),
+            None => MemberId::new(id).ok(),
+        }
+    }
+
+    /// Encodes an accusation of a member's known version.
+    pub(crate) fn accusation(
+        &self,
+        index: MemberIndex,
+        kind: AccusationKind,
+        accuser: &str,
+    ) -> Arc<[u8]> {
+        let record = self.member(index).record();
+        let encoded = encode_accusation(&AccusationRef {
+            id: record.id.as_str(),
+            generation: record.generation,
+            incarnation: record.incarnation,
+            kind,
+            accuser,
+        });
+        match &self.store {
+            Some(store) => store.intern_accusation(&encoded),
+            None => encoded.into(),
+        }
+    }
+
+    /// Returns the version of a member in this view.
+    pub(crate) fn version(&self, index: MemberIndex) -> MemberVersion {
+        self.member(index).version()
+    }
+
+    /// Returns the member in this row.
+    pub(crate) fn member(&self, index: MemberIndex) -> &Member {
+        self.rows[index.row()]
+            .as_ref()
+            .expect("an index is dropped everywhere when its member is forgotten")
+    }
+
+    /// Returns all members, including tombstones, in the order of their rows.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (MemberIndex, &Member)> {
+        (0..)
+            .map(MemberIndex)
+            .zip(&self.rows)
+            .filter_map(|(index, row)| Some((index, row.as_ref()?)))
+    }
+
+    /// Returns the live members, in the order of their rows.
+    pub(crate) fn live(&self) -> impl Iterator<Item = (MemberIndex, &Member)> {
+        self.iter().filter(|(_, member)| member.state().is_live())
+    }
+
+    /// Returns the number of live members, without the local one.
+    pub(crate) fn live_len(&self) -> usize {
+        self.live_len
+    }
+
+    /// Returns the number of live members that this node has reached, without the local one.
+    pub(crate) fn validated_len(&self) -> usize {
+        self.validated_len
+    }
+
+    /// Returns the sum of the live members' terms in the view hash, without the local one.
+    pub(crate) fn live_hash(&self) -> u64 {
+        self.live_hash
+    }
+
+    /// Returns when the next tombstone expires.
+    pub(crate) fn next_timeout(&self, ttl: std::time::Duration) -> Option<Timestamp> {
+        self.tombstones.first().map(|(died, _)| *died + ttl)
+    }
+
+    fn tombstones_max(&self) -> usize {
+        2 * (self.live_len + 1) + TOMBSTONES_EXTRA_MAX
+    }
+
+    /// Changes a member, and updates the counts, the hash and the tombstones. All changes that
+    /// concern these go through this function.
+    fn change(&mut self, now: Timestamp, index: MemberIndex, change: impl FnOnce(&mut Member)) {
+        let member = self.rows[index.row()]
+            .as_mut()
+            .expect("see MemberTable::member");
+        if member.state().is_live() {
+            self.live_len -= 1;
+            self.validated_len -= usize::from(member.is_validated());
+            self.live_hash = self.live_hash.wrapping_sub(member.hash_term());
+        } else {
+            self.tombstones.remove(&(member.since(), index));
+        }
+        change(member);
+        let state = member.state();
+        if state.is_live() {
+            self.live_len += 1;
+            self.validated_len += usize::from(member.is_validated());
+            self.live_hash = self.live_hash.wrapping_add(member.hash_term());
+        } else {
+            member.enter_state(now, state);
+            self.tombstones.insert((now, index));
+        }
+    }
+
+    fn store_record(
+        &self,
+        record: &RecordRef<'_>,
+        previous: Option<&StoredRecord>,
+    ) -> Arc<StoredRecord> {
+        match &self.store {
+            Some(store) => store.intern_record(record, previous),
+            None => Arc::new(StoredRecord::received(record, previous)),
+        }
+    }
+}
+
+/// A member that this node has just forgotten.
+#[derive(Debug)]
+pub(crate) struct ForgottenMember {
+    /// Its former row.
+    pub(crate) index: MemberIndex,
+    pub(crate) id: MemberId,
+    /// True if its tombstone has expired, false if an operator has ordered to forget it.
+    pub(crate) is_expired: bool,
+}

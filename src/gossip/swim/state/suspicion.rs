@@ -1,0 +1,537 @@
+//! [`Suspicions`] has the running suspicions and their timers. Confirmations shorten a suspicion
+//! (Lifeguard, arXiv:1707.00788, section IV-B), and a final check precedes its end.
+//!
+//! A suspicion lasts for `timeout(c)` after c confirmations. n is the number of live voices when it
+//! starts, including this node's own:
+//!
+//! ```text
+//! ceiling    = failure_timeout
+//! floor      = min(ceiling, max(suspicion_floor, 3 · max(1, log10 n) · probe_interval))
+//! k          = min(suspicion_confirmations, max(1, n − 3))
+//! timeout(c) = max(floor, ceiling − (ceiling − floor) · ln(c + 1) / ln(k + 1))      c confirmations, at most k
+//! timeout(c) = ceiling                                                             where k is 0
+//! timeout    = floor                           with two members, because nobody else can confirm
+//! ```
+//!
+//! A confirmation is an accusation of the same version by another member. It can only shorten a
+//! suspicion. Apart from the accuser and the suspect, n − 2 members can confirm it. One of them may
+//! be hostile and never confirm, so k is one less if there are several.
+//!
+//! # Final check
+//!
+//! Before this node declares a suspect dead, it pings the suspect three times itself, with one
+//! `probe_timeout` between the pings. The pings are sent just before the suspicion ends. If this
+//! node has a proof that the process of the suspect has ended (see [`crate::swim::probe::port_check`]), it sends the
+//! pings at once, and the suspicion ends after them. An answer to a ping does not end the
+//! suspicion. Only a refutation does.
+//!
+//! ```text
+//! start                                  end − 3P     − 2P      − P       end
+//!   |-------------- may be confirmed ------|- ping -----|- ping ---|- ping --|  declared dead
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::members::MemberIndex;
+use crate::member::MemberId;
+use crate::swim::SwimConfig;
+use phalanx_time::Timestamp;
+
+/// The most confirmations that a suspicion can count.
+pub const CONFIRMATIONS_MAX: u32 = 8;
+
+/// The number of pings in the final check.
+pub(crate) const CHECK_PINGS: u32 = 3;
+
+/// The duration of suspicions in a cluster of a given size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SuspicionTimeout {
+    ceiling: Duration,
+    floor: Duration,
+    confirmations_max: u32,
+    /// The time between the pings of the final check.
+    ping_interval: Duration,
+}
+
+impl SuspicionTimeout {
+    /// Returns the curve for `n` live voices, including this node's own.
+    pub(crate) fn new(config: &SwimConfig, n: usize) -> Self {
+        let ceiling = config.failure_timeout;
+        let members = u64::try_from(n).unwrap_or(u64::MAX);
+        let spread = config
+            .effective_probe_interval()
+            .mul_f64(3.0 * log10(members).max(1.0));
+        let others = u32::try_from(n.saturating_sub(2)).unwrap_or(u32::MAX);
+        let floor = config.suspicion_floor.max(spread).min(ceiling);
+        let confirmers = match others {
+            0 | 1 => others,
+            _ => others - 1,
+        };
+        let counts_confirmations = config.suspicion_confirmations > 0;
+        Self {
+            ceiling: match others {
+                0 if counts_confirmations => floor,
+                _ => ceiling,
+            },
+            floor,
+            confirmations_max: config
+                .suspicion_confirmations
+                .min(confirmers)
+                .min(CONFIRMATIONS_MAX),
+            ping_interval: config.probe_timeout,
+        }
+    }
+
+    /// Returns the duration of a suspicion with this many confirmations.
+    pub(crate) fn duration(&self, confirmations: u32) -> Duration {
+        let k = u64::from(self.confirmations_max);
+        let c = u64::from(confirmations).min(k);
+        if c == 0 {
+            return self.ceiling;
+        }
+        if c == k {
+            return self.floor;
+        }
+        let drop = (self.ceiling - self.floor).mul_f64(ln(c + 1) / ln(k + 1));
+        self.ceiling.saturating_sub(drop).max(self.floor)
+    }
+}
+
+/// The suspicion of one version of one member.
+#[derive(Debug)]
+pub(crate) struct Suspicion {
+    timeout: SuspicionTimeout,
+    start: Timestamp,
+    /// The member that raised the suspicion.
+    accuser: MemberId,
+    confirmed_by: Vec<MemberId>,
+    /// True if this node has a proof that the process of the suspect has ended.
+    is_proven: bool,
+    /// True if only this node knows of the suspicion.
+    is_private: bool,
+    /// The number of pings that the final check has sent. The next field has the time of the last
+    /// one.
+    pings: u32,
+    last_ping_at: Timestamp,
+}
+
+/// The next step of a suspicion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SuspicionStep {
+    /// The next ping of the final check.
+    Ping {
+        suspect: MemberIndex,
+        is_first: bool,
+    },
+    /// The suspicion has ended without a refutation.
+    DeclareDead(MemberIndex),
+}
+
+impl Suspicion {
+    /// Returns whether further confirmations have no effect.
+    fn is_full(&self) -> bool {
+        self.confirmed_by.len() >= self.timeout.confirmations_max as usize
+    }
+
+    /// Returns whether another accusation by this member has no effect.
+    fn is_known(&self, accuser: &str) -> bool {
+        self.is_full() || self.has_accuser(accuser)
+    }
+
+    fn has_accuser(&self, accuser: &str) -> bool {
+        let mut accusers = std::iter::once(&self.accuser).chain(&self.confirmed_by);
+        accusers.any(|known| known.as_str() == accuser)
+    }
+
+    /// Returns when it ends if it is not refuted. Late pings can delay this end: see
+    /// [`Suspicion::deadline`].
+    fn end(&self) -> Timestamp {
+        if self.is_proven {
+            return self.start;
+        }
+        let confirmations = u32::try_from(self.confirmed_by.len());
+        self.start + self.timeout.duration(confirmations.unwrap_or(u32::MAX))
+    }
+
+    /// Returns when the next ping or the end is due.
+    fn deadline(&self) -> Timestamp {
+        let next_at = self.last_ping_at + self.timeout.ping_interval;
+        match self.pings {
+            0 => self
+                .start
+                .max(self.end() - self.timeout.ping_interval * CHECK_PINGS),
+            CHECK_PINGS => self.end().max(next_at),
+            _ => next_at,
+        }
+    }
+}
+
+/// The running suspicions, at most one per member.
+#[derive(Debug, Default)]
+pub(crate) struct Suspicions {
+    running: BTreeMap<MemberIndex, Suspicion>,
+    deadlines: BTreeSet<(Timestamp, MemberIndex)>,
+}
+
+impl Suspicions {
+    /// Starts a suspicion. It replaces an older one of the same member.
+    pub(crate) fn start(
+        &mut self,
+        now: Timestamp,
+        index: MemberIndex,
+        accuser: MemberId,
+        timeout: SuspicionTimeout,
+    ) {
+        self.cancel(index);
+        let suspicion = Suspicion {
+            timeout,
+            start: now,
+            accuser,
+            confirmed_by: Vec::new(),
+            is_proven: false,
+            is_private: false,
+            pings: 0,
+            last_ping_at: now,
+        };
+        self.deadlines.insert((suspicion.deadline(), index));
+        self.running.insert(index, suspicion);
+    }
+
+    /// Returns whether another accusation by this member has no effect.
+    pub(crate) fn is_known(&self, index: MemberIndex, accuser: &str) -> bool {
+        self.get(index)
+            .is_none_or(|suspicion| suspicion.is_known(accuser))
+    }
+
+    /// Counts a confirmation. Returns whether it had an effect.
+    pub(crate) fn confirm(&mut self, index: MemberIndex, accuser: &MemberId) -> bool {
+        if self.is_known(index, accuser.as_str()) {
+            return false;
+        }
+        self.change(index, |suspicion| {
+            suspicion.confirmed_by.push(accuser.clone());
+            suspicion.is_private = false;
+        });
+        true
+    }
+
+    /// Records that this node does not tell others about a suspicion.
+    pub(crate) fn set_private(&mut self, index: MemberIndex) {
+        self.change(index, |suspicion| suspicion.is_private = true);
+    }
+
+    /// Returns whether, as far as this node knows, no other member suspects this one.
+    pub(crate) fn is_private(&self, index: MemberIndex) -> bool {
+        self.get(index)
+            .is_some_and(|suspicion| suspicion.is_private)
+    }
+
+    /// Records that the process of a suspect has ended. Returns whether that was news.
+    pub(crate) fn set_proven(&mut self, index: MemberIndex) -> bool {
+        let is_changed = !self.is_proven(index);
+        self.change(index, |suspicion| suspicion.is_proven = true);
+        is_changed
+    }
+
+    /// Returns whether the process of a suspect is known to have ended.
+    pub(crate) fn is_proven(&self, index: MemberIndex) -> bool {
+        self.get(index).is_some_and(|suspicion| suspicion.is_proven)
+    }
+
+    /// Ends the suspicion of a member.
+    pub(crate) fn cancel(&mut self, index: MemberIndex) {
+        if let Some(suspicion) = self.running.remove(&index) {
+            self.deadlines.remove(&(suspicion.deadline(), index));
+        }
+    }
+
+    /// Ends all suspicions.
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Returns the next step that is due by `now`. If it is [`SuspicionStep::DeclareDead`], the caller must cancel
+    /// the suspicion.
+    pub(crate) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
+        let &(deadline, index) = self.deadlines.first()?;
+        if deadline > now {
+            return None;
+        }
+        let pings = self.get(index)?.pings;
+        if pings == CHECK_PINGS {
+            return Some(SuspicionStep::DeclareDead(index));
+        }
+        self.change(index, |suspicion| {
+            suspicion.pings += 1;
+            suspicion.last_ping_at = now;
+        });
+        Some(SuspicionStep::Ping {
+            suspect: index,
+            is_first: pings == 0,
+        })
+    }
+
+    /// Delays all deadlines, because this node could not receive refutations while it slept.
+    pub(crate) fn postpone(&mut self, by: Duration) {
+        self.deadlines.clear();
+        for (index, suspicion) in &mut self.running {
+            suspicion.start += by;
+            suspicion.last_ping_at += by;
+            self.deadlines.insert((suspicion.deadline(), *index));
+        }
+    }
+
+    /// Returns when the next step is due.
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// Returns the member that raised the suspicion of this one.
+    pub(crate) fn accuser(&self, index: MemberIndex) -> Option<&MemberId> {
+        Some(&self.get(index)?.accuser)
+    }
+
+    /// Returns all accusers of a member, beginning with the first one.
+    pub(crate) fn accusers(&self, index: MemberIndex) -> impl Iterator<Item = &str> {
+        let suspicion = self.get(index).into_iter();
+        suspicion.flat_map(|suspicion| {
+            let others = suspicion.confirmed_by.iter().map(MemberId::as_str);
+            std::iter::once(suspicion.accuser.as_str()).chain(others)
+        })
+    }
+
+    /// Returns whether further accusations of a member have no effect.
+    pub(crate) fn is_full(&self, index: MemberIndex) -> bool {
+        self.get(index).is_none_or(Suspicion::is_full)
+    }
+
+    /// Changes a suspicion, if there is one, and updates its deadline.
+    fn change(&mut self, index: MemberIndex, change: impl FnOnce(&mut Suspicion)) {
+        if let Some(suspicion) = self.running.get_mut(&index) {
+            self.deadlines.remove(&(suspicion.deadline(), index));
+            change(suspicion);
+            self.deadlines.insert((suspicion.deadline(), index));
+        }
+    }
+
+    fn get(&self, index: MemberIndex) -> Option<&Suspicion> {
+        self.running.get(&index)
+    }
+}
+
+/// Returns the natural logarithm of `x`, or 0 if `x` is 0. The result has the same bits on every
+/// machine.
+///
+/// The last bit of `f64::ln` can differ between platforms, which would change the transcripts of
+/// simulations. The results of addition, multiplication and division are fixed by IEEE 754.
+pub(crate) fn ln(x: u64) -> f64 {
+    if x <= 1 {
+        return 0.0;
+    }
+    // x = m · 2^e with m in [1, 2), and ln m = 2 · artanh((m − 1) / (m + 1)). Each term of this
+    // series is at most a ninth of the one before.
+    let exponent = x.ilog2();
+    let mantissa = x as f64 / (1u64 << exponent) as f64;
+    let ratio = (mantissa - 1.0) / (mantissa + 1.0);
+    let mut sum = 0.0;
+    for odd in (1..=35u32).rev().step_by(2) {
+        sum = sum * ratio * ratio + 1.0 / f64::from(odd);
+    }
+    f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * ratio * sum
+}
+
+/// Returns the logarithm of `x` to base ten, or 0 if `x` is 0.
+fn log10(x: u64) -> f64 {
+    ln(x) / std::f64::consts::LN_10
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(text: &str) -> MemberId {
+        MemberId::new(text).unwrap()
+    }
+
+    /// Returns the curve of a cluster in which a suspicion counts `k` confirmations.
+    fn timeout_for(k: usize) -> SuspicionTimeout {
+        SuspicionTimeout::new(&SwimConfig::lan(), if k < 2 { k + 2 } else { k + 3 })
+    }
+
+    #[test]
+    fn suspicion_timeout_matches_lifeguard_formula() {
+        // With a ceiling of 10 s and a floor of 3 s, this is 10 − 7 · ln(c + 1) / ln(k + 1). The
+        // numbers are in ms and were calculated by hand.
+        let table: [(usize, &[u64]); 4] = [
+            // In a cluster of two, no other member can confirm.
+            (0, &[3_000]),
+            (1, &[10_000, 3_000]),
+            // ln 2 / ln 3 = 0.63093
+            (2, &[10_000, 5_583, 3_000]),
+            // ln 2 / ln 4 = 0.5, ln 3 / ln 4 = 0.79248
+            (3, &[10_000, 6_500, 4_452, 3_000]),
+        ];
+        for (k, row) in table {
+            for (c, expected) in row.iter().enumerate() {
+                let got = timeout_for(k)
+                    .duration(u32::try_from(c).unwrap())
+                    .as_millis();
+                assert_eq!(got, u128::from(*expected), "k = {k}, c = {c}");
+            }
+            assert_eq!(
+                timeout_for(k).duration(CONFIRMATIONS_MAX),
+                timeout_for(k).duration(u32::try_from(k).unwrap()),
+                "k = {k}: more than k count as k"
+            );
+        }
+    }
+
+    #[test]
+    fn minimum_suspicion_timeout_grows_with_cluster_size() {
+        // Each row has n and the floor in ms, which is 3 · max(1, log10 n) · 1 s, at most 10 s.
+        for (n, expected) in [
+            (3, 3_000),
+            (10, 3_000),
+            (11, 3_124),
+            (100, 6_000),
+            (1_000, 9_000),
+            (2_000, 9_903),
+            (10_000, 10_000),
+        ] {
+            let got = SuspicionTimeout::new(&SwimConfig::lan(), n)
+                .floor
+                .as_millis();
+            assert_eq!(got, expected, "n = {n}");
+        }
+    }
+
+    #[test]
+    fn config_reproduces_lifeguard_paper_timeouts() {
+        // These are the values of Lifeguard, section V, with alpha = 5, beta = 6 and n = 128. The
+        // shortest duration is 5 · log10 128 · 1 s, the longest is six times that, and k is 3.
+        let floor = Duration::from_millis(10_536);
+        let config = SwimConfig {
+            suspicion_floor: floor,
+            failure_timeout: floor * 6,
+            ..SwimConfig::lan()
+        };
+        let timeout = SuspicionTimeout::new(&config, 128);
+        let got: Vec<_> = (0..4).map(|c| timeout.duration(c).as_millis()).collect();
+        // 63,216 − 52,680 · (0, 0.5, 0.79248, 1)
+        assert_eq!(got, [63_216, 36_876, 21_468, 10_536]);
+    }
+
+    #[test]
+    fn confirmations_count_distinct_accusers_up_to_limit() {
+        let mut suspicions = Suspicions::default();
+        let member = MemberIndex(7);
+        suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
+        assert!(!suspicions.confirm(member, &id("1")), "the accuser itself");
+        assert!(suspicions.confirm(member, &id("2")));
+        assert!(!suspicions.confirm(member, &id("2")), "twice");
+        assert!(suspicions.confirm(member, &id("3")));
+        assert!(!suspicions.confirm(member, &id("4")), "more than k");
+        assert_eq!(
+            steps(&mut suspicions),
+            pings_and_death([2_700, 2_800, 2_900, 3_000])
+        );
+    }
+
+    /// Takes all further steps on time, and returns each with its time in ms.
+    fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
+        let mut steps = Vec::new();
+        while let Some(at) = suspicions.next_timeout() {
+            assert_eq!(suspicions.step(at - Duration::from_micros(1)), None);
+            let step = suspicions.step(at).unwrap();
+            if let SuspicionStep::DeclareDead(member) = step {
+                suspicions.cancel(member);
+            }
+            steps.push((at.as_millis(), step));
+        }
+        steps
+    }
+
+    /// The steps of the final check of member 7, with pings at these times in ms.
+    fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
+        let suspect = MemberIndex(7);
+        let ping = |is_first| SuspicionStep::Ping { suspect, is_first };
+        let steps = [
+            ping(true),
+            ping(false),
+            ping(false),
+            SuspicionStep::DeclareDead(suspect),
+        ];
+        at.into_iter().zip(steps).collect()
+    }
+
+    #[test]
+    fn suspect_is_pinged_three_times_before_death() {
+        let mut suspicions = Suspicions::default();
+        suspicions.start(Timestamp::ZERO, MemberIndex(7), id("1"), timeout_for(2));
+        assert_eq!(
+            steps(&mut suspicions),
+            pings_and_death([9_700, 9_800, 9_900, 10_000])
+        );
+    }
+
+    #[test]
+    fn proven_exit_starts_final_pings_immediately() {
+        let member = MemberIndex(7);
+        let mut suspicions = Suspicions::default();
+        suspicions.start(Timestamp::from_secs(1), member, id("1"), timeout_for(2));
+        assert!(suspicions.set_proven(member));
+        assert!(!suspicions.set_proven(member), "twice");
+        let expected = pings_and_death([1_000, 1_100, 1_200, 1_300]);
+        assert_eq!(steps(&mut suspicions), expected);
+
+        // A confirmation also counts while the final check runs.
+        suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
+        suspicions.step(Timestamp::from_millis(9_700)).unwrap();
+        suspicions.set_proven(member);
+        let steps: Vec<_> = steps(&mut suspicions)
+            .into_iter()
+            .map(|(at, _)| at)
+            .collect();
+        assert_eq!(steps, [9_800, 9_900, 10_000]);
+    }
+
+    #[test]
+    fn postpone_shifts_all_suspicion_deadlines() {
+        let mut suspicions = Suspicions::default();
+        for (member, secs) in [(1, 0), (2, 1)] {
+            suspicions.start(
+                Timestamp::from_secs(secs),
+                MemberIndex(member),
+                id("9"),
+                timeout_for(1),
+            );
+        }
+        suspicions.postpone(Duration::from_secs(30));
+        let check = Duration::from_millis(300);
+        let first = Timestamp::from_secs(40) - check;
+        assert_eq!(suspicions.next_timeout(), Some(first));
+        suspicions.step(first).unwrap();
+        suspicions.postpone(Duration::from_secs(1));
+        let next = suspicions.next_timeout();
+        assert_eq!(next, Some(first + Duration::from_millis(1_100)));
+        suspicions.cancel(MemberIndex(1));
+        assert_eq!(
+            suspicions.next_timeout(),
+            Some(Timestamp::from_secs(42) - check)
+        );
+    }
+
+    #[test]
+    fn ln_matches_std() {
+        for x in [1u64, 2, 3, 4, 10, 19, 20, 53, 54, 1_000, 65_537, 1 << 40] {
+            let expected = (x as f64).ln();
+            assert!(
+                (ln(x) - expected).abs() < 1e-13 * expected.max(1.0),
+                "ln {x}"
+            );
+        }
+        assert!((log10(1_000) - 3.0).abs() < 1e-13);
+        assert_eq!(ln(0), 0.0);
+    }
+}

@@ -1,0 +1,307 @@
+//! [`MembershipView`] is this node's view of the cluster. It tells which updates are news, and how the views
+//! of two members differ.
+//!
+//! # Sync
+//!
+//! ```text
+//!  A                                   B
+//!   |--- Sync{view hash} ------------->|    Same, if the hashes are equal
+//!   |<-- Digest[(id hash, version)] ---|    [`View::digest`]
+//!   |--- Want[..], Page[..] ---------->|    [`View::compare`]
+//!   |<-- Page[..] ---------------------|    [`View::pages_for`], and what [`Swim::merge`] returned
+//! ```
+//!
+//! A node sends a tombstone only in answer to a record that the tombstone supersedes. The receiver
+//! does not suspect the member because of it, but tells the member about it, so that it can refute.
+//! After a partition, each side sees all members of the other side as dead. If tombstones counted
+//! as suspicions, a sync would cause a false event about each of these members. A member that is
+//! really dead is still found, because it does not answer its next probe.
+//!
+//! [`Swim::merge`]: crate::swim::Swim::merge
+
+use foldhash::HashSet;
+
+use super::local_record::LocalRecord;
+use super::members::{Member, MemberIndex, MemberTable};
+use super::suspicion::Suspicions;
+use super::untrusted::UntrustedMembers;
+use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};
+use crate::wire::frame::{DigestEntry, PageEntry, WANTED_MEMBERS_MAX, WireAccusationKind};
+use crate::wire::message::UpdateIter;
+use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
+use phalanx_time::Timestamp;
+
+/// The difference between two views, as [`MembershipView::compare`] returns it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ViewDiff {
+    /// The id hashes of the members that are missing or older in this view.
+    pub want: Vec<u64>,
+    /// The entries that are missing or older in the other view, including tombstones that supersede
+    /// its records.
+    pub give: Vec<PageEntry>,
+}
+
+/// This node's view of all members, including itself. See the documentation of this module.
+#[derive(Debug)]
+pub struct MembershipView {
+    pub(crate) local: LocalRecord,
+    pub(crate) members: MemberTable,
+    pub(crate) suspicions: Suspicions,
+    pub(crate) untrusted: UntrustedMembers,
+}
+
+impl MembershipView {
+    /// Creates a view in which this node is alone.
+    pub(crate) fn new(now: Timestamp, local: MemberRecord) -> Self {
+        Self {
+            local: LocalRecord::new(now, local),
+            members: MemberTable::default(),
+            suspicions: Suspicions::default(),
+            untrusted: UntrustedMembers::default(),
+        }
+    }
+
+    /// Returns the number of live members, including this node.
+    #[must_use]
+    pub fn live_len(&self) -> usize {
+        self.members.live_len() + 1
+    }
+
+    /// Returns the number of live members that this node has reached, including itself. See
+    /// [`Member::is_validated`].
+    #[must_use]
+    pub fn validated_len(&self) -> usize {
+        self.members.validated_len() + 1
+    }
+
+    /// Returns the hash of the live members' versions. Equal views have equal hashes.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        let local = self.local_unless_left().map_or(0, Member::hash_term);
+        let others = self.members.live_hash();
+        others
+            .wrapping_add(self.untrusted.view_hash())
+            .wrapping_add(local)
+    }
+
+    /// Returns the versions of the live members for a sync, beginning with this node.
+    #[must_use]
+    pub fn digest(&self) -> Vec<DigestEntry> {
+        self.live()
+            .map(|member| DigestEntry {
+                id: member.id_hash(),
+                generation: member.record().generation.get(),
+                incarnation: member.record().incarnation.get(),
+            })
+            .chain(self.untrusted.digest())
+            .collect()
+    }
+
+    /// Compares this view with the digest of another one. Only the first entry for each member
+    /// counts, so the answer is never larger than this view. It wants at most
+    /// [`WANTED_MEMBERS_MAX`] members, and the next sync gets the rest.
+    #[must_use]
+    pub fn compare(&self, theirs: &[DigestEntry]) -> ViewDiff {
+        let mut diff = ViewDiff::default();
+        let local = self.local.member();
+        let by_hash = self.members.by_hash();
+        let mut in_digest = HashSet::default();
+        let mut digest_has_local = false;
+        let mut seen = HashSet::default();
+        for entry in theirs.iter().filter(|entry| seen.insert(entry.id)) {
+            let held = if entry.id == local.id_hash() {
+                digest_has_local = true;
+                local
+            } else if let Some(known) = self.untrusted.version_of_hash(entry.id) {
+                if digest_version(entry).supersedes(&known) {
+                    diff.want.push(entry.id);
+                }
+                continue;
+            } else if let Some(index) = by_hash.get(&entry.id) {
+                in_digest.insert(*index);
+                self.members.member(*index)
+            } else {
+                diff.want.push(entry.id);
+                continue;
+            };
+            compare_entry(held, entry, &mut diff);
+        }
+        diff.want.truncate(WANTED_MEMBERS_MAX);
+        if !digest_has_local {
+            diff.give.push(page_entry(local));
+        }
+        let live = self.members.live();
+        let lacking = live.filter(|(index, _)| !in_digest.contains(index));
+        diff.give
+            .extend(lacking.map(|(_, member)| page_entry(member)));
+        diff
+    }
+
+    /// Returns the entries of the live members with these id hashes, in the same order. Each member
+    /// has one entry, even if its hash is repeated.
+    #[must_use]
+    pub fn pages_for(&self, ids: &[u64]) -> Vec<PageEntry> {
+        let by_hash = self.members.by_hash();
+        let mut seen = HashSet::default();
+        ids.iter()
+            .filter(|id| seen.insert(**id))
+            .filter_map(|id| {
+                if *id == self.local.member().id_hash() {
+                    return Some(page_entry(self.local.member()));
+                }
+                let member = self.members.member(*by_hash.get(id)?);
+                member.state().is_live().then(|| page_entry(member))
+            })
+            .collect()
+    }
+
+    /// Returns only this node's entry, for a join through a member that has sent its own view.
+    #[must_use]
+    pub fn own_page(&self) -> Vec<PageEntry> {
+        self.local_unless_left()
+            .map(page_entry)
+            .into_iter()
+            .collect()
+    }
+
+    /// Returns the entries of all live members for a join, beginning with this node.
+    #[must_use]
+    pub fn all_entries(&self) -> Vec<PageEntry> {
+        self.live().map(page_entry).collect()
+    }
+
+    /// Returns whether a record of this version would change the view. If not, you need not verify
+    /// its signature.
+    #[must_use]
+    pub fn is_newer(&self, id: &str, version: &MemberVersion) -> bool {
+        self.is_newer_at(id, self.members.find(id), version)
+    }
+
+    /// Returns the accusers of a suspect, beginning with the first one.
+    pub fn accusers(&self, id: &str) -> impl Iterator<Item = &str> {
+        let index = self.members.find(id).into_iter();
+        index.flat_map(move |index| self.suspicions.accusers(index))
+    }
+
+    /// Returns the members that other nodes trust and this node does not, in the order of their
+    /// ids.
+    pub fn untrusted(&self) -> impl Iterator<Item = &MemberRecord> {
+        self.untrusted.records()
+    }
+
+    /// Skips the next update if its bytes are equal to the record of a known member. This is the
+    /// case for most updates, and a comparison of bytes is much faster than decoding.
+    pub(crate) fn skip_known_record(&self, updates: &mut UpdateIter<'_>) -> Option<MemberIndex> {
+        let (record, id) = updates.peek()?;
+        let index = self.members.find_by_encoding(id, record)?;
+        updates.advance(record.len());
+        Some(index)
+    }
+
+    /// Returns whether an update has no news about the member in this row.
+    pub(crate) fn is_known(&self, update: &UpdateRef<'_>, index: Option<MemberIndex>) -> bool {
+        match (update, index) {
+            (UpdateRef::Record(record), _) => {
+                !self.is_newer_at(record.id, index, &record.version())
+            }
+            (UpdateRef::Accusation(accusation), Some(index)) => {
+                self.is_known_accusation(accusation, index)
+            }
+            (UpdateRef::Accusation(_), None) => false,
+        }
+    }
+
+    /// Returns whether another member's update has exactly the version in this view. Then the other
+    /// member probably passes it on too.
+    pub(crate) fn is_current_version(&self, index: MemberIndex, version: MemberVersion) -> bool {
+        // While further confirmations count, each one must reach the other members.
+        let is_final = version.state != MemberState::Suspect || self.suspicions.is_full(index);
+        is_final && version == self.members.version(index)
+    }
+
+    fn is_newer_at(&self, id: &str, index: Option<MemberIndex>, version: &MemberVersion) -> bool {
+        if id == self.local.id().as_str() {
+            let current = self.local.member().version();
+            return !self.local.has_left()
+                && (version.generation, version.incarnation)
+                    >= (current.generation, current.incarnation);
+        }
+        let known = self.untrusted.version(id);
+        if known.is_some_and(|known| !version.supersedes(&known)) {
+            return false;
+        }
+        match index {
+            _ if version.generation.is_max() => false,
+            None => version.state != MemberState::Left,
+            Some(index) => version.supersedes(&self.members.version(index)),
+        }
+    }
+
+    /// Returns whether an accusation has no effect. See [`super::apply`].
+    fn is_known_accusation(&self, accusation: &AccusationRef<'_>, index: MemberIndex) -> bool {
+        let (current, remote) = (self.members.version(index), accusation.version());
+        // An order to forget can also concern members that are dead or have left.
+        let is_forget_request = accusation.kind == AccusationKind::Forgotten;
+        if is_forget_request || !self.untrusted.is_empty() {
+            return false;
+        }
+        if !remote.is_same_incarnation(&current) {
+            return true;
+        }
+        match (remote.state, current.state) {
+            (_, MemberState::Dead | MemberState::Left) => true,
+            (MemberState::Suspect, MemberState::Suspect) => {
+                self.suspicions.is_known(index, accusation.accuser)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the live members, beginning with this node.
+    fn live(&self) -> impl Iterator<Item = &Member> {
+        let others = self.members.live().map(|(_, member)| member);
+        self.local_unless_left().into_iter().chain(others)
+    }
+
+    fn local_unless_left(&self) -> Option<&Member> {
+        (!self.local.has_left()).then_some(self.local.member())
+    }
+}
+
+/// Compares one member with its entry in the other view's digest, and adds it to `diff` if
+/// one of them is newer.
+fn compare_entry(member: &Member, entry: &DigestEntry, diff: &mut ViewDiff) {
+    let ours = member.version();
+    let theirs = MemberVersion {
+        // A digest has only live members, and does not say which of them are suspect.
+        state: ours.state.min(MemberState::Suspect),
+        ..digest_version(entry)
+    };
+    if theirs.supersedes(&ours) {
+        diff.want.push(entry.id);
+    } else if ours.supersedes(&theirs) {
+        diff.give.push(page_entry(member));
+    }
+}
+
+/// Returns the version that a digest entry states.
+const fn digest_version(entry: &DigestEntry) -> MemberVersion {
+    MemberVersion {
+        generation: Generation::new(entry.generation),
+        incarnation: Incarnation::new(entry.incarnation),
+        state: MemberState::Alive,
+    }
+}
+
+/// Returns the page entry of a member. It has the record, and whether this node sees the member as
+/// suspect or dead.
+pub(crate) fn page_entry(member: &Member) -> PageEntry {
+    PageEntry {
+        record: member.encoded().to_vec(),
+        accusation: match member.state() {
+            MemberState::Suspect => Some(WireAccusationKind::Suspect),
+            MemberState::Dead => Some(WireAccusationKind::Dead),
+            _ => None,
+        },
+    }
+}

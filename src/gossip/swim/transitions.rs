@@ -1,0 +1,268 @@
+//! The steps of [`Swim`] that need several parts. Some follow a change of a member, others are due
+//! at a certain time.
+
+use std::sync::Arc;
+
+use super::probe::prober::{ProbeHandler, ProbeResult};
+use super::spread::dissemination::MessageSender;
+use super::spread::leave::LeaveStep;
+use super::state::apply::{MemberChange, QueueEffect, UpdateHandler};
+use super::state::members::MemberIndex;
+use super::state::suspicion::SuspicionStep;
+use super::{BROADCAST_FANOUT, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer};
+use crate::wire::update::{AccusationKind, UpdateRef};
+use phalanx_time::Timestamp;
+
+// The handlers.
+impl Swim {
+    pub(crate) const fn messages(&mut self) -> MessageSender<'_> {
+        MessageSender {
+            view: &self.view,
+            dissemination: &mut self.dissemination,
+            context: &mut self.context,
+        }
+    }
+
+    pub(crate) const fn probes(&mut self, now: Timestamp) -> ProbeHandler<'_> {
+        ProbeHandler {
+            now,
+            prober: &mut self.prober,
+            order: &mut self.order,
+            sender: MessageSender {
+                view: &self.view,
+                dissemination: &mut self.dissemination,
+                context: &mut self.context,
+            },
+        }
+    }
+
+    pub(crate) const fn updates(&mut self, now: Timestamp) -> UpdateHandler<'_> {
+        UpdateHandler {
+            now,
+            context: &mut self.context,
+            local: self.view.local.member(),
+            key_groups: self.order.len() + 1,
+            members: &mut self.view.members,
+            suspicions: &mut self.view.suspicions,
+            untrusted: &mut self.view.untrusted,
+        }
+    }
+}
+
+// Steps of several parts.
+impl Swim {
+    /// Applies one update and updates the other parts. Returns whether it was news.
+    pub(crate) fn apply(&mut self, now: Timestamp, update: &UpdateRef<'_>) -> bool {
+        let about = update.member_id();
+        if about != self.view.local.id().as_str() {
+            let members = &self.view.members;
+            if members.live_len() >= MEMBERS_MAX
+                && members.find(about).is_none()
+                && let Some(index) = self.prober.unvalidated.eviction_candidate()
+            {
+                // The table is full, so a member that this node has never reached is removed.
+                let change = self.updates(now).declare_dead(index, false);
+                self.handle_change(now, Some((index, change)));
+            }
+            let changed = self.updates(now).apply(update);
+            let is_new = self.handle_change(now, changed);
+            if let UpdateRef::Accusation(accusation) = update
+                && accusation.kind != AccusationKind::Suspect
+                && let Some(index) = self.view.members.find(about)
+                && accusation
+                    .version()
+                    .is_same_incarnation(&self.view.members.version(index))
+            {
+                self.probes(now).handle_death_accusation(index);
+            }
+            return is_new;
+        }
+        let has_refuted = self
+            .view
+            .local
+            .handle_update(now, &mut self.context, update);
+        if has_refuted {
+            self.prober.record_refutation(now, &self.context.config);
+            self.publish(self.context.config.broadcast_disputes);
+        } else if self.view.local.is_outdated(update)
+            && !self.dissemination.queue.contains(MemberIndex::LOCAL)
+        {
+            self.publish(false);
+        }
+        has_refuted
+    }
+
+    /// Updates the other parts after a change of a member, as the table at [`MemberChange`] says. Returns
+    /// whether there was a change.
+    pub(crate) fn handle_change(
+        &mut self,
+        now: Timestamp,
+        changed: Option<(MemberIndex, MemberChange)>,
+    ) -> bool {
+        let Some((index, change)) = changed else {
+            return false;
+        };
+        if let MemberChange::Accused { by } = change {
+            self.dissemination.add_remote_accusation(index, by);
+            return true;
+        }
+        self.dissemination.drop_remote_accusation(index);
+        // If it does not count as reached any more, its address has changed.
+        if change.has_ended() || !self.view.members.member(index).is_validated() {
+            self.order.remove(index);
+        }
+        if change.has_ended() {
+            self.syncs.forget(index);
+            self.dissemination.cancel_notification(index);
+            self.leave.forget(index);
+        }
+        if let MemberChange::Replaced { previous } = &change {
+            let (record, by) = (previous.clone(), previous.id.clone());
+            self.context.report(Event::MemberDied { record, by });
+        }
+        self.probes(now).enroll(index);
+        match change.queue_effect(index, &self.view.members) {
+            QueueEffect::Replace(update) => {
+                if matches!(change, MemberChange::AccusedDead { .. }) {
+                    let targets = self.order.sample(&mut self.context.rng, BROADCAST_FANOUT);
+                    self.messages().broadcast(&targets, &update);
+                }
+                self.dissemination.queue.push(index, update);
+            }
+            QueueEffect::Keep => {}
+            QueueEffect::Drop => self.dissemination.queue.remove(index),
+        }
+        if matches!(change, MemberChange::Joined | MemberChange::Refuted) {
+            self.probes(now).recheck_port(index);
+        }
+        let record = self.view.members.member(index).record().clone();
+        let has_ended = matches!(
+            change,
+            MemberChange::Died {
+                is_proven: true,
+                ..
+            }
+        );
+        if let Some(event) = change.event(record) {
+            self.context.push(match has_ended {
+                true => SwimAction::ProcessEnded(event),
+                false => SwimAction::Event(event),
+            });
+        }
+        true
+    }
+
+    /// Spreads this node's newest record.
+    pub(crate) fn publish(&mut self, broadcast: bool) {
+        let record = Arc::clone(self.view.local.member().encoded());
+        if broadcast {
+            let targets = self.order.broadcast_targets(&mut self.context.rng);
+            self.messages().broadcast(&targets, &record);
+        }
+        self.dissemination.queue.push(MemberIndex::LOCAL, record);
+    }
+
+    /// Says goodbye to the members for which that is due.
+    pub(crate) fn advance_leave(&mut self, now: Timestamp) {
+        match self.leave.step(now, self.context.config.probe_timeout) {
+            LeaveStep::NotDue => {}
+            LeaveStep::Finished { acks } => self.context.push(SwimAction::LeaveFinished { acks }),
+            LeaveStep::Announce { probe, members } => {
+                for to in members {
+                    self.messages().send_leave(to, probe);
+                }
+            }
+        }
+    }
+
+    /// Pings the suspects whose suspicion ends soon, and declares those dead whose suspicion has
+    /// ended.
+    pub(crate) fn advance_suspicions(&mut self, now: Timestamp) {
+        let next_at = self.view.suspicions.next_timeout();
+        if self.context.blocked_timers.is_blocked() && next_at.is_some_and(|next_at| next_at <= now)
+        {
+            // A node that cannot send pings must not declare members dead. So this timer stops
+            // until sends no longer block.
+            self.context.blocked_timers.try_start(SwimTimer::Suspicion);
+            return;
+        }
+        while let Some(step) = self.view.suspicions.step(now) {
+            match step {
+                SuspicionStep::Ping { suspect, is_first } => {
+                    let relay = match is_first {
+                        true => None,
+                        false => self.probes(now).sample_alive(suspect),
+                    };
+                    let seq = self.prober.next_seq();
+                    self.messages().check_suspect(suspect, seq, relay);
+                }
+                SuspicionStep::DeclareDead(index) => {
+                    let window = self.context.config.effective_probe_interval() * 2;
+                    let is_public = self.prober.may_accuse(now - window);
+                    let change = self.updates(now).declare_dead(index, is_public);
+                    self.handle_change(now, Some((index, change)));
+                    if self.view.members.member(index).is_validated() {
+                        // The silence of the member was not this node's fault.
+                        self.prober.awareness.improve(3);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Acts upon the finding of a probe or a port check.
+    pub(crate) fn handle_probe_result(&mut self, now: Timestamp, result: Option<ProbeResult>) {
+        match result {
+            None => {}
+            Some(ProbeResult::NoAck { target, .. })
+                if !self.view.members.member(target).is_validated() =>
+            {
+                // The member was never reached. It is declared dead, and the others are not told.
+                let change = self.updates(now).declare_dead(target, false);
+                self.handle_change(now, Some((target, change)));
+            }
+            Some(ProbeResult::NoAck { target, is_public }) => {
+                let changed = self.updates(now).accuse(target, is_public);
+                let is_new = matches!(changed, Some((_, MemberChange::Suspected { .. })));
+                self.handle_change(now, changed);
+                if is_new {
+                    self.messages().notify_suspect(target);
+                }
+            }
+            Some(ProbeResult::ProcessEnded(target)) => {
+                let changed = self.updates(now).accuse_of_death(target);
+                self.handle_change(now, changed);
+            }
+            Some(ProbeResult::UdpUnreachable(target)) => {
+                self.updates(now).set_udp_unreachable(target, true);
+            }
+        }
+    }
+
+    /// Ends every input. It forgets the tombstones for which that is due, and records the view
+    /// hash.
+    pub(crate) fn finish(&mut self, now: Timestamp) {
+        let has_peers = !self.order.is_empty();
+        if self.view.members.live_len() == 0 {
+            // This node is alone. When it meets another member later, its old accusations must not
+            // look like new ones. This does not affect a node that joins, because its view has live
+            // members before it has reached any.
+            self.dissemination.clear();
+        }
+        while let (config, queue) = (&self.context.config, &self.dissemination.queue)
+            && let Some(forgotten) = self.view.members.forget_next(now, config, queue)
+        {
+            self.prober.forget(forgotten.index, &forgotten.id);
+            let rng = &mut self.context.rng;
+            self.order.set_key(rng, forgotten.index, None);
+            self.syncs.forget(forgotten.index);
+            self.dissemination.forget(forgotten.index);
+            self.context.push(match forgotten.is_expired {
+                true => SwimAction::TombstoneExpired(forgotten.id),
+                false => SwimAction::TombstoneRemoved(forgotten.id),
+            });
+        }
+        self.dissemination.finish(now, &self.context, has_peers);
+        self.syncs.record_view_hash(now, self.view().hash());
+    }
+}

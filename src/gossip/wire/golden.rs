@@ -1,0 +1,122 @@
+//! Compares the bytes of all messages with `golden.txt`, so that each change of the wire format
+//! is noticed.
+//!
+//! There was no release yet, so a change may update the file: `UPDATE_BYTES=1 cargo test -p
+//! phalanx-gossip recorded`. After the first release, its lines must not change, and a new layout
+//! needs a new protocol version.
+
+use std::fmt::Write;
+use std::path::Path;
+use std::{env, fs};
+
+use super::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
+use super::frame::tests::one_of_each;
+use super::hash::sha256;
+use super::hello::tests::{claims, hello};
+use super::message::encode_message;
+use super::message::tests::every_message;
+use super::update::tests::record;
+use super::update::{AccusationKind, AccusationRef, encode_accusation, encode_record};
+use crate::member::{Generation, Incarnation, Lifecycle};
+
+/// The most bytes of a message that the file has. For a longer message, it has the hash of the
+/// rest.
+const SHOWN_MAX: usize = 160;
+
+fn samples() -> Vec<(String, Vec<u8>)> {
+    let mut all: Vec<(String, Vec<u8>)> = Vec::new();
+    let mut add = |name: String, bytes: Vec<u8>| all.push((name, bytes));
+    for (name, scope) in [
+        ("plain", DatagramScope::Plain(1)),
+        (
+            "tagged",
+            DatagramScope::Tagged {
+                key: KeyId(1),
+                newest: KeyId(2),
+            },
+        ),
+    ] {
+        let header = DatagramHeader {
+            scope,
+            sender: "0",
+            generation: Generation::new(1_700_000_000_000),
+            recipient: "gateway",
+            sequence: 9,
+        };
+        let mut bytes = Vec::new();
+        encode_header(&header, &mut bytes);
+        add(format!("datagram {name}"), bytes);
+    }
+    for message in every_message() {
+        let mut bytes = Vec::new();
+        encode_message(&message, &mut bytes);
+        let name = format!("{message:?}");
+        let name = name.split([' ', '(']).next().expect("a name");
+        add(format!("message {name}"), bytes);
+    }
+    for lifecycle in [Lifecycle::Active, Lifecycle::Draining, Lifecycle::Left] {
+        let mut record = record("1");
+        record.lifecycle = lifecycle;
+        let bytes = encode_record(&record, &[7; 64]);
+        add(format!("record {lifecycle:?}"), bytes);
+    }
+    for kind in [
+        AccusationKind::Suspect,
+        AccusationKind::Dead,
+        AccusationKind::Forgotten,
+    ] {
+        let accusation = AccusationRef {
+            id: "1",
+            generation: Generation::new(1_700_000_000_000),
+            incarnation: Incarnation::new(300),
+            kind,
+            accuser: "2",
+        };
+        add(
+            format!("accusation {kind:?}"),
+            encode_accusation(&accusation),
+        );
+    }
+    add("hello".to_owned(), hello().encode());
+    add("introduction fields".to_owned(), claims().encode());
+    for frame in one_of_each() {
+        add(format!("frame {}", frame.name()), frame.encode().unwrap());
+    }
+    all
+}
+
+fn line(name: &str, bytes: &[u8]) -> String {
+    let mut line = format!("{name}, {} bytes: ", bytes.len());
+    let (shown, rest) = bytes.split_at(bytes.len().min(SHOWN_MAX));
+    for byte in shown {
+        let _ = write!(line, "{byte:02x}");
+    }
+    if !rest.is_empty() {
+        line += ", SHA-256 of the rest ";
+        for byte in &sha256(rest)[..8] {
+            let _ = write!(line, "{byte:02x}");
+        }
+    }
+    line + "\n"
+}
+
+#[test]
+fn wire_format_matches_golden_file() {
+    let lines = samples();
+    let actual: String = lines
+        .iter()
+        .map(|(name, bytes)| line(name, bytes))
+        .collect();
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("wire/golden.txt");
+    if env::var_os("UPDATE_BYTES").is_some() {
+        fs::write(&file, &actual).unwrap();
+    }
+    let expected = fs::read_to_string(&file).unwrap();
+    for (actual, expected) in actual.lines().zip(expected.lines()) {
+        assert_eq!(
+            actual, expected,
+            "the wire format has changed: see the top of this file"
+        );
+    }
+    assert_eq!(actual.lines().count(), expected.lines().count());
+}

@@ -1,0 +1,274 @@
+//! Passes each incoming frame to the right part of the session.
+
+use std::task::Waker;
+
+use bytes::{Buf, BytesMut};
+
+use super::MessageSession;
+use super::event::SessionEvent;
+use super::flow_control::memory_budget::{BudgetAccount, BudgetResource};
+use crate::error::{CloseCause, CloseReason, ProtocolViolationError};
+use crate::wire::{HEADER_LEN, SessionFrame, SessionFrameHeader};
+use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+impl MessageSession {
+    /// Handles the complete frames at the start of `buffer`, and removes them. The rest is the
+    /// start of the next frame, of at most [`HEADER_LEN`] +
+    /// [`PAYLOAD_LEN_MAX`](crate::wire::PAYLOAD_LEN_MAX) bytes. If the peer breaks the protocol,
+    /// the connection ends. See [`MessageSession::close_reason`]. A session that is
+    /// [paused](MessageSession::is_paused) also leaves complete frames.
+    pub fn handle_bytes(&mut self, now: Timestamp, buffer: &mut BytesMut) {
+        if !buffer.is_empty() || self.heartbeat.is_paused() {
+            self.heartbeat.resume(now);
+        }
+        while self.close_reason.is_none() {
+            self.is_paused = self.must_pause();
+            if self.is_paused {
+                break;
+            }
+            match self.next_frame(buffer) {
+                Ok(None) => break,
+                Ok(Some((id, frame))) => {
+                    if let Err(violation) = self.handle_frame(now, id, frame) {
+                        self.terminate(violation.into());
+                    }
+                }
+                Err(violation) => self.terminate(violation.into()),
+            }
+        }
+        if self.close_reason.is_some() {
+            buffer.clear();
+        }
+        self.advance(now);
+    }
+
+    /// Handles the grants of the budget. `waker` is woken when there are more. Call this again after
+    /// each [`SessionEvent::CallReceived`] was handled.
+    pub fn poll_budget(&mut self, waker: &Waker) {
+        let granted = self
+            .work
+            .account
+            .as_mut()
+            .map(|account| account.poll_granted(waker));
+        for (resource, id) in granted.into_iter().flatten() {
+            let work = &mut self.work;
+            match resource {
+                BudgetResource::Requests => self.inbound.handle_granted(id, work),
+                BudgetResource::Replies => self.outbound.handle_granted(id, work),
+                BudgetResource::Streams => self.streams.handle_granted(id, work),
+                BudgetResource::Backlog => {
+                    if let Some(account) = &mut work.account {
+                        account.confirm_call();
+                    }
+                }
+            }
+        }
+        if let Some(account) = &mut self.work.account
+            && !self.inbound.has_ready_call()
+        {
+            account.release_call();
+        }
+        self.is_paused = self.is_paused && self.must_pause();
+    }
+
+    /// Returns whether the session handles no bytes, because the peer has sent more than the budget
+    /// has granted. [`MessageSession::poll_budget`] ends the pause. Then call [`MessageSession::handle_bytes`].
+    #[must_use]
+    pub const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    fn must_pause(&self) -> bool {
+        self.work
+            .account
+            .as_ref()
+            .is_some_and(BudgetAccount::must_pause)
+    }
+
+    /// Records that bytes of the peer wait, but are not handled yet. The connection is then alive,
+    /// although pings get no answer. Call this again at [`MessageSession::next_timeout`].
+    pub fn handle_paused(&mut self, now: Timestamp) {
+        self.heartbeat.pause(now);
+    }
+
+    fn next_frame(
+        &self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<(u64, SessionFrame)>, ProtocolViolationError> {
+        let Some(header) = SessionFrameHeader::decode(buffer)? else {
+            return Ok(None);
+        };
+        if buffer.len() < HEADER_LEN + header.len {
+            return Ok(None);
+        }
+        buffer.advance(HEADER_LEN);
+        let payload = buffer.split_to(header.len).freeze();
+        Ok(Some((
+            header.id,
+            SessionFrame::decode(header.kind, payload)?,
+        )))
+    }
+
+    fn handle_frame(
+        &mut self,
+        now: Timestamp,
+        id: u64,
+        frame: SessionFrame,
+    ) -> Result<(), ProtocolViolationError> {
+        self.validate_frame(id, &frame)?;
+        let is_ours = id % 2 != self.peer_parity();
+        let work = &mut self.work;
+        match frame {
+            SessionFrame::Settings(_)
+            | SessionFrame::Ping(_)
+            | SessionFrame::Pong(_)
+            | SessionFrame::Shutdown
+            | SessionFrame::GoAway(_)
+            | SessionFrame::Credit { .. } => self.handle_connection_frame(now, frame),
+            SessionFrame::Request(head, segment) => self
+                .inbound
+                .handle_request(now, id, head, segment, &self.ours, work),
+            SessionFrame::RequestMore(segment) => self.inbound.handle_request_more(id, &segment),
+            SessionFrame::Cancel => self.inbound.handle_cancel(id, work),
+            SessionFrame::Response(head, segment) => {
+                let max = self.ours.message_len_max;
+                self.outbound.handle_response(id, head, segment, max, work)
+            }
+            SessionFrame::ResponseMore(segment) => {
+                self.outbound.handle_response_more(id, &segment, work)
+            }
+            SessionFrame::Accepted => self.outbound.handle_accepted(id, work),
+            SessionFrame::Failed(failure) => self.outbound.handle_failed(id, failure, work),
+            SessionFrame::Continue => {
+                if is_ours {
+                    self.outbound.handle_continue(id, work);
+                } else {
+                    self.inbound.handle_continue(id, work);
+                }
+                Ok(())
+            }
+            SessionFrame::Open(subject) => self.streams.handle_open(id, &subject, work),
+            SessionFrame::Opened => self.streams.handle_opened(id, work),
+            SessionFrame::Rejected(failure) => self.streams.handle_rejected(id, failure, work),
+            // Otherwise, the stream could end here and still use memory in the transport.
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+                if work.native_frames.is_some() =>
+            {
+                Err(ProtocolViolationError::Unexpected(
+                    "a frame of a carried stream",
+                ))
+            }
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+            | SessionFrame::Window(_) => self.streams.handle_frame(id, frame, work),
+        }
+    }
+
+    /// Returns the lowest bit of the ids that the peer chooses.
+    const fn peer_parity(&self) -> u64 {
+        match self.side {
+            Side::Dialer => 1,
+            Side::Listener => 0,
+        }
+    }
+
+    /// Checks whether the peer may send such a frame now, with this id.
+    fn validate_frame(&self, id: u64, frame: &SessionFrame) -> Result<(), ProtocolViolationError> {
+        let is_first = self.peer.is_none();
+        let may_be_first = matches!(frame, SessionFrame::Settings(_) | SessionFrame::GoAway(_));
+        if is_first && !may_be_first || !is_first && matches!(frame, SessionFrame::Settings(_)) {
+            return Err(ProtocolViolationError::Unexpected(
+                "Settings, or what stands for them",
+            ));
+        }
+        if self.shutdown.is_shutdown_received()
+            && matches!(frame, SessionFrame::Request(..) | SessionFrame::Open(_))
+        {
+            return Err(ProtocolViolationError::Unexpected(
+                "a call or stream behind Drain",
+            ));
+        }
+        let theirs = self.peer_parity();
+        let is_valid = match frame {
+            SessionFrame::Settings(_)
+            | SessionFrame::Ping(_)
+            | SessionFrame::Pong(_)
+            | SessionFrame::Shutdown
+            | SessionFrame::GoAway(_)
+            | SessionFrame::Credit { .. } => id == 0,
+            SessionFrame::Request(..)
+            | SessionFrame::RequestMore(_)
+            | SessionFrame::Cancel
+            | SessionFrame::Open(_) => id != 0 && id % 2 == theirs,
+            SessionFrame::Response(..)
+            | SessionFrame::ResponseMore(_)
+            | SessionFrame::Accepted
+            | SessionFrame::Failed(_)
+            | SessionFrame::Opened
+            | SessionFrame::Rejected(_) => id != 0 && id % 2 != theirs,
+            SessionFrame::Data(_)
+            | SessionFrame::Fin
+            | SessionFrame::Reset(_)
+            | SessionFrame::Stop(_)
+            | SessionFrame::Window(_)
+            | SessionFrame::Continue => id != 0,
+        };
+        is_valid
+            .then_some(())
+            .ok_or(ProtocolViolationError::Unexpected("a number"))
+    }
+
+    fn handle_connection_frame(
+        &mut self,
+        now: Timestamp,
+        frame: SessionFrame,
+    ) -> Result<(), ProtocolViolationError> {
+        match frame {
+            SessionFrame::Settings(peer) => {
+                self.peer = Some(peer);
+                self.outbound.apply_settings(&peer);
+                self.inbound.apply_settings(&peer);
+                self.streams.apply_settings(&peer);
+                self.work.events.push_back(SessionEvent::SettingsReceived);
+            }
+            SessionFrame::Ping(token) => self.heartbeat.handle_ping(token),
+            SessionFrame::Pong(token) => self.heartbeat.handle_pong(now, token)?,
+            SessionFrame::Shutdown => {
+                self.shutdown.handle_shutdown()?;
+                self.shutdown(now);
+            }
+            SessionFrame::GoAway(code) => {
+                let is_graceful =
+                    self.shutdown.is_shutdown_received() && code == RefusalCode::ConnectionClosed;
+                let has_native_streams = self.work.native_frames.is_some();
+                if is_graceful && !self.shutdown.handle_go_away(has_native_streams) {
+                    return Ok(());
+                }
+                let cause = if is_graceful {
+                    CloseCause::Shutdown
+                } else {
+                    CloseCause::GoAway
+                };
+                self.terminate(CloseReason { code, cause });
+            }
+            SessionFrame::Credit {
+                requests,
+                replies,
+                streams,
+            } => {
+                self.outbound.handle_credit(requests)?;
+                self.inbound.handle_credit(replies, &mut self.work)?;
+                self.streams.handle_credit(streams);
+            }
+            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
+        }
+        Ok(())
+    }
+}

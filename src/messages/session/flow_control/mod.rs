@@ -1,0 +1,5 @@
+//! Limits on buffered bytes, and fair queueing of calls between subjects.
+
+pub(super) mod byte_gauge;
+pub(super) mod fair_queue;
+pub(super) mod memory_budget;

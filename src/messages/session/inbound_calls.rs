@@ -1,0 +1,548 @@
+//! [`InboundCalls`]: the calls that the peer has begun.
+//!
+//! ```text
+//! receiving ──last segment──> complete ──event──> offered ──answer──> replying ──last segment──> gone
+//!                                                    │ release: its bytes no longer count
+//! ```
+//!
+//! * Each call gets exactly one answer, which is a reply, `Accepted` or `Failed`. The call uses its
+//!   place until then. Its payload counts against the peer until a handler has taken it. Therefore
+//!   a peer cannot make a session store more than the windows allow.
+//! * While a peer does not read its replies, its further calls are not offered to handlers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::compression::EncodedPayload;
+use super::event::{CallReceived, InboundCallId, SessionEvent};
+use super::flow_control::byte_gauge::{ByteGauge, GaugeGuard};
+use super::flow_control::memory_budget::{
+    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow,
+};
+use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::send_buffer::SendBuffer;
+use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
+use crate::error::ProtocolViolationError;
+use crate::wire::{
+    RemoteFailure, RequestHead, ResponseHead, SEGMENT_LEN_MAX, SessionFrame, SessionSettings,
+    WINDOW_LEN_MAX,
+};
+use phalanx_time::Timestamp;
+
+/// The most bytes of waiting replies. Above this, further calls are not offered to handlers.
+pub(crate) const REPLIES_WAITING_MAX: usize = 8 << 20;
+
+#[derive(Debug)]
+pub(crate) struct InboundCalls {
+    calls: BTreeMap<u64, InboundCall>,
+    complete: BTreeSet<u64>,
+    replies: BTreeSet<u64>,
+    last_id: u64,
+    /// The number of places that the peer uses.
+    in_flight: u32,
+    /// The number of bytes of requests that the peer may still send.
+    requests_left: u32,
+    /// The number of bytes of replies that this end may still send.
+    window: u32,
+    /// The number of bytes of replies that wait to be sent.
+    backlog: usize,
+    /// The bytes of replies that are being compressed.
+    reserved: ByteGauge,
+    eager: EagerWindow,
+}
+
+#[derive(Debug)]
+struct InboundCall {
+    head: RequestHead,
+    deadline: Timestamp,
+    stage: InboundStage,
+    /// The number of bytes that still count against the peer.
+    charged: u32,
+    permit: BudgetPermit,
+    /// The reply's part of `reserved` while it is being compressed, and later of `eager`.
+    reply_charge: Option<GaugeGuard>,
+    /// True while the reply waits for `Continue`.
+    is_announced: bool,
+    /// The reason why the caller has gone, if it has. The peer is told after the handler has ended.
+    cancellation: Option<RemoteFailure>,
+}
+
+#[derive(Debug)]
+enum InboundStage {
+    Receiving(ReassemblyBuffer),
+    Complete(Bytes),
+    Dispatched,
+    /// A one-way call that a handler's queue has taken. Its bytes still count against the peer.
+    Accepted,
+    ReplyWaiting(EncodedPayload),
+    Replying {
+        message: EncodedPayload,
+        sent: Option<usize>,
+    },
+}
+
+impl InboundCalls {
+    pub(crate) fn new(requests_window: u32) -> Self {
+        Self {
+            calls: BTreeMap::new(),
+            complete: BTreeSet::new(),
+            replies: BTreeSet::new(),
+            last_id: 0,
+            in_flight: 0,
+            requests_left: requests_window,
+            window: 0,
+            backlog: 0,
+            reserved: ByteGauge::default(),
+            eager: EagerWindow::default(),
+        }
+    }
+
+    pub(crate) fn apply_settings(&mut self, peer: &SessionSettings) {
+        self.window = peer.replies_window;
+        self.eager = EagerWindow::new(peer.eager_len);
+    }
+
+    /// Handles the first segment of a request. `ours` are the settings that the peer has received.
+    pub(crate) fn handle_request(
+        &mut self,
+        now: Timestamp,
+        id: u64,
+        head: RequestHead,
+        segment: Bytes,
+        ours: &SessionSettings,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id <= self.last_id {
+            return Err(ProtocolViolationError::Unexpected("Request"));
+        }
+        if head.len > ours.message_len_max {
+            return Err(ProtocolViolationError::TooLarge {
+                len: head.len,
+                max: ours.message_len_max,
+            });
+        }
+        if self.in_flight >= ours.calls_max {
+            return Err(ProtocolViolationError::TooMany("calls"));
+        }
+        self.requests_left = self
+            .requests_left
+            .checked_sub(head.len)
+            .ok_or(ProtocolViolationError::Credit("requests"))?;
+        self.last_id = id;
+        self.in_flight += 1;
+        let deadline = now + std::time::Duration::from_millis(head.remaining_ms.into());
+        work.timers
+            .insert((deadline, SessionTimer::InboundCall(id)));
+        let permit = work.admit(
+            BudgetResource::Requests,
+            id,
+            head.len,
+            head.wire_len,
+            segment.len(),
+        );
+        let stage = if segment.len() == head.wire_len as usize {
+            if permit.is_granted() {
+                self.complete.insert(id);
+            }
+            InboundStage::Complete(copy_if_short(segment))
+        } else {
+            InboundStage::Receiving(ReassemblyBuffer::new(&segment))
+        };
+        let head = RequestHead {
+            subject: Bytes::copy_from_slice(&head.subject),
+            ..head
+        };
+        let call = InboundCall {
+            deadline,
+            stage,
+            charged: head.len,
+            permit,
+            reply_charge: None,
+            is_announced: false,
+            cancellation: None,
+            head,
+        };
+        self.calls.insert(id, call);
+        Ok(())
+    }
+
+    /// Handles a further segment of a request. The request may already have ended.
+    pub(crate) fn handle_request_more(
+        &mut self,
+        id: u64,
+        segment: &[u8],
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError =
+            ProtocolViolationError::Unexpected("RequestMore");
+        if id > self.last_id {
+            return Err(UNEXPECTED);
+        }
+        let Some(call) = self.calls.get_mut(&id) else {
+            return Ok(());
+        };
+        let InboundStage::Receiving(assembly) = &mut call.stage else {
+            return Err(UNEXPECTED);
+        };
+        call.permit.record_data();
+        assembly.push(segment);
+        match assembly.len().cmp(&(call.head.wire_len as usize)) {
+            std::cmp::Ordering::Less => {}
+            std::cmp::Ordering::Equal => {
+                call.stage = InboundStage::Complete(std::mem::take(assembly).finish());
+                if call.permit.is_granted() {
+                    self.complete.insert(id);
+                }
+            }
+            std::cmp::Ordering::Greater => return Err(UNEXPECTED),
+        }
+        Ok(())
+    }
+
+    /// Records that the budget has granted a request.
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.permit.confirm();
+            work.continue_if_granted(id, &mut call.permit);
+            if matches!(call.stage, InboundStage::Complete(_)) {
+                self.complete.insert(id);
+            }
+        }
+    }
+
+    /// Sends the rest of an announced reply. The call may already have ended.
+    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
+        if let Some(call) = self.calls.get_mut(&id)
+            && std::mem::take(&mut call.is_announced)
+        {
+            work.send_slots.push_back(SendSlot::Reply(id));
+        }
+    }
+
+    /// Ends a call because its caller has gone.
+    pub(crate) fn handle_cancel(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id > self.last_id {
+            return Err(ProtocolViolationError::Unexpected("Cancel"));
+        }
+        self.cancel(id, RemoteFailure::Cancelled, work);
+        Ok(())
+    }
+
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+        self.cancel(id, RemoteFailure::TimedOut, work);
+    }
+
+    /// Returns whether a call waits to be handled.
+    pub(crate) fn has_ready_call(&self) -> bool {
+        self.backlog() <= REPLIES_WAITING_MAX && !self.complete.is_empty()
+    }
+
+    /// Returns the next call to handle, unless too many replies wait.
+    pub(crate) fn poll_call(&mut self) -> Option<CallReceived> {
+        if self.backlog() > REPLIES_WAITING_MAX {
+            return None;
+        }
+        while let Some(id) = self.complete.pop_first() {
+            let Some(call) = self.calls.get_mut(&id) else {
+                continue;
+            };
+            if let InboundStage::Complete(bytes) = &mut call.stage {
+                let bytes = std::mem::take(bytes);
+                call.stage = InboundStage::Dispatched;
+                return Some(call.to_received(id, bytes));
+            }
+        }
+        None
+    }
+
+    /// Gives credit for the payload of a call, because a handler has taken it.
+    pub(crate) fn release(&mut self, id: u64, work: &mut PendingWork) {
+        let Some(call) = self.calls.get_mut(&id) else {
+            return;
+        };
+        work.credit.requests += std::mem::take(&mut call.charged);
+        if matches!(call.stage, InboundStage::Accepted) {
+            self.calls.remove(&id);
+        }
+    }
+
+    /// Records that a handler's queue has taken a one-way call. Returns `false` if the caller has
+    /// gone.
+    pub(crate) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
+        let Some(call) = self.calls.get_mut(&id) else {
+            return false;
+        };
+        if call.head.wants_reply
+            || call.cancellation.is_some()
+            || !matches!(call.stage, InboundStage::Dispatched)
+        {
+            return false;
+        }
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+        work.send_control(id, SessionFrame::Accepted);
+        call.stage = InboundStage::Accepted;
+        call.permit.release_eager();
+        if call.charged == 0 {
+            self.calls.remove(&id);
+        }
+        true
+    }
+
+    /// Frees a place after an `Accepted` or `Failed` was sent. If this happened earlier, a peer
+    /// that reads nothing could make any number of them wait here.
+    pub(crate) fn record_status_sent(&mut self) {
+        self.in_flight -= 1;
+    }
+
+    /// Answers a call that was offered, and releases its payload.
+    pub(crate) fn respond(
+        &mut self,
+        id: u64,
+        result: Result<EncodedPayload, RemoteFailure>,
+        peer: &SessionSettings,
+        work: &mut PendingWork,
+    ) {
+        self.release(id, work);
+        let Some(call) = self.calls.get_mut(&id) else {
+            return;
+        };
+        if !matches!(call.stage, InboundStage::Dispatched) {
+            return;
+        }
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+        call.reply_charge = None;
+        let result = call.cancellation.take().map_or(result, Err);
+        match result {
+            Ok(_) if !call.head.wants_reply => {
+                self.accept(id, work);
+            }
+            Ok(message) if message.len > peer.message_len_max => {
+                let failure = RemoteFailure::ReplyTooLarge {
+                    len: message.len,
+                    max: peer.message_len_max,
+                };
+                self.fail(id, failure, work);
+            }
+            Ok(message) => {
+                self.backlog += message.wire_len();
+                call.stage = InboundStage::ReplyWaiting(message);
+                self.replies.insert(id);
+                self.start_replies(work);
+            }
+            Err(failure) => self.fail(id, failure, work),
+        }
+    }
+
+    /// Adds to the number of bytes of replies that the peer accepts.
+    pub(crate) fn handle_credit(
+        &mut self,
+        more: u32,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        let window = self.window.checked_add(more);
+        self.window = window
+            .filter(|window| *window <= WINDOW_LEN_MAX)
+            .ok_or(ProtocolViolationError::Credit("replies"))?;
+        self.start_replies(work);
+        Ok(())
+    }
+
+    /// Sends one segment.
+    pub(crate) fn send_segment(&mut self, id: u64, out: &mut SendBuffer, work: &mut PendingWork) {
+        let Some(InboundCall {
+            stage: InboundStage::Replying { message, sent },
+            reply_charge,
+            is_announced,
+            ..
+        }) = self.calls.get_mut(&id)
+        else {
+            return;
+        };
+        let start = sent.unwrap_or(0);
+        let wire_len = message.wire_len();
+        // The peer passes a reply of one segment on at once, so that needs no grant.
+        *is_announced = sent.is_none()
+            && wire_len > SEGMENT_LEN_MAX
+            && !self.eager.send(message.len, wire_len, reply_charge);
+        let end = if *is_announced {
+            ANNOUNCED_LEN
+        } else {
+            wire_len.min(start + SEGMENT_LEN_MAX)
+        };
+        let segment = message.bytes.slice(start..end);
+        let frame = match sent {
+            None => SessionFrame::Response(
+                ResponseHead {
+                    encoding: message.encoding,
+                    len: message.len,
+                    wire_len: u32::try_from(message.wire_len()).expect("judged in `answer`"),
+                },
+                segment,
+            ),
+            Some(_) => SessionFrame::ResponseMore(segment),
+        };
+        out.push_frame(id, &frame);
+        self.backlog -= end - start;
+        if end == message.wire_len() {
+            self.calls.remove(&id);
+            self.in_flight -= 1;
+        } else {
+            *sent = Some(end);
+            if !*is_announced {
+                work.send_slots.push_back(SendSlot::Reply(id));
+            }
+        }
+    }
+
+    /// Ends all calls, because the connection has ended.
+    pub(crate) fn close(&mut self, work: &mut PendingWork) {
+        for (id, call) in std::mem::take(&mut self.calls) {
+            if matches!(call.stage, InboundStage::Dispatched) && call.cancellation.is_none() {
+                work.events
+                    .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
+            }
+        }
+        self.complete.clear();
+        self.replies.clear();
+        self.backlog = 0;
+    }
+
+    /// Adds to the number of bytes of requests that the peer may send.
+    pub(crate) fn return_request_credit(&mut self, more: u32) {
+        self.requests_left += more;
+    }
+
+    /// Returns whether the peer may send a request of this length.
+    pub(crate) const fn has_credit_for(&self, len: u32) -> bool {
+        self.requests_left >= len
+    }
+
+    /// Returns whether the caller still waits, or a handler's queue has taken the call.
+    pub(crate) fn is_caller_waiting(&self, id: u64) -> bool {
+        self.calls
+            .get(&id)
+            .is_some_and(|call| call.cancellation.is_none())
+    }
+
+    /// Returns the number of bytes of replies that wait to be sent.
+    pub(crate) fn backlog(&self) -> usize {
+        self.backlog + self.reserved.get()
+    }
+
+    /// Counts a reply as waiting, until the call is answered.
+    pub(crate) fn reserve_reply(&mut self, id: u64, len: usize) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.reply_charge = Some(self.reserved.charge(len));
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.calls.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Returns the memory that requests and replies use.
+    #[cfg(test)]
+    pub(crate) fn memory_len(&self) -> usize {
+        let call_len = |call: &InboundCall| match &call.stage {
+            InboundStage::Receiving(assembly) => assembly.memory_len(),
+            InboundStage::Complete(bytes) => bytes.len(),
+            InboundStage::Dispatched | InboundStage::Accepted => 0,
+            InboundStage::ReplyWaiting(message) | InboundStage::Replying { message, .. } => {
+                message.wire_len()
+            }
+        };
+        let entries = self.calls.len() + self.complete.len() + self.replies.len();
+        let bytes: usize = self.calls.values().map(call_len).sum();
+        bytes + entries * size_of::<InboundCall>()
+    }
+
+    fn cancel(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+        let Some(call) = self.calls.get_mut(&id) else {
+            return;
+        };
+        match &call.stage {
+            InboundStage::Receiving(_) | InboundStage::Complete(_) => self.fail(id, failure, work),
+            InboundStage::Dispatched => {
+                work.timers
+                    .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+                if call.cancellation.is_none() {
+                    call.cancellation = Some(failure);
+                    work.events
+                        .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
+                }
+            }
+            InboundStage::ReplyWaiting(message) => {
+                self.backlog -= message.wire_len();
+                self.fail(id, failure, work);
+            }
+            InboundStage::Replying { message, sent } => {
+                // The bytes that were already sent count until the caller gives them back. The rest
+                // is not sent.
+                self.backlog -= message.wire_len() - sent.unwrap_or(0);
+                if sent.is_none() {
+                    // The peer may have filled the window with credit in the meantime.
+                    self.window = self.window.saturating_add(message.len);
+                }
+                self.fail(id, failure, work);
+            }
+            InboundStage::Accepted => {}
+        }
+    }
+
+    fn fail(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+        let Some(call) = self.calls.remove(&id) else {
+            return;
+        };
+        work.timers
+            .remove(&(call.deadline, SessionTimer::InboundCall(id)));
+        work.credit.requests += call.charged;
+        work.send_control(id, SessionFrame::Failed(failure));
+        self.complete.remove(&id);
+        self.replies.remove(&id);
+    }
+
+    fn start_replies(&mut self, work: &mut PendingWork) {
+        while let Some(id) = self.replies.first().copied() {
+            if let Some(call) = self.calls.get_mut(&id)
+                && let InboundStage::ReplyWaiting(message) = &mut call.stage
+            {
+                if message.len > self.window {
+                    return;
+                }
+                self.window -= message.len;
+                call.stage = InboundStage::Replying {
+                    message: std::mem::take(message),
+                    sent: None,
+                };
+                work.send_slots.push_back(SendSlot::Reply(id));
+            }
+            self.replies.remove(&id);
+        }
+    }
+}
+
+impl InboundCall {
+    fn to_received(&self, id: u64, bytes: Bytes) -> CallReceived {
+        CallReceived {
+            id: InboundCallId(id),
+            subject: String::from_utf8_lossy(&self.head.subject).into_owned(),
+            wants_reply: self.head.wants_reply,
+            deadline: self.deadline,
+            message: EncodedPayload {
+                encoding: self.head.encoding,
+                len: self.head.len,
+                bytes,
+            },
+        }
+    }
+}

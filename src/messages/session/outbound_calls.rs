@@ -1,0 +1,533 @@
+//! [`OutboundCalls`]: the requests and messages that this end has begun.
+//!
+//! ```text
+//! waiting ──slot, credit──> sending ──last segment──> sent ──Response, Accepted, Failed──> answered
+//!    └──────────────── cancelled or timed out: Cancel, and its place stays taken until the answer ──┘
+//! ```
+//!
+//! A call reserves one of the peer's places, and room for its whole payload, before its first byte
+//! is sent. Therefore each call that has begun can be finished. [`FairQueue`] chooses the next call.
+//! Numbers on the wire only rise. Therefore a call that others have overtaken gets another number
+//! there. A call counts as not sent until its last segment is sent, because the peer passes only
+//! whole messages to handlers.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::compression::EncodedPayload;
+use super::event::{CallId, SessionEvent};
+use super::flow_control::byte_gauge::GaugeGuard;
+use super::flow_control::fair_queue::{FairQueue, PeerCredit};
+use super::flow_control::memory_budget::{
+    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow,
+};
+use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::send_buffer::SendBuffer;
+use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
+use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError};
+use crate::wire::{
+    RemoteFailure, RequestHead, ResponseHead, SEGMENT_LEN_MAX, SessionFrame, SessionSettings,
+    WINDOW_LEN_MAX,
+};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+#[derive(Debug)]
+pub(crate) struct OutboundCalls {
+    calls: BTreeMap<u64, OutboundCall>,
+    queue: FairQueue,
+    next_id: u64,
+    /// The highest number on the wire.
+    last_wire_id: u64,
+    /// The numbers on the wire of calls that were overtaken.
+    wire_ids: BTreeMap<u64, u64>,
+    in_flight: u32,
+    window: u32,
+    replies_left: u32,
+    eager: EagerWindow,
+}
+
+#[derive(Debug)]
+pub(crate) struct OutboundCall {
+    /// The number of the call at this end.
+    pub(crate) id: u64,
+    pub(crate) subject: Bytes,
+    pub(crate) message: EncodedPayload,
+    pub(crate) wants_reply: bool,
+    pub(crate) deadline: Timestamp,
+    pub(crate) phase: CallPhase,
+    pub(crate) is_cancelled: bool,
+    pub(crate) reply: Option<(ResponseHead, ReassemblyBuffer)>,
+    pub(crate) reply_permit: BudgetPermit,
+    /// The request's part of the bytes that may be sent eagerly.
+    pub(crate) eager: Option<GaugeGuard>,
+    /// True while the request waits for `Continue`.
+    pub(crate) is_announced: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallPhase {
+    Waiting,
+    /// The number of sent bytes, or `None` if the head was not sent yet.
+    Sending(Option<usize>),
+    Sent,
+}
+
+impl OutboundCalls {
+    pub(crate) fn new(first: u64, replies_window: u32) -> Self {
+        Self {
+            calls: BTreeMap::new(),
+            queue: FairQueue::default(),
+            next_id: first,
+            last_wire_id: 0,
+            wire_ids: BTreeMap::new(),
+            in_flight: 0,
+            window: 0,
+            replies_left: replies_window,
+            eager: EagerWindow::default(),
+        }
+    }
+
+    pub(crate) fn apply_settings(&mut self, peer: &SessionSettings) {
+        self.window = peer.requests_window;
+        self.eager = EagerWindow::new(peer.eager_len);
+    }
+
+    /// Adds a call. It begins at once if the peer has room for it and no other call waits.
+    pub(crate) fn add(
+        &mut self,
+        mut call: OutboundCall,
+        peer: Option<&SessionSettings>,
+        work: &mut PendingWork,
+    ) -> CallId {
+        let id = self.allocate_id();
+        call.id = id;
+        work.timers
+            .insert((call.deadline, SessionTimer::OutboundCall(id)));
+        let len = call.message.len;
+        let can_start = |credit: PeerCredit| {
+            let has_credit = credit.slots > 0 && len <= credit.window;
+            has_credit && self.queue.is_fair(&call.subject, len, credit)
+        };
+        if self.queue.is_empty() && peer.is_some_and(|peer| can_start(self.peer_credit(peer))) {
+            self.in_flight += 1;
+            self.window -= len;
+            self.last_wire_id = id;
+            call.phase = CallPhase::Sending(None);
+            self.queue.start_unqueued(&call.subject, len);
+            work.send_slots.push_back(SendSlot::Request(id));
+        } else {
+            self.queue.push(id, &call.subject);
+        }
+        self.calls.insert(id, call);
+        CallId(id)
+    }
+
+    /// Begins the calls for which the peer has room. A call that is too long for the rest of the
+    /// window stops those after it, because it would never get its turn otherwise. A call whose
+    /// subject has used up its share does not stop others.
+    pub(crate) fn start_waiting(&mut self, peer: &SessionSettings, work: &mut PendingWork) {
+        let mut from = 0;
+        while let Some(id) = self.queue.head(from) {
+            from = id + 1;
+            let call = self.calls.get(&id).expect("what waits is there");
+            let len = call.message.len;
+            if len > peer.message_len_max {
+                let error = MessageError::TooLarge {
+                    len: call.message.len(),
+                    max: peer.message_len_max as usize,
+                };
+                self.finish(id, Err(error), work);
+                continue;
+            }
+            let credit = self.peer_credit(peer);
+            if credit.slots == 0 {
+                return;
+            }
+            if self.queue.is_fair(&call.subject, len, credit) {
+                if len > self.window {
+                    return;
+                }
+                let call = self.calls.get_mut(&id).expect("just seen");
+                call.phase = CallPhase::Sending(None);
+                self.queue.start(id, &call.subject, len);
+                self.in_flight += 1;
+                self.window -= len;
+                let wire_id = self.assign_wire_id(id, work);
+                work.send_slots.push_back(SendSlot::Request(wire_id));
+            }
+        }
+    }
+
+    /// Adds to the number of bytes of requests that the peer accepts.
+    pub(crate) fn handle_credit(&mut self, more: u32) -> Result<(), ProtocolViolationError> {
+        let window = self.window.checked_add(more);
+        self.window = window
+            .filter(|window| *window <= WINDOW_LEN_MAX)
+            .ok_or(ProtocolViolationError::Credit("requests"))?;
+        Ok(())
+    }
+
+    /// Sends one segment.
+    pub(crate) fn send_segment(
+        &mut self,
+        now: Timestamp,
+        id: u64,
+        out: &mut SendBuffer,
+        work: &mut PendingWork,
+    ) {
+        let Some(call) = self.calls.get_mut(&id) else {
+            return;
+        };
+        let CallPhase::Sending(progress) = call.phase else {
+            return;
+        };
+        if call.is_cancelled {
+            return;
+        }
+        let sent = progress.unwrap_or(0);
+        let wire_len = call.message.wire_len();
+        call.is_announced =
+            progress.is_none() && !self.eager.send(call.message.len, wire_len, &mut call.eager);
+        let end = if call.is_announced {
+            ANNOUNCED_LEN
+        } else {
+            wire_len.min(sent + SEGMENT_LEN_MAX)
+        };
+        let segment = call.message.bytes.slice(sent..end);
+        let frame = match progress {
+            None => SessionFrame::Request(call.head(now), segment),
+            Some(_) => SessionFrame::RequestMore(segment),
+        };
+        out.push_frame(id, &frame);
+        if end == call.message.wire_len() {
+            call.phase = CallPhase::Sent;
+            call.message.bytes = Bytes::new();
+        } else {
+            call.phase = CallPhase::Sending(Some(end));
+            if !call.is_announced {
+                work.send_slots.push_back(SendSlot::Request(id));
+            }
+        }
+    }
+
+    /// Sends the rest of an announced request. The call may already have ended.
+    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
+        if let Some(call) = self.calls.get_mut(&id)
+            && std::mem::take(&mut call.is_announced)
+        {
+            work.send_slots.push_back(SendSlot::Request(id));
+        }
+    }
+
+    /// Records that the budget has granted a reply.
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.reply_permit.confirm();
+            work.continue_if_granted(id, &mut call.reply_permit);
+        }
+    }
+
+    /// Ends a call because its caller has gone.
+    pub(crate) fn cancel(&mut self, id: u64, work: &mut PendingWork) {
+        let wire_id = self.wire_ids.get(&id).copied();
+        self.cancel_wire_id(wire_id.unwrap_or(id), work);
+    }
+
+    fn cancel_wire_id(&mut self, id: u64, work: &mut PendingWork) {
+        let Some(call) = self.calls.get_mut(&id) else {
+            return;
+        };
+        if call.is_cancelled {
+            return;
+        }
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
+        match call.phase {
+            CallPhase::Waiting => {
+                self.queue.remove(id, &call.subject);
+                self.calls.remove(&id);
+            }
+            CallPhase::Sending(None) => {
+                self.queue.finish(&call.subject, call.message.len);
+                // The peer may have filled the window with credit in the meantime.
+                self.window = self.window.saturating_add(call.message.len);
+                self.in_flight -= 1;
+                self.wire_ids.remove(&call.id);
+                self.calls.remove(&id);
+                work.send_slots
+                    .retain(|turn| *turn != SendSlot::Request(id));
+            }
+            CallPhase::Sending(Some(_)) | CallPhase::Sent => {
+                call.is_cancelled = true;
+                call.message.bytes = Bytes::new();
+                work.send_control(id, SessionFrame::Cancel);
+            }
+        }
+    }
+
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+        let Some(call) = self.calls.get(&id) else {
+            return;
+        };
+        let error = MessageError::TimedOut {
+            delivery: call.delivery(),
+        };
+        let call_id = CallId(call.id);
+        self.cancel_wire_id(id, work);
+        work.events.push_back(SessionEvent::CallCompleted {
+            id: call_id,
+            result: Err(error),
+        });
+    }
+
+    /// Handles the first segment of a reply.
+    pub(crate) fn handle_response(
+        &mut self,
+        id: u64,
+        head: ResponseHead,
+        segment: Bytes,
+        len_max: u32,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if head.len > len_max {
+            return Err(ProtocolViolationError::TooLarge {
+                len: head.len,
+                max: len_max,
+            });
+        }
+        let call = self.calls.get_mut(&id);
+        let call = call
+            .filter(|call| call.phase == CallPhase::Sent || call.is_cancelled)
+            .filter(|call| call.wants_reply && call.reply.is_none())
+            .ok_or(ProtocolViolationError::Unexpected("Response"))?;
+        self.replies_left = self
+            .replies_left
+            .checked_sub(head.len)
+            .ok_or(ProtocolViolationError::Credit("replies"))?;
+        if segment.len() == head.wire_len as usize {
+            self.complete(id, head, copy_if_short(segment), work);
+        } else {
+            call.reply_permit = work.admit(
+                BudgetResource::Replies,
+                id,
+                head.len,
+                head.wire_len,
+                segment.len(),
+            );
+            call.reply = Some((head, ReassemblyBuffer::new(&segment)));
+        }
+        Ok(())
+    }
+
+    /// Handles a further segment of a reply.
+    pub(crate) fn handle_response_more(
+        &mut self,
+        id: u64,
+        segment: &[u8],
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError =
+            ProtocolViolationError::Unexpected("ResponseMore");
+        let call = self.calls.get_mut(&id).ok_or(UNEXPECTED)?;
+        let (head, assembly) = call.reply.as_mut().ok_or(UNEXPECTED)?;
+        call.reply_permit.record_data();
+        assembly.push(segment);
+        let head = *head;
+        match assembly.len().cmp(&(head.wire_len as usize)) {
+            std::cmp::Ordering::Less => {}
+            std::cmp::Ordering::Equal => {
+                let bytes = std::mem::take(assembly).finish();
+                self.complete(id, head, bytes, work);
+            }
+            std::cmp::Ordering::Greater => return Err(UNEXPECTED),
+        }
+        Ok(())
+    }
+
+    /// Ends a one-way call, because a handler has taken it.
+    pub(crate) fn handle_accepted(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        self.calls
+            .get(&id)
+            .filter(|call| {
+                !call.wants_reply && (call.phase == CallPhase::Sent || call.is_cancelled)
+            })
+            .ok_or(ProtocolViolationError::Unexpected("Accepted"))?;
+        self.finish(id, Ok(EncodedPayload::default()), work);
+        Ok(())
+    }
+
+    /// Ends a call that gets no reply.
+    pub(crate) fn handle_failed(
+        &mut self,
+        id: u64,
+        failure: RemoteFailure,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        const UNEXPECTED: ProtocolViolationError = ProtocolViolationError::Unexpected("Failed");
+        let call = self
+            .calls
+            .get(&id)
+            .filter(|call| call.is_started())
+            .filter(|call| call.reply.is_none() || call.is_cancelled)
+            .ok_or(UNEXPECTED)?;
+        if let Some((head, _)) = &call.reply {
+            work.credit.replies += head.len;
+        }
+        let is_cancelled = call.is_cancelled;
+        match MessageError::from_failure(failure) {
+            Some(error) => self.finish(id, Err(error), work),
+            None if is_cancelled => self.finish(id, Ok(EncodedPayload::default()), work),
+            None => return Err(UNEXPECTED),
+        }
+        Ok(())
+    }
+
+    /// Ends the calls that have not begun, because this end no longer begins any.
+    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        while let Some(id) = self.queue.head(0) {
+            let delivery = DeliveryStatus::NotSent;
+            self.finish(id, Err(MessageError::Closed { code, delivery }), work);
+        }
+    }
+
+    /// Returns whether a call has begun, but none of its bytes was sent.
+    pub(crate) fn has_unsent_head(&self) -> bool {
+        let mut calls = self.calls.values();
+        calls.any(|call| call.phase == CallPhase::Sending(None))
+    }
+
+    /// Ends all calls, because the connection has ended.
+    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        self.queue = FairQueue::default();
+        self.wire_ids.clear();
+        for (_, call) in std::mem::take(&mut self.calls) {
+            if !call.is_cancelled {
+                let delivery = call.delivery();
+                work.events.push_back(SessionEvent::CallCompleted {
+                    id: CallId(call.id),
+                    result: Err(MessageError::Closed { code, delivery }),
+                });
+            }
+        }
+    }
+
+    /// Adds credit for replies that the peer gets back.
+    pub(crate) fn return_reply_credit(&mut self, more: u32) {
+        self.replies_left += more;
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.calls.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Returns the memory that replies use.
+    #[cfg(test)]
+    pub(crate) fn memory_len(&self) -> usize {
+        let replies = self.calls.values().filter_map(|call| call.reply.as_ref());
+        replies.map(|(_, assembly)| assembly.memory_len()).sum()
+    }
+
+    const fn peer_credit(&self, peer: &SessionSettings) -> PeerCredit {
+        PeerCredit {
+            slots: peer.calls_max - self.in_flight,
+            window: self.window,
+            window_max: peer.requests_window,
+        }
+    }
+
+    fn allocate_id(&mut self) -> u64 {
+        let wire_id = self.next_id;
+        self.next_id += 2;
+        wire_id
+    }
+
+    /// Returns the number of a call on the wire.
+    fn assign_wire_id(&mut self, id: u64, work: &mut PendingWork) -> u64 {
+        if id > self.last_wire_id {
+            self.last_wire_id = id;
+            return id;
+        }
+        let wire_id = self.allocate_id();
+        self.last_wire_id = wire_id;
+        let call = self.calls.remove(&id).expect("it begins");
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
+        work.timers
+            .insert((call.deadline, SessionTimer::OutboundCall(wire_id)));
+        self.calls.insert(wire_id, call);
+        self.wire_ids.insert(id, wire_id);
+        wire_id
+    }
+
+    fn complete(&mut self, id: u64, head: ResponseHead, bytes: Bytes, work: &mut PendingWork) {
+        work.credit.replies += head.len;
+        let message = EncodedPayload {
+            encoding: head.encoding,
+            len: head.len,
+            bytes,
+        };
+        self.finish(id, Ok(message), work);
+    }
+
+    fn finish(
+        &mut self,
+        id: u64,
+        result: Result<EncodedPayload, MessageError>,
+        work: &mut PendingWork,
+    ) {
+        let Some(call) = self.calls.remove(&id) else {
+            return;
+        };
+        if call.phase == CallPhase::Waiting {
+            self.queue.remove(id, &call.subject);
+        } else {
+            self.queue.finish(&call.subject, call.message.len);
+            self.wire_ids.remove(&call.id);
+            self.in_flight -= 1;
+        }
+        if call.is_cancelled {
+            return;
+        }
+        work.timers
+            .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
+        work.events.push_back(SessionEvent::CallCompleted {
+            id: CallId(call.id),
+            result,
+        });
+    }
+}
+
+impl OutboundCall {
+    fn head(&self, now: Timestamp) -> RequestHead {
+        let remaining = self.deadline.saturating_since(now).as_micros();
+        RequestHead {
+            subject: self.subject.clone(),
+            wants_reply: self.wants_reply,
+            remaining_ms: u32::try_from(remaining.div_ceil(1_000)).unwrap_or(u32::MAX),
+            encoding: self.message.encoding,
+            len: self.message.len,
+            wire_len: u32::try_from(self.message.wire_len()).expect("judged when it was added"),
+        }
+    }
+
+    const fn is_started(&self) -> bool {
+        matches!(self.phase, CallPhase::Sending(Some(_)) | CallPhase::Sent)
+    }
+
+    fn delivery(&self) -> DeliveryStatus {
+        match self.phase {
+            CallPhase::Sent => DeliveryStatus::Unknown,
+            CallPhase::Waiting | CallPhase::Sending(_) => DeliveryStatus::NotSent,
+        }
+    }
+}

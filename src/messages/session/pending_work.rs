@@ -1,0 +1,111 @@
+//! [`PendingWork`]: the work that the parts of a session leave for later, as frames, turns, timers and
+//! events.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::event::SessionEvent;
+use super::flow_control::memory_budget::{BudgetAccount, BudgetPermit, BudgetResource};
+use crate::wire::SessionFrame;
+use phalanx_time::Timestamp;
+
+/// The sender of the next segment. The senders take turns, so a sender waits for at most one
+/// segment of each other sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendSlot {
+    Request(u64),
+    Reply(u64),
+    Stream(u64),
+}
+
+/// The purpose of a deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SessionTimer {
+    OutboundCall(u64),
+    StreamOpen(u64),
+    InboundCall(u64),
+}
+
+/// The credit that the peer will get back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReturnedCredit {
+    pub(crate) requests: u32,
+    pub(crate) replies: u32,
+    pub(crate) streams: u32,
+}
+
+/// The work that is left. `control` cannot grow without limit, because each request and each stream
+/// puts only a few frames there. Everything else is a turn.
+#[derive(Debug, Default)]
+pub(crate) struct PendingWork {
+    pub(crate) control: VecDeque<(u64, SessionFrame)>,
+    pub(crate) send_slots: VecDeque<SendSlot>,
+    pub(crate) timers: BTreeSet<(Timestamp, SessionTimer)>,
+    pub(crate) events: VecDeque<SessionEvent>,
+    pub(crate) credit: ReturnedCredit,
+    /// The access to the budget of the peer's key, until the connection ends.
+    pub(crate) account: Option<BudgetAccount>,
+    /// The frames of open streams, if the transport carries each stream separately.
+    pub(crate) native_frames: Option<VecDeque<(u64, SessionFrame)>>,
+}
+
+impl PendingWork {
+    pub(crate) fn send_control(&mut self, id: u64, frame: SessionFrame) {
+        self.control.push_back((id, frame));
+    }
+
+    /// Returns the permit for a message whose first segment has arrived.
+    pub(crate) fn admit(
+        &mut self,
+        resource: BudgetResource,
+        id: u64,
+        len: u32,
+        wire_len: u32,
+        segment_len: usize,
+    ) -> BudgetPermit {
+        let Some(account) = &self.account else {
+            return BudgetPermit::default();
+        };
+        let mut permit = account.admit(resource, id, len, wire_len, segment_len);
+        self.continue_if_granted(id, &mut permit);
+        permit
+    }
+
+    /// Asks for the rest of an announced message, if that is granted.
+    pub(crate) fn continue_if_granted(&mut self, id: u64, permit: &mut BudgetPermit) {
+        if permit.take_continue() {
+            self.send_control(id, SessionFrame::Continue);
+        }
+    }
+
+    /// Sends a frame of an open stream.
+    pub(crate) fn send_on_stream(&mut self, id: u64, frame: SessionFrame) {
+        let frames = self.native_frames.as_mut().unwrap_or(&mut self.control);
+        frames.push_back((id, frame));
+    }
+
+    /// Returns whether there are frames for the transport to carry.
+    pub(crate) fn has_native_frames(&self) -> bool {
+        self.native_frames
+            .as_ref()
+            .is_some_and(|frames| !frames.is_empty())
+    }
+
+    /// Records that both ends know a stream. The transport can then carry it.
+    pub(crate) fn open_native_stream(&mut self, id: u64) {
+        if let Some(carried) = &mut self.native_frames {
+            carried.push_back((id, SessionFrame::Opened));
+        }
+    }
+
+    /// Returns whether the peer does not know a new stream yet.
+    pub(crate) fn has_unsent_open(&self) -> bool {
+        let mut frames = self.control.iter().map(|(_, frame)| frame);
+        frames.any(|frame| matches!(frame, SessionFrame::Open(_)))
+    }
+
+    pub(crate) fn pop_expired_timer(&mut self, now: Timestamp) -> Option<SessionTimer> {
+        let due = *self.timers.first().filter(|(at, _)| *at <= now)?;
+        self.timers.remove(&due);
+        Some(due.1)
+    }
+}

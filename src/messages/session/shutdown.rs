@@ -1,0 +1,124 @@
+//! [`GracefulShutdown`]: the regular end of a connection.
+//!
+//! ```text
+//! this end                                  peer
+//!   | begins nothing more                     |
+//!   | Drain --------------------------------> | begins nothing more
+//!   | <-------------------------------- Drain |
+//!   |      both finish what is under way      |
+//!   | Farewell -----------------------------> |
+//! ```
+//!
+//! An end drains a connection if its application asks for that, or the peer does, or if the
+//! connection was not used for the idle timeout.
+
+use std::time::Duration;
+
+use super::send_buffer::SendBuffer;
+use crate::error::ProtocolViolationError;
+use crate::wire::SessionFrame;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+#[derive(Debug)]
+pub(crate) struct GracefulShutdown {
+    idle_timeout: Duration,
+    /// The time since which there is no call and no stream, or `None` while there is one.
+    pub(crate) idle_since: Option<Timestamp>,
+    /// True after this end has decided to begin nothing more.
+    is_started: bool,
+    /// True after the peer was told that.
+    is_shutdown_sent: bool,
+    /// True after the peer has said that it begins nothing more.
+    is_shutdown_received: bool,
+    /// True after this end has finished all calls and streams, and has told the peer.
+    is_go_away_sent: bool,
+    /// True after the peer has said the same.
+    is_go_away_received: bool,
+}
+
+impl GracefulShutdown {
+    pub(crate) const fn new(now: Timestamp, idle_timeout: Duration) -> Self {
+        Self {
+            idle_timeout,
+            idle_since: Some(now),
+            is_started: false,
+            is_shutdown_sent: false,
+            is_shutdown_received: false,
+            is_go_away_sent: false,
+            is_go_away_received: false,
+        }
+    }
+
+    /// Records whether there is a call or a stream now.
+    pub(crate) const fn record_use(&mut self, now: Timestamp, is_used: bool) {
+        if is_used {
+            self.idle_since = None;
+        } else if self.idle_since.is_none() {
+            self.idle_since = Some(now);
+        }
+    }
+
+    pub(crate) const fn start(&mut self) {
+        self.is_started = true;
+    }
+
+    pub(crate) const fn handle_shutdown(&mut self) -> Result<(), ProtocolViolationError> {
+        if self.is_shutdown_received {
+            return Err(ProtocolViolationError::Unexpected("Drain"));
+        }
+        self.is_shutdown_received = true;
+        Ok(())
+    }
+
+    /// Tells the peer that this end begins nothing more.
+    pub(crate) fn transmit(&mut self, out: &mut SendBuffer) {
+        self.is_shutdown_sent = true;
+        out.push_frame(0, &SessionFrame::Shutdown);
+    }
+
+    /// Returns whether the connection may end, because this end has nothing left to do. If there
+    /// were carried streams, both ends must send `GoAway`, because the last bytes of these
+    /// streams may still be on the way.
+    pub(crate) fn poll_close(&mut self, has_native_streams: bool, out: &mut SendBuffer) -> bool {
+        let can_close = !has_native_streams || self.is_go_away_received;
+        if !can_close && !self.is_go_away_sent {
+            self.is_go_away_sent = true;
+            out.push_frame(0, &SessionFrame::GoAway(RefusalCode::ConnectionClosed));
+        }
+        can_close
+    }
+
+    /// Handles the `GoAway` of the peer. Returns whether it ends the connection.
+    pub(crate) const fn handle_go_away(&mut self, has_native_streams: bool) -> bool {
+        self.is_go_away_received = true;
+        !has_native_streams || self.is_go_away_sent
+    }
+
+    /// Returns whether the peer must still be told.
+    pub(crate) const fn has_output(&self) -> bool {
+        self.is_started && !self.is_shutdown_sent
+    }
+
+    /// Returns whether both ends may begin calls and streams.
+    pub(crate) const fn is_open(&self) -> bool {
+        !self.is_started && !self.is_shutdown_received
+    }
+
+    /// Returns whether the peer begins nothing more.
+    pub(crate) const fn is_shutdown_received(&self) -> bool {
+        self.is_shutdown_received
+    }
+
+    /// Returns whether each end knows that the other begins nothing more.
+    pub(crate) const fn is_agreed(&self) -> bool {
+        self.is_shutdown_sent && self.is_shutdown_received
+    }
+
+    /// Returns when the connection will have been idle for too long, or `None` while it is used or
+    /// already ending.
+    pub(crate) fn idle_deadline(&self) -> Option<Timestamp> {
+        let since = self.idle_since.filter(|_| self.is_open())?;
+        Some(since + self.idle_timeout)
+    }
+}

@@ -1,0 +1,160 @@
+//! [`ChunkQueue`]: the waiting bytes of one direction of a stream. Short pieces are copied together, so
+//! that they use no more memory than their bytes.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+
+/// Pieces below this length are copied together. A longer piece of a read buffer keeps the whole
+/// buffer alive, so this length bounds the memory per waiting byte.
+pub(crate) const COPIED_LEN_MAX: usize = 48 * 1024;
+
+/// Pieces are gathered up to this length.
+const COALESCED_LEN: usize = 64 * 1024;
+
+/// Waiting bytes.
+#[derive(Debug, Default)]
+pub(crate) struct ChunkQueue {
+    chunks: VecDeque<Bytes>,
+    coalesced: BytesMut,
+    len: usize,
+}
+
+impl ChunkQueue {
+    pub(crate) fn push(&mut self, bytes: Bytes) {
+        if bytes.len() < COPIED_LEN_MAX {
+            self.push_slice(&bytes);
+            return;
+        }
+        self.len += bytes.len();
+        self.flush_coalesced();
+        self.chunks.push_back(bytes);
+    }
+
+    pub(crate) fn push_slice(&mut self, bytes: &[u8]) {
+        self.len += bytes.len();
+        self.coalesced.extend_from_slice(bytes);
+        if self.coalesced.len() >= COALESCED_LEN {
+            self.flush_coalesced();
+        }
+    }
+
+    /// Removes and returns some of the first bytes, at most `max`. Returns `None` if it is empty.
+    pub(crate) fn pop(&mut self, max: usize) -> Option<Bytes> {
+        if self.chunks.is_empty() {
+            self.flush_coalesced();
+        }
+        let first = self.chunks.front_mut()?;
+        let popped = if first.len() > max {
+            first.split_to(max)
+        } else {
+            self.chunks.pop_front()?
+        };
+        self.len -= popped.len();
+        Some(popped)
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns the memory that it uses. A slice of a longer buffer counts with its own length.
+    #[cfg(test)]
+    pub(crate) fn memory_len(&self) -> usize {
+        let whole: usize = self.chunks.iter().map(Bytes::len).sum();
+        whole + self.coalesced.capacity() + self.chunks.len() * size_of::<Bytes>()
+    }
+
+    fn flush_coalesced(&mut self) {
+        if !self.coalesced.is_empty() {
+            self.chunks.push_back(self.coalesced.split().freeze());
+        }
+    }
+}
+
+/// A message that arrives in segments. The buffer grows only with the bytes that have arrived.
+#[derive(Debug, Default)]
+pub(crate) struct ReassemblyBuffer {
+    bytes: BytesMut,
+}
+
+impl ReassemblyBuffer {
+    /// Starts with the first segment.
+    pub(crate) fn new(first: &[u8]) -> Self {
+        Self {
+            bytes: first.into(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, segment: &[u8]) {
+        self.bytes.extend_from_slice(segment);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn memory_len(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    pub(crate) fn finish(self) -> Bytes {
+        self.bytes.freeze()
+    }
+}
+
+/// Returns bytes that can be stored for long. A few bytes are copied, and many bytes are shared.
+pub(crate) fn copy_if_short(bytes: Bytes) -> Bytes {
+    if bytes.len() < COPIED_LEN_MAX {
+        Bytes::copy_from_slice(&bytes)
+    } else {
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunk_queue_preserves_bytes_in_order() {
+        let mut chunks = ChunkQueue::default();
+        let mut expected = Vec::new();
+        for (fill, len) in [
+            (1, 5),
+            (2, 40_000),
+            (3, 1),
+            (4, 70_000),
+            (5, 31_000),
+            (6, 2),
+        ] {
+            chunks.push(vec![fill; len].into());
+            expected.extend(vec![fill; len]);
+        }
+        assert_eq!(chunks.len(), expected.len());
+        let mut got = Vec::new();
+        while let Some(bytes) = chunks.pop(30_000) {
+            assert!((1..=30_000).contains(&bytes.len()));
+            got.extend_from_slice(&bytes);
+        }
+        assert!(chunks.is_empty() && got == expected);
+    }
+
+    #[test]
+    fn chunk_queue_coalesces_short_pieces() {
+        let mut chunks = ChunkQueue::default();
+        for _ in 0..1 << 20 {
+            chunks.push_slice(&[0]);
+        }
+        assert!(chunks.chunks.len() <= (1 << 20) / COALESCED_LEN);
+    }
+}

@@ -1,0 +1,595 @@
+//! [`StreamTable`]: all byte streams of one connection, from both ends.
+//!
+//! ```text
+//! opener                                 acceptor
+//!   |---- Open{subject} ------------------->|   one of the acceptor's places is taken
+//!   |<--- Opened, or Rejected --------------|
+//!   |<=== Data, as far as Window says ====>|   both ways, independently
+//!   |---- Fin, or Reset ------------------->|   this direction is over
+//!   |<--- Stop -----------------------------|   "I read no more": answered with Reset, unless all is sent
+//! ```
+//!
+//! Each direction has its own window, so a stream that is not read does not delay others. A place
+//! is free again after both directions have ended, and the last bytes were read or dropped.
+
+pub(super) mod buffer;
+pub(super) mod state;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::event::{SessionEvent, StreamId};
+use super::flow_control::byte_gauge::ByteGauge;
+use super::flow_control::memory_budget::BudgetResource;
+use super::options::SessionOptions;
+use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::send_buffer::SendBuffer;
+use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError, StreamError};
+use crate::wire::{RemoteFailure, SessionFrame, SessionSettings, WINDOW_LEN_MAX};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+use state::{ReadOutcome, RecvEnd, SendHalf, StreamOpenState, StreamState, WriteOutcome};
+
+#[derive(Debug)]
+pub(crate) struct StreamTable {
+    streams: BTreeMap<u64, StreamState>,
+    waiting: BTreeSet<u64>,
+    windows: VecDeque<u64>,
+    next_id: u64,
+    /// The last stream that the peer has opened.
+    last_peer_id: u64,
+    /// The number of streams that this end may still open.
+    slots: u32,
+    /// The number of streams that the peer may still open.
+    peer_slots: u32,
+    /// The window of a stream that is not accepted yet. The peer knows it from the settings.
+    announced_window: u32,
+    budget: Option<ByteGauge>,
+    window: u32,
+    window_max: u32,
+    peer_window: u32,
+    close_code: Option<RefusalCode>,
+}
+
+impl StreamTable {
+    pub(crate) fn new(
+        first: u64,
+        ours: &SessionSettings,
+        options: &SessionOptions,
+        budget: Option<ByteGauge>,
+    ) -> Self {
+        Self {
+            streams: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            windows: VecDeque::new(),
+            next_id: first,
+            last_peer_id: 0,
+            slots: 0,
+            peer_slots: ours.streams_max,
+            announced_window: ours.stream_window,
+            budget,
+            window: options.settings().stream_window,
+            window_max: options.stream_window.min(WINDOW_LEN_MAX),
+            peer_window: 0,
+            close_code: None,
+        }
+    }
+
+    pub(crate) fn apply_settings(&mut self, peer: &SessionSettings) {
+        self.slots = peer.streams_max;
+        self.peer_window = peer.stream_window;
+    }
+
+    pub(crate) fn open(
+        &mut self,
+        subject: Bytes,
+        deadline: Timestamp,
+        work: &mut PendingWork,
+    ) -> StreamId {
+        let id = self.next_id;
+        self.next_id += 2;
+        work.timers.insert((deadline, SessionTimer::StreamOpen(id)));
+        let opening = StreamOpenState::Waiting { subject, deadline };
+        let stream = StreamState::new(opening, self.announced_window, self.budget.as_ref());
+        self.streams.insert(id, stream);
+        self.waiting.insert(id);
+        StreamId(id)
+    }
+
+    /// Opens the waiting streams for which the peer has places.
+    pub(crate) fn start_waiting(&mut self, work: &mut PendingWork) {
+        while self.slots > 0
+            && let Some(id) = self.waiting.pop_first()
+        {
+            let Some(stream) = self.streams.get_mut(&id) else {
+                continue;
+            };
+            let StreamOpenState::Waiting { subject, deadline } = &mut stream.opening else {
+                continue;
+            };
+            self.slots -= 1;
+            work.send_control(id, SessionFrame::Open(std::mem::take(subject)));
+            stream.opening = StreamOpenState::Requested {
+                deadline: *deadline,
+            };
+            stream.outbound.credit = self.peer_window;
+        }
+    }
+
+    pub(crate) fn handle_credit(&mut self, more: u32) {
+        self.slots = self.slots.saturating_add(more);
+    }
+
+    pub(crate) fn handle_open(
+        &mut self,
+        id: u64,
+        subject: &Bytes,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        if id <= self.last_peer_id {
+            return Err(ProtocolViolationError::Unexpected("Open"));
+        }
+        self.peer_slots = self
+            .peer_slots
+            .checked_sub(1)
+            .ok_or(ProtocolViolationError::TooMany("streams"))?;
+        self.last_peer_id = id;
+        let mut stream = StreamState::new(
+            StreamOpenState::Incoming,
+            self.announced_window,
+            self.budget.as_ref(),
+        );
+        stream.outbound.credit = self.peer_window;
+        stream.pending_subject = Some(String::from_utf8_lossy(subject).into_owned());
+        if let Some(account) = &work.account {
+            stream.permit = account.acquire(BudgetResource::Streams, id, 1);
+        }
+        let is_granted = stream.permit.is_granted();
+        self.streams.insert(id, stream);
+        if is_granted {
+            self.handle_granted(id, work);
+        }
+        Ok(())
+    }
+
+    /// Offers a stream of the peer, because the budget has granted it.
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+        if let Some(stream) = self.streams.get_mut(&id)
+            && let Some(subject) = stream.pending_subject.take()
+        {
+            stream.permit.confirm();
+            let id = StreamId(id);
+            work.events
+                .push_back(SessionEvent::IncomingStream { id, subject });
+        }
+    }
+
+    pub(crate) fn handle_opened(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        self.handle_open_result(id, "Opened", Ok(()), work)
+    }
+
+    pub(crate) fn handle_rejected(
+        &mut self,
+        id: u64,
+        failure: RemoteFailure,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        let delivery = DeliveryStatus::Unknown;
+        let error = MessageError::from_failure(failure);
+        let result = Err(error.unwrap_or(MessageError::TimedOut { delivery }));
+        self.handle_open_result(id, "Rejected", result, work)
+    }
+
+    /// Handles the peer's answer to a stream that this end opened. This end may have dropped the
+    /// stream in the meantime.
+    fn handle_open_result(
+        &mut self,
+        id: u64,
+        frame: &'static str,
+        result: Result<(), MessageError>,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        let stream = self.streams.get_mut(&id);
+        let stream = stream.ok_or(ProtocolViolationError::Unexpected(frame))?;
+        let StreamOpenState::Requested { deadline } = stream.opening else {
+            return Err(ProtocolViolationError::Unexpected(frame));
+        };
+        work.timers
+            .remove(&(deadline, SessionTimer::StreamOpen(id)));
+        stream.opening = StreamOpenState::Open;
+        let has_handle = stream.has_handle;
+        if result.is_err() {
+            self.streams.remove(&id);
+        } else {
+            stream.init_windows(id, self.window, work);
+        }
+        if !has_handle {
+            self.drop_handle(id, work);
+        }
+        if has_handle {
+            let id = StreamId(id);
+            work.events
+                .push_back(SessionEvent::StreamOpenCompleted { id, result });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return false;
+        };
+        if !matches!(stream.opening, StreamOpenState::Incoming) {
+            return false;
+        }
+        stream.opening = StreamOpenState::Open;
+        work.send_control(id, SessionFrame::Opened);
+        stream.init_windows(id, self.window, work);
+        true
+    }
+
+    pub(crate) fn reject(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+        let is_incoming =
+            |stream: &StreamState| matches!(stream.opening, StreamOpenState::Incoming);
+        if self.streams.get(&id).is_some_and(is_incoming) {
+            self.streams.remove(&id);
+            work.send_control(id, SessionFrame::Rejected(failure));
+            work.credit.streams += 1;
+        }
+    }
+
+    /// Drops a stream that was not accepted in time.
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+        let Some(stream) = self.streams.get(&id) else {
+            return;
+        };
+        let delivery = match stream.opening {
+            StreamOpenState::Waiting { .. } => DeliveryStatus::NotSent,
+            _ => DeliveryStatus::Unknown,
+        };
+        let has_handle = stream.has_handle;
+        self.drop_handle(id, work);
+        if has_handle {
+            work.events.push_back(SessionEvent::StreamOpenCompleted {
+                id: StreamId(id),
+                result: Err(MessageError::TimedOut { delivery }),
+            });
+        }
+    }
+
+    pub(crate) fn write(
+        &mut self,
+        id: u64,
+        bytes: Bytes,
+        work: &mut PendingWork,
+    ) -> Result<WriteOutcome, StreamError> {
+        self.write_with(id, work, |outbound| outbound.write(bytes))
+    }
+
+    pub(crate) fn write_slice(
+        &mut self,
+        id: u64,
+        bytes: &[u8],
+        work: &mut PendingWork,
+    ) -> Result<usize, StreamError> {
+        self.write_with(id, work, |outbound| outbound.write_slice(bytes))
+    }
+
+    fn write_with<T>(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+        write: impl FnOnce(&mut SendHalf) -> Result<T, StreamError>,
+    ) -> Result<T, StreamError> {
+        let closed = self.closed_error();
+        let stream = self.streams.get_mut(&id).ok_or(closed)?;
+        let outcome = write(&mut stream.outbound)?;
+        Self::queue(id, stream, work);
+        Ok(outcome)
+    }
+
+    pub(crate) fn finish(&mut self, id: u64, work: &mut PendingWork) -> Result<(), StreamError> {
+        let closed = self.closed_error();
+        let stream = self.streams.get_mut(&id).ok_or(closed)?;
+        stream.outbound.finish()?;
+        Self::queue(id, stream, work);
+        self.remove_if_closed(id, work);
+        Ok(())
+    }
+
+    pub(crate) fn reset(&mut self, id: u64, code: u32, work: &mut PendingWork) {
+        if let Some(stream) = self.streams.get_mut(&id)
+            && stream.outbound.abort(StreamError::Finished)
+        {
+            if stream.is_known_to_peer() {
+                work.send_on_stream(id, SessionFrame::Reset(code));
+            }
+            self.remove_if_closed(id, work);
+        }
+    }
+
+    pub(crate) fn read(
+        &mut self,
+        id: u64,
+        work: &mut PendingWork,
+    ) -> Result<ReadOutcome, StreamError> {
+        let ended = self.close_code;
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return Err(self.closed_error());
+        };
+        let read = stream.inbound.read(ended)?;
+        if stream.inbound.is_window_due() && !stream.is_window_queued {
+            stream.is_window_queued = true;
+            self.windows.push_back(id);
+        }
+        self.remove_if_closed(id, work);
+        Ok(read)
+    }
+
+    pub(crate) fn stop(&mut self, id: u64, code: u32, work: &mut PendingWork) {
+        if let Some(stream) = self.streams.get_mut(&id)
+            && stream.inbound.stop()
+        {
+            if stream.is_known_to_peer() {
+                work.send_on_stream(id, SessionFrame::Stop(code));
+            }
+            self.remove_if_closed(id, work);
+        }
+    }
+
+    /// Drops a stream, because the application has dropped both halves.
+    pub(crate) fn drop_handle(&mut self, id: u64, work: &mut PendingWork) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        stream.has_handle = false;
+        if let StreamOpenState::Waiting { deadline, .. } | StreamOpenState::Requested { deadline } =
+            stream.opening
+        {
+            work.timers
+                .remove(&(deadline, SessionTimer::StreamOpen(id)));
+        }
+        if self.close_code.is_some() || matches!(stream.opening, StreamOpenState::Waiting { .. }) {
+            self.waiting.remove(&id);
+            self.streams.remove(&id);
+            return;
+        }
+        if work.native_frames.is_some()
+            && matches!(stream.opening, StreamOpenState::Requested { .. })
+        {
+            // The transport carries no bytes of it before the peer has answered.
+            return;
+        }
+        if stream.outbound.is_open() {
+            self.reset(id, 0, work);
+        }
+        self.stop(id, 0, work);
+        self.remove_if_closed(id, work);
+    }
+
+    /// Handles a frame of an open stream. Frames of a stream that has ended here may still be on
+    /// their way.
+    pub(crate) fn handle_frame(
+        &mut self,
+        id: u64,
+        frame: SessionFrame,
+        work: &mut PendingWork,
+    ) -> Result<(), ProtocolViolationError> {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            let is_past =
+                id <= self.last_peer_id || (id % 2 == self.next_id % 2 && id < self.next_id);
+            return if is_past {
+                Ok(())
+            } else {
+                Err(ProtocolViolationError::Unexpected(
+                    "a frame of an unknown stream",
+                ))
+            };
+        };
+        match frame {
+            SessionFrame::Data(bytes) => {
+                stream.permit.record_data();
+                if stream.inbound.push(bytes)? {
+                    work.events.push_back(SessionEvent::Readable(StreamId(id)));
+                }
+            }
+            SessionFrame::Fin => stream.end_inbound(id, RecvEnd::Finished, work)?,
+            SessionFrame::Reset(code) => stream.end_inbound(id, RecvEnd::Reset(code), work)?,
+            SessionFrame::Stop(code) => {
+                if stream.outbound.abort(StreamError::Stopped(code)) {
+                    work.send_on_stream(id, SessionFrame::Reset(0));
+                }
+                work.events.push_back(SessionEvent::Writable(StreamId(id)));
+            }
+            SessionFrame::Window(more) => {
+                let credit = stream.outbound.credit.checked_add(more);
+                stream.outbound.credit = credit
+                    .filter(|credit| *credit <= WINDOW_LEN_MAX)
+                    .ok_or(ProtocolViolationError::Credit("stream"))?;
+                Self::queue(id, stream, work);
+            }
+            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
+        }
+        self.remove_if_closed(id, work);
+        Ok(())
+    }
+
+    /// Records that the transport has taken bytes of a stream that it carries.
+    pub(crate) fn handle_flushed(&mut self, id: u64, len: u32, work: &mut PendingWork) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.outbound.handle_flushed(len);
+            Self::queue(id, stream, work);
+            self.remove_if_closed(id, work);
+        }
+    }
+
+    /// Sends one segment, and the end of the stream after the last one.
+    pub(crate) fn send_segment(
+        &mut self,
+        id: u64,
+        out: &mut SendBuffer,
+        len_max: usize,
+        work: &mut PendingWork,
+    ) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        stream.is_queued = false;
+        if let Some(bytes) = stream.outbound.next_segment(len_max) {
+            out.push_frame(id, &SessionFrame::Data(bytes));
+        }
+        if stream.outbound.take_fin() {
+            out.push_frame(id, &SessionFrame::Fin);
+        }
+        if stream.outbound.take_writable() {
+            work.events.push_back(SessionEvent::Writable(StreamId(id)));
+        }
+        Self::queue(id, stream, work);
+        self.remove_if_closed(id, work);
+    }
+
+    /// Returns whether credit for a stream may be due.
+    pub(crate) fn has_window(&self) -> bool {
+        !self.windows.is_empty()
+    }
+
+    /// Returns the next credit for a stream. A window is large if the peer is distant, or if no
+    /// calls use the connection. Otherwise it is small, because calls wait behind the bytes of
+    /// streams.
+    pub(crate) fn poll_window(&mut self, is_large: bool) -> Option<(u64, u32)> {
+        let window = if is_large {
+            self.window_max
+        } else {
+            self.window
+        };
+        while let Some(id) = self.windows.pop_front() {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.is_window_queued = false;
+                if let Some(more) = stream.inbound.return_credit(window) {
+                    return Some((id, more));
+                }
+            }
+        }
+        None
+    }
+
+    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        for id in std::mem::take(&mut self.waiting) {
+            let is_waiting =
+                |stream: &StreamState| matches!(stream.opening, StreamOpenState::Waiting { .. });
+            if self.streams.get(&id).is_some_and(is_waiting) {
+                self.drop_handle(id, work);
+                let delivery = DeliveryStatus::NotSent;
+                work.events.push_back(SessionEvent::StreamOpenCompleted {
+                    id: StreamId(id),
+                    result: Err(MessageError::Closed { code, delivery }),
+                });
+            }
+        }
+    }
+
+    /// Ends all streams, because the connection has ended. Bytes that have arrived can still be
+    /// read.
+    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+        self.close_code = Some(code);
+        self.waiting.clear();
+        self.windows.clear();
+        self.streams.retain(|id, stream| {
+            let id = StreamId(*id);
+            let delivery = match stream.opening {
+                StreamOpenState::Waiting { .. } => DeliveryStatus::NotSent,
+                _ => DeliveryStatus::Unknown,
+            };
+            stream.outbound.abort(StreamError::Closed(code));
+            match stream.opening {
+                StreamOpenState::Waiting { .. } | StreamOpenState::Requested { .. } => {
+                    if stream.has_handle {
+                        work.events.push_back(SessionEvent::StreamOpenCompleted {
+                            id,
+                            result: Err(MessageError::Closed { code, delivery }),
+                        });
+                    }
+                    false
+                }
+                StreamOpenState::Incoming | StreamOpenState::Open => {
+                    work.events.push_back(SessionEvent::Readable(id));
+                    work.events.push_back(SessionEvent::Writable(id));
+                    stream.has_handle && stream.pending_subject.is_none()
+                }
+            }
+        });
+    }
+
+    /// Adds to the number of streams that the peer may open.
+    pub(crate) fn return_slots(&mut self, more: u32) {
+        self.peer_slots += more;
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// Returns whether no stream will send or receive anything more.
+    pub(crate) fn all_finished(&self) -> bool {
+        let is_closed =
+            |stream: &StreamState| stream.outbound.is_closed() && stream.inbound.has_ended();
+        self.streams.values().all(is_closed)
+    }
+
+    /// Returns the memory that streams use.
+    #[cfg(test)]
+    pub(crate) fn memory_len(&self) -> usize {
+        let bytes: usize = self.streams.values().map(StreamState::memory_len).sum();
+        bytes + self.windows.len() * 8
+    }
+
+    fn closed_error(&self) -> StreamError {
+        self.close_code
+            .map_or(StreamError::Finished, StreamError::Closed)
+    }
+
+    /// Lets a stream send its waiting bytes. They are sent at its next turn, or at once if the
+    /// transport carries the stream.
+    fn queue(id: u64, stream: &mut StreamState, work: &mut PendingWork) {
+        if let Some(native) = &mut work.native_frames {
+            while let Some(bytes) = stream.outbound.next_native_segment() {
+                native.push_back((id, SessionFrame::Data(bytes)));
+            }
+            if stream.outbound.take_fin() {
+                native.push_back((id, SessionFrame::Fin));
+            }
+            if stream.outbound.take_writable() {
+                work.events.push_back(SessionEvent::Writable(StreamId(id)));
+            }
+        } else if !stream.is_queued && stream.outbound.has_output() {
+            stream.is_queued = true;
+            work.send_slots.push_back(SendSlot::Stream(id));
+        }
+    }
+
+    /// Removes a stream that has ended in both directions and was dropped by the application.
+    fn remove_if_closed(&mut self, id: u64, work: &mut PendingWork) {
+        let is_closed = |stream: &StreamState| {
+            let is_open = matches!(stream.opening, StreamOpenState::Open);
+            is_open
+                && !stream.has_handle
+                && stream.outbound.is_closed()
+                && stream.outbound.is_flushed()
+                && stream.inbound.is_closed()
+        };
+        if self.streams.get(&id).is_some_and(is_closed) {
+            self.streams.remove(&id);
+            if id % 2 != self.next_id % 2 {
+                work.credit.streams += 1;
+            }
+        }
+    }
+}

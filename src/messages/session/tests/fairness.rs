@@ -1,0 +1,135 @@
+//! A subject whose handlers are stuck must not delay others.
+
+use super::*;
+
+const OPTIONS: SessionOptions = SessionOptions {
+    message_len_max: 1_000,
+    requests_window: 2_000,
+    replies_window: 2_000,
+    calls_max: 16,
+    streams_max: 0,
+    stream_window: 1,
+    ..memory_limits::OPTIONS
+};
+
+/// Returns the calls that the listener receives, by subject and length.
+fn received_calls(pair: &mut SessionPair) -> Vec<(String, usize)> {
+    let events = pair.listener.events().into_iter();
+    let received = events.filter_map(|event| match event {
+        SessionEvent::CallReceived(received) => Some((received.subject, received.message.len())),
+        _ => None,
+    });
+    received.collect()
+}
+
+#[test]
+fn stuck_subject_leaves_call_slots_for_others() {
+    let mut pair = SessionPair::new(OPTIONS);
+    for _ in 0..100 {
+        pair.call("stuck", Bytes::new(), true);
+    }
+    assert_eq!(received_calls(&mut pair).len(), 8);
+    for _ in 0..100 {
+        pair.call("stuck too", Bytes::new(), false);
+    }
+    assert_eq!(received_calls(&mut pair).len(), 4);
+    pair.call("other", Bytes::new(), true);
+    assert_eq!(received_calls(&mut pair), [("other".to_owned(), 0)]);
+}
+
+#[test]
+fn stuck_subject_uses_at_most_half_window() {
+    for len in [1, 7, 100, 333, 600, 1_000] {
+        let options = SessionOptions {
+            calls_max: 10_000,
+            ..OPTIONS
+        };
+        let mut pair = SessionPair::new(options);
+        for _ in 0..2_000 {
+            pair.call("stuck", vec![0; len].into(), true);
+        }
+        let used = received_calls(&mut pair).len() * len;
+        assert!(used <= 1_000 && used > 1_000 - len, "{used} by {len}");
+        // However other subjects use the rest, the longest message still finds room.
+        for len in [10, 1_000, 990, 1_000] {
+            pair.call("other", vec![0; len].into(), true);
+            let received = pair.received_call();
+            assert_eq!(received.message.len(), len);
+            pair.respond(received.id, Ok(Bytes::new()));
+        }
+    }
+}
+
+/// Calls that handlers have begun do not use the window, however long they take.
+#[test]
+fn subject_that_releases_credit_is_not_throttled() {
+    let mut pair = SessionPair::new(OPTIONS);
+    for _ in 0..8 {
+        pair.call("slow", vec![0; 1_000].into(), true);
+        let received = pair.received_call();
+        pair.listener.session.release(pair.now, received.id);
+        pair.deliver();
+    }
+    assert_eq!(pair.listener.session.calls(), 8);
+}
+
+#[test]
+fn overtaken_calls_complete_cancel_and_time_out() {
+    let mut pair = SessionPair::new(OPTIONS);
+    let stuck: Vec<_> = (0..12)
+        .map(|_| pair.call("stuck", Bytes::new(), true))
+        .collect();
+    let other = pair.call("other", Bytes::new(), true);
+    let events = pair.listener.events();
+    let mut received = events.into_iter().filter_map(|event| match event {
+        SessionEvent::CallReceived(received) => Some(received.id),
+        _ => None,
+    });
+    let (first, last) = (received.next().unwrap(), received.next_back().unwrap());
+    pair.respond(last, Ok(Bytes::new()));
+    assert_eq!(pair.dialer.events(), [completed(other, Ok(Bytes::new()))]);
+    pair.respond(first, Ok(Bytes::new()));
+    assert_eq!(
+        pair.dialer.events(),
+        [completed(stuck[0], Ok(Bytes::new()))]
+    );
+    // The ninth call gets the free place.
+    let ninth = pair.received_call().id;
+    assert!(ninth > last);
+    pair.respond(ninth, Ok(Bytes::from_static(b"late")));
+    let late = completed(stuck[8], Ok(Bytes::from_static(b"late")));
+    assert_eq!(pair.dialer.events(), [late]);
+    let tenth = pair.received_call().id;
+    pair.dialer.session.cancel(pair.now, stuck[9]);
+    pair.deliver();
+    assert_eq!(pair.listener.events(), [SessionEvent::CallCancelled(tenth)]);
+    pair.respond(tenth, Ok(Bytes::new()));
+    pair.received_call();
+    pair.advance_time(LATER.saturating_since(START));
+    let ended: Vec<_> = pair.dialer.events();
+    let timed_out = ended.iter().filter_map(|event| match event {
+        SessionEvent::CallCompleted { id, result } => result.is_err().then_some(*id),
+        _ => None,
+    });
+    let left: Vec<_> = stuck[1..8].iter().chain(&stuck[10..]).copied().collect();
+    let mut timed_out: Vec<_> = timed_out.collect();
+    timed_out.sort_unstable();
+    assert_eq!(timed_out, left);
+    assert_eq!(pair.listener.violation(), None);
+}
+
+#[test]
+fn queued_calls_start_in_order() {
+    let mut pair = SessionPair::new(OPTIONS);
+    for number in 0..50 {
+        pair.call("slow", number.to_string().into(), true);
+    }
+    for number in 0..50 {
+        let Some(SessionEvent::CallReceived(received)) = pair.listener.session.poll_event() else {
+            panic!("{number} does not come");
+        };
+        assert_eq!(received.message.bytes, number.to_string());
+        pair.respond(received.id, Ok(Bytes::new()));
+    }
+    assert_eq!(pair.dialer.session.calls(), 0);
+}

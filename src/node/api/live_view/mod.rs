@@ -1,0 +1,269 @@
+//! The members that an application can give work to: [`Node::live`] and the functions that use it.
+//! A node that retires waits here until no other member gives it work.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::node::Node;
+use crate::error::NodeStopped;
+use crate::messenger::MessageError;
+use crate::state::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
+use phalanx_gossip::member::{Generation, MemberId};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::{BARRIER_SUBJECT, LiveView, Membership, PropagationBarrier};
+
+/// The time that a member has to answer before it is asked again.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a member that did not know the news is asked again. It doubles each time.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+/// The longest pause.
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
+
+/// The result of [`Node::drain`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DrainResult {
+    /// The number of live members that know that the node retires.
+    pub acknowledged: usize,
+    /// The live members that did not confirm it in time. They may still see this node as the owner
+    /// of a key. If the list has the node itself, the node could not ask any member, because it did
+    /// not join in time or has ended.
+    pub unconfirmed: Vec<MemberId>,
+}
+
+impl Node {
+    /// Returns the members that can be given work now, including this node. This is cheap, because
+    /// the view is computed only once for each change. After the node has ended, the view is empty.
+    ///
+    /// After an event, the view has the effect of that event.
+    #[doc(alias = "discover")]
+    #[doc(alias = "online")]
+    #[must_use]
+    pub fn live(&self) -> Arc<LiveView> {
+        self.shared.live.view()
+    }
+
+    /// Returns a receiver for the present view and all later ones. It does not keep the node
+    /// running.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
+    /// let mut views = node.watch();
+    /// loop {
+    ///     views.changed().await?;
+    ///     println!("{} members", views.borrow_and_update().len());
+    /// }
+    /// # }
+    /// ```
+    #[doc(alias = "subscribe")]
+    #[must_use]
+    pub fn watch(&self) -> LiveViewReceiver {
+        let mut latest = self.shared.live.subscribe();
+        latest.mark_changed();
+        let progress = self.shared.status.subscribe();
+        LiveViewReceiver { latest, progress }
+    }
+
+    /// Waits until the condition holds for the live members. Returns the view for which it holds.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
+    /// let view = node.wait_until(|view| view.with("role", "api").count() >= 3).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`NodeStopped`] if the node has ended, or ends first.
+    pub async fn wait_until(
+        &self,
+        mut condition: impl FnMut(&LiveView) -> bool,
+    ) -> Result<Arc<LiveView>, NodeStopped> {
+        let mut views = self.watch();
+        loop {
+            views.changed().await?;
+            let view = views.borrow_and_update();
+            if self.shared.live.is_stopped() {
+                return Err(NodeStopped(self.stopped().await));
+            }
+            if condition(&view) {
+                return Ok(view);
+            }
+        }
+    }
+
+    /// Removes this node from the [`LiveView`] of all members and of itself, and waits until each
+    /// live member has confirmed that. Then transfer the node's data to other members, and call
+    /// [`Node::leave`]. Only a restart can undo this.
+    ///
+    /// A node that retires still sends, answers and handles messages. For the time of a request, a
+    /// member may still use an old view. Therefore forward requests for a key to its new owner.
+    /// `live().owner` returns it, because this node is in no view any more.
+    ///
+    /// Members that die or leave in the meantime do not count. If some members do not confirm
+    /// within `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to go on
+    /// waiting. If you drop the future, the node retires all the same.
+    ///
+    /// If the node has not joined yet, it joins first. See [`Node::joined`].
+    #[doc(alias = "decommission")]
+    pub async fn drain(&self, timeout: Duration) -> DrainResult {
+        // There is nothing to do if the node has ended.
+        let _ = self.run_on_driver(Membership::drain).await;
+        self.wait_propagated(PropagationBarrier::Draining, timeout)
+            .await
+    }
+
+    /// Waits until all live members have this version of this node's metadata, or a later one.
+    /// [`Node::set_metadata`] returns the version. If the node has not joined yet, it joins first.
+    /// See [`Node::joined`].
+    ///
+    /// # Errors
+    ///
+    /// The live members that have not confirmed it within `timeout`, or the node itself, as in
+    /// [`DrainResult::unconfirmed`].
+    pub async fn wait_metadata_propagated(
+        &self,
+        version: u64,
+        timeout: Duration,
+    ) -> Result<(), Vec<MemberId>> {
+        let DrainResult { unconfirmed, .. } = self
+            .wait_propagated(PropagationBarrier::Metadata(version), timeout)
+            .await;
+        match unconfirmed.is_empty() {
+            true => Ok(()),
+            false => Err(unconfirmed),
+        }
+    }
+
+    /// Waits until all live members know this, including members that join in the meantime.
+    async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
+        let expiry = sleep(timeout);
+        tokio::pin!(expiry);
+        // Before it has joined, the node has no member to ask.
+        let has_joined = tokio::select! {
+            biased;
+            joined = self.joined() => joined.is_ok(),
+            () = &mut expiry => false,
+        };
+        let mut requests = JoinSet::new();
+        let mut requested = BTreeSet::new();
+        let mut confirmed = BTreeSet::new();
+        loop {
+            let live: Vec<_> = PropagationBarrier::members(&self.shared.core()).collect();
+            for member in &live {
+                if requested.insert(member.clone()) {
+                    requests.spawn(confirm(Arc::clone(&self.shared), barrier, member.clone()));
+                }
+            }
+            let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
+            let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
+            let is_unknown = !has_joined || self.shared.live.is_stopped();
+            if unconfirmed.is_empty() || expiry.is_elapsed() || is_unknown {
+                let acknowledged = live.len() - unconfirmed.len();
+                let mut unconfirmed: Vec<_> =
+                    unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
+                if is_unknown {
+                    unconfirmed.push(self.local().id().clone());
+                }
+                return DrainResult {
+                    acknowledged,
+                    unconfirmed,
+                };
+            }
+            tokio::select! {
+                biased;
+                Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
+                () = &mut expiry => {}
+                // Members may have died or joined in the meantime.
+                () = sleep(RETRY_DELAY_MAX) => {}
+            }
+        }
+    }
+}
+
+/// Receives the newest view of the live members after each change. [`Node::watch`] returns it.
+///
+/// A slow reader may miss earlier views, but never the newest one.
+#[derive(Clone, Debug)]
+pub struct LiveViewReceiver {
+    latest: watch::Receiver<LatestView>,
+    progress: watch::Receiver<NodeStatus>,
+}
+
+impl LiveViewReceiver {
+    /// Waits until there is a view that was not read yet. The first call returns at once. This
+    /// method is cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeStopped`] has the reason why the node has ended. Before that error, the reader gets the
+    /// last view, which is empty.
+    pub async fn changed(&mut self) -> Result<(), NodeStopped> {
+        tokio::select! {
+            biased;
+            Ok(()) = self.latest.changed() => Ok(()),
+            ended = wait_stopped(&mut self.progress) => Err(NodeStopped(ended)),
+        }
+    }
+
+    /// Returns the newest view.
+    #[must_use]
+    pub fn borrow(&self) -> Arc<LiveView> {
+        Arc::clone(&self.latest.borrow().view)
+    }
+
+    /// Returns the newest view, and marks it as read.
+    #[must_use]
+    pub fn borrow_and_update(&mut self) -> Arc<LiveView> {
+        Arc::clone(&self.latest.borrow_and_update().view)
+    }
+}
+
+/// Asks a member until it confirms that it knows this, or answers that it leaves. A member that
+/// leaves begins no new work, so it need not know. Returns the member.
+async fn confirm(
+    shared: Arc<NodeState>,
+    barrier: PropagationBarrier,
+    member: (MemberId, Generation),
+) -> (MemberId, Generation) {
+    let messenger = shared.messaging.messenger();
+    let mut delay = RETRY_DELAY;
+    loop {
+        let request = barrier.request(&shared.core());
+        let reply =
+            messenger.request_with_timeout(CONFIRM_TIMEOUT, &member.0, BARRIER_SUBJECT, request);
+        let is_done = match reply.await {
+            Ok(reply) => PropagationBarrier::is_confirmed(&shared.core(), &reply),
+            Err(error) => {
+                error
+                    == MessageError::Refused {
+                        code: RefusalCode::Leaving,
+                    }
+            }
+        };
+        if is_done {
+            return member;
+        }
+        sleep(delay).await;
+        delay = RETRY_DELAY_MAX.min(delay * 2);
+    }
+}
+
+/// Answers other members that ask whether this node knows their news.
+pub(crate) fn serve_barrier_requests(shared: &Arc<NodeState>) {
+    let weak = Arc::downgrade(shared);
+    let reply = move |from: &MemberId, request: &[u8]| match weak.upgrade() {
+        Some(shared) => PropagationBarrier::reply(&shared.core(), from, request),
+        None => Vec::new(),
+    };
+    shared.messaging.handle_reserved(BARRIER_SUBJECT, reply);
+}

@@ -1,0 +1,330 @@
+//! [`Node`]: the handle for applications.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
+
+use super::events::EventStream;
+use crate::error::{NodeStopped, ReloadError, StopReason};
+use crate::messenger::Messenger;
+use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
+use crate::state::connections::ConnectionInfo;
+use crate::state::shared::{NodeState, wait_stopped};
+use phalanx_gossip::member::{MemberId, MetadataError};
+use phalanx_gossip::swim::Member;
+#[cfg(doc)]
+use phalanx_protocol::membership::Event;
+use phalanx_protocol::membership::{MemberMetadata, Membership, RefusalStats};
+use phalanx_time::Timestamp;
+use phalanx_trust::TlsConfig;
+
+/// The pause before files are checked again that would exclude all members. The news of other
+/// members' new certificates may still be on the way.
+const NO_OVERLAP_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The number of such pauses.
+const NO_OVERLAP_RETRIES: u32 = 3;
+
+/// A running node. Clones are cheap, and all of them are the same node.
+///
+/// Call [`Node::leave`] at the end of `main`. It waits until the other members know that the node
+/// leaves. If a program forgets it, two things happen instead:
+///
+/// * When the last clone is dropped, the node leaves in the background, as long as the runtime runs.
+/// * When the runtime ends, the node sends datagrams to say that it leaves. They may get lost. If
+///   none arrives, the others declare the node dead.
+#[doc(alias = "agent")]
+#[doc(alias = "memberlist")]
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub(crate) shared: Arc<NodeState>,
+    pub(crate) commands: mpsc::Sender<DriverCommand>,
+}
+
+impl Node {
+    pub(crate) fn new(shared: Arc<NodeState>, commands: mpsc::Sender<DriverCommand>) -> Self {
+        Self { shared, commands }
+    }
+
+    /// Waits until the node is ready. It is ready if it knows another member, or if it has no
+    /// contact point except itself. It is also ready if it has tried every contact point once and
+    /// none has refused it. The node goes on dialling in any case.
+    ///
+    /// The node learns about further members a moment later. Therefore a request to one of them may
+    /// still fail with [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use
+    /// [`Node::wait_until`] to wait for the members that you need.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeStopped`] if the node has ended first, mostly because it was refused for good.
+    pub async fn joined(&self) -> Result<(), NodeStopped> {
+        let mut progress = self.shared.status.subscribe();
+        let progress = progress
+            .wait_for(|progress| progress.is_ready || progress.stop_reason.is_some())
+            .await
+            .expect("the sender is in `shared`");
+        match (progress.is_ready, progress.stop_reason.clone()) {
+            (false, Some(reason)) => Err(NodeStopped(reason)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the node itself, as others see it.
+    #[must_use]
+    pub fn local(&self) -> Member {
+        self.shared.core().local().clone()
+    }
+
+    /// Returns the address at which others reach the node.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
+        self.shared.core().local().record().addr
+    }
+
+    /// Returns the UDP port for QUIC connections, if QUIC is configured.
+    #[must_use]
+    pub fn quic_port(&self) -> Option<u16> {
+        self.shared.quic.as_ref().map(|quic| quic.port)
+    }
+
+    /// Returns the number of message connections over TCP, although QUIC is configured.
+    #[must_use]
+    pub fn quic_fallbacks(&self) -> u64 {
+        self.shared.quic.as_ref().map_or(0, |quic| quic.fallbacks())
+    }
+
+    /// Returns all members that the node remembers. The node itself is the first one, and the
+    /// others are ordered by id. By default, the list has dead members and members that have left
+    /// for an hour. To choose members for work, use [`Node::live`].
+    #[doc(alias = "peers")]
+    #[must_use]
+    pub fn members(&self) -> Arc<[Member]> {
+        self.shared.snapshot(&self.shared.core())
+    }
+
+    /// Returns a member with this id.
+    #[must_use]
+    pub fn member(&self, id: &MemberId) -> Option<Member> {
+        self.shared.core().member(id).cloned()
+    }
+
+    /// Returns a snapshot, and then all new events. No event is missing between them. Strangers can
+    /// cause [`Event::Refused`], so there are at most ten with the same code in a minute.
+    /// [`Node::refusals`] counts all.
+    #[doc(alias = "subscribe")]
+    #[must_use]
+    pub fn events(&self) -> EventStream {
+        EventStream::new(Arc::clone(&self.shared))
+    }
+
+    /// Returns the members, like [`Node::members`], and the number of events before this snapshot.
+    /// See [`EventStream::position`].
+    #[must_use]
+    pub fn snapshot(&self) -> (u64, Arc<[Member]>) {
+        let core = self.shared.core();
+        (self.shared.position(), self.shared.snapshot(&core))
+    }
+
+    /// Returns the refusals by this node and by others, by code.
+    #[must_use]
+    pub fn refusals(&self) -> Vec<RefusalStats> {
+        self.shared.core().connections().refusals()
+    }
+
+    /// Returns the proven connections to other members and their encryption, by member.
+    #[must_use]
+    pub fn connections(&self) -> Vec<ConnectionInfo> {
+        let core = self.shared.core();
+        let sessions = self.shared.connections.lock();
+        let links = core
+            .connections()
+            .members()
+            .map(|(link, member)| (link, member, false));
+        let with_messages = core.connections().messages();
+        let links = links.chain(with_messages.map(|(link, member)| (link, member, true)));
+        let infos = links.filter_map(|(link, member, has_messages)| {
+            let (peer, session, transport) = *sessions.get(&link)?;
+            Some(ConnectionInfo {
+                member: member.clone(),
+                peer,
+                is_dialed: link.is_dialed(),
+                session,
+                transport,
+                has_messages,
+            })
+        });
+        let mut connections: Vec<_> = infos.collect();
+        connections.sort_by(|one, other| one.member.cmp(&other.member));
+        connections
+    }
+
+    /// Returns the messenger, which sends messages to members, opens streams to them, and registers
+    /// handlers. It does not keep the node running.
+    #[must_use]
+    pub fn messenger(&self) -> Messenger {
+        self.shared.messaging.messenger()
+    }
+
+    /// Returns the metadata of a member or of this node. `None` means that it has none, or that
+    /// they have not arrived yet.
+    #[doc(alias = "tags")]
+    #[doc(alias = "labels")]
+    #[must_use]
+    pub fn metadata(&self, id: &MemberId) -> Option<MemberMetadata> {
+        self.shared.core().metadata(id).cloned()
+    }
+
+    /// Sets one value of this node's metadata. All members see it, and report
+    /// [`Event::MetadataChanged`]. Returns the version of the metadata. Metadata are for small
+    /// values that change seldom. Use a byte stream for values that are large or change many times
+    /// per second.
+    ///
+    /// # Errors
+    ///
+    /// [`MetadataError`]. Nothing has changed.
+    #[doc(alias = "tags")]
+    #[doc(alias = "labels")]
+    #[doc(alias = "zone")]
+    #[doc(alias = "role")]
+    pub async fn set_metadata(
+        &self,
+        key: &str,
+        value: impl AsRef<[u8]>,
+    ) -> Result<u64, MetadataError> {
+        let value = value.as_ref().to_vec();
+        self.change_metadata(key, Some(value)).await
+    }
+
+    /// Removes one value of this node's metadata at all members. Returns the version of the
+    /// metadata.
+    ///
+    /// # Errors
+    ///
+    /// [`MetadataError::NotRunning`].
+    pub async fn remove_metadata(&self, key: &str) -> Result<u64, MetadataError> {
+        self.change_metadata(key, None).await
+    }
+
+    async fn change_metadata(
+        &self,
+        key: &str,
+        value: Option<Vec<u8>>,
+    ) -> Result<u64, MetadataError> {
+        let key = key.to_owned();
+        let change = move |core: &mut Membership, now| core.set_metadata(now, &key, value);
+        let changed = self.run_on_driver(change).await;
+        changed.unwrap_or(Err(MetadataError::NotRunning))
+    }
+
+    /// Loads the join token and the certificate files at once, without waiting for the next check.
+    /// If a certificate file has an error, nothing changes. The node trusts new certificates at
+    /// once, and the old ones for some time. It presents its own new certificate as soon as the
+    /// members trust it. This method returns after the members were asked for the first time.
+    ///
+    /// # Errors
+    ///
+    /// [`ReloadError`]. Nothing has changed.
+    pub async fn reload_tls(&self) -> Result<ReloadOutcome, ReloadError> {
+        self.reload(None, false).await
+    }
+
+    /// Like [`Node::reload_tls`], but the node at once trusts only the certificates in its files,
+    /// and presents its new one. Call this if the key of a CA has leaked.
+    ///
+    /// # Errors
+    ///
+    /// [`ReloadError`]. Nothing has changed.
+    pub async fn reload_tls_without_overlap(&self) -> Result<ReloadOutcome, ReloadError> {
+        // The members are asked first, because a member with such files will soon present another
+        // certificate.
+        self.reload(None, false).await?;
+        for _ in 0..NO_OVERLAP_RETRIES {
+            match self.reload(None, true).await {
+                Err(ReloadError::WouldDistrustAllMembers { .. }) => {
+                    sleep(NO_OVERLAP_RETRY_DELAY).await
+                }
+                result => return result,
+            }
+        }
+        self.reload(None, true).await
+    }
+
+    /// Like [`Node::reload_tls`], but with new settings, such as other paths or other identity
+    /// rules. The new rules apply at once to all members and new connections.
+    ///
+    /// # Errors
+    ///
+    /// [`ReloadError`]. The node keeps its settings and certificates.
+    pub async fn reload_tls_with(&self, options: TlsConfig) -> Result<ReloadOutcome, ReloadError> {
+        self.reload(Some(Box::new(options)), false).await
+    }
+
+    async fn reload(
+        &self,
+        options: Option<Box<TlsConfig>>,
+        without_overlap: bool,
+    ) -> Result<ReloadOutcome, ReloadError> {
+        self.shared.reload_signal.notify_waiters();
+        let reloads = self.shared.reloads.as_ref().ok_or(ReloadError::NoFiles)?;
+        let (reply, outcome) = oneshot::channel();
+        let request = ReloadRequest {
+            options,
+            without_overlap,
+            reply: Some(reply),
+        };
+        let _ = reloads.send(request).await;
+        outcome.await.unwrap_or(Err(ReloadError::NotRunning))
+    }
+
+    /// Waits until the loop of the node has run once. Returns `false` if the node has ended. This
+    /// is for watchdogs, because it does not return while the loop is blocked.
+    pub async fn health_check(&self) -> bool {
+        self.run_on_driver(|_, _| ()).await.is_some()
+    }
+
+    /// Finishes open work, leaves the cluster and stops. Returns how the node has ended. The result
+    /// is not [`StopReason::Left`] if the node was already ending for another reason.
+    ///
+    /// Handlers, requests and streams in both directions can go on for up to `timeout`. After
+    /// that, they are cut off. In the meantime, other members give this node no new work, but its
+    /// handlers can still send requests to others. Then the node tells the other members that it
+    /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
+    ///
+    /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
+    /// instead.
+    #[doc(alias = "shutdown")]
+    #[doc(alias = "goodbye")]
+    pub async fn leave(&self, timeout: Duration) -> StopReason {
+        let _ = self.commands.send(DriverCommand::Leave(timeout)).await;
+        self.stopped().await
+    }
+
+    /// Stops without a message to other members, like a crash. The others will declare the node
+    /// dead. This is for tests and emergencies.
+    pub async fn abort(&self) -> StopReason {
+        let _ = self.commands.send(DriverCommand::Abort).await;
+        self.stopped().await
+    }
+
+    /// Waits until the node has ended, and returns the reason. Its ports are then free.
+    pub async fn stopped(&self) -> StopReason {
+        wait_stopped(&mut self.shared.status.subscribe()).await
+    }
+
+    /// Gives the state machine a command, and waits until all its outputs are carried out.
+    /// Therefore the caller sees the effect in every view. Returns `None` if the node has ended.
+    pub(crate) async fn run_on_driver<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Membership, Timestamp) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        let (done, finished) = oneshot::channel();
+        let apply =
+            Box::new(move |core: &mut Membership, now| drop(sender.send(command(core, now))));
+        let _ = self.commands.send(DriverCommand::Run(apply, done)).await;
+        finished.await.ok()?;
+        result.await.ok()
+    }
+}

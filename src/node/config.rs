@@ -1,0 +1,343 @@
+//! [`NodeConfig`]: all settings of a node.
+//!
+//! [`NodeConfig::validate`] checks all settings before anything is opened. A [`StartError`] names the
+//! wrong setting.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::error::{ConfigField, ConfigFieldError, StartError};
+use super::messenger::{MESSAGE_LEN_MAX, MessagingConfig};
+use crate::runtime::traits::NodeRuntime;
+use crate::security::join_token::TokenSource;
+use crate::transport::Transport;
+use crate::transport::tcp::SocketOptions;
+use phalanx_gossip::member::{MemberId, Metadata, Role};
+use phalanx_gossip::swim::SwimConfig;
+use phalanx_gossip::wire::hello::CLUSTER_NAME_LEN_MAX;
+use phalanx_protocol::admission::DialBackPolicy;
+use phalanx_protocol::crypto::JoinToken;
+use phalanx_protocol::membership::{
+    CertExpiryPolicy, ContactPoint, LocalCertificate, LocalMember, MembershipOptions, VOTERS_MAX,
+};
+use phalanx_trust::{TlsConfig, TlsContext};
+
+/// The default port of the cluster, for TCP and UDP.
+pub const DEFAULT_PORT: u16 = 26_502;
+/// The default name of the cluster.
+pub const DEFAULT_CLUSTER: &str = "zeebe-cluster";
+/// The default time after which the gossip key is rotated.
+pub const DEFAULT_KEY_ROTATION: Duration = Duration::from_secs(24 * 60 * 60);
+/// The default of the longest time for a handshake.
+pub const DEFAULT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The default time after which the certificates of members are verified again.
+pub const DEFAULT_TRUST_AGE_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// The default interval at which certificate files are checked for changes.
+pub const DEFAULT_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The default time for which a node trusts certificates that are no longer in its files.
+pub const DEFAULT_TRUST_OVERLAP: Duration = Duration::from_secs(7 * 86_400);
+
+/// All settings of a node.
+///
+/// Build it with `..NodeConfig::new(id)`, because later versions add fields.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// The node's id, which is unique in the cluster. With `None`, the id is the role and random
+    /// letters, which are new at each start. Therefore all nodes of one template can join.
+    pub id: Option<MemberId>,
+    /// The kind of node.
+    pub role: Role,
+    /// The cluster's name, with 1 to 128 bytes. Nodes with another name are refused.
+    pub cluster: String,
+    /// The cluster's id, with up to 128 bytes. If both nodes have one, the two must be equal.
+    pub cluster_id: Option<String>,
+    /// The host to bind, which is an address or a name. `0.0.0.0` stands for all IPv4 addresses,
+    /// and `::` for all addresses.
+    pub bind_host: String,
+    /// The port to bind, for TCP and UDP. 0 stands for any port that is free for both.
+    pub bind_port: u16,
+    /// The host at which other nodes reach this one. With `None`, it is the bound host. If that is
+    /// a wildcard, it is the address from which packets to a contact point leave. Without contact
+    /// points, the node looks at its name, its routes and its interfaces.
+    pub advertised_host: Option<String>,
+    /// The port at which other nodes reach this one. With `None`, it is the bound port.
+    pub advertised_port: Option<u16>,
+    /// The contact points. Without any other node, the node starts a cluster.
+    pub contact_points: Vec<ContactPoint>,
+    /// True if the node goes on trying after every contact point has refused it for good. Otherwise
+    /// it stops. If it has TLS and they refuse it because they use plaintext, the node is ready in
+    /// the meantime. Therefore a rolling update from plaintext to TLS can go on.
+    pub join_retry_refused: bool,
+    /// True if plaintext is an explicit setting and not only the default. If so, a rolling update
+    /// from TLS to plaintext can go on in the same way. This has no effect with TLS.
+    pub explicit_plaintext: bool,
+    /// The number of live members that the node must know before it is ready for the first time,
+    /// itself included.
+    pub ready_members: usize,
+    /// The expected number of members. The node logs warnings while it is alone, unless this is 1.
+    /// 1.
+    pub cluster_size: usize,
+    /// The members that decide where the majority is, up to seven. See
+    /// [`NodeBuilder::voters`](super::NodeBuilder::voters).
+    pub voters: Vec<MemberId>,
+    /// True if the node uses UDP. Otherwise, gossip uses TCP.
+    pub udp: bool,
+    /// The transport of messages and byte streams. [`Transport::Quic`] requires TLS, and uses QUIC
+    /// for members that have it too. Everything else uses TCP.
+    pub transport: Transport,
+    /// The UDP port for [`Transport::Quic`]. 0 stands for any free port. With `None`, it is the
+    /// port after [`NodeConfig::bind_port`], or any free port if that is 0. Other nodes must reach
+    /// this node at the same port number.
+    pub quic_port: Option<u16>,
+    /// The buffers of all sockets.
+    pub sockets: SocketOptions,
+    /// The parameters of failure detection, gossip and syncs.
+    pub membership: SwimConfig,
+    /// The certificates for TLS on all connections. `None` means plaintext on all connections.
+    pub security: Option<NodeSecurity>,
+    /// The interval at which certificate files are checked for changes. Not zero.
+    pub reload_interval: Duration,
+    /// The longest time for which the node also trusts certificates that are no longer in its
+    /// files. With zero, it trusts only the certificates in its files.
+    pub trust_overlap: Duration,
+    /// The longest time for connecting, for a handshake, and for an unproven connection. Not zero.
+    pub handshake_timeout: Duration,
+    /// The address at which a contact point connects back to a joining node. `None` means any
+    /// address with TLS. Without TLS, it means only the host from which the node connects, because
+    /// an unproven node could name any address.
+    pub dial_back: Option<DialBackPolicy>,
+    /// The time for which a gossip key is used before a new one is created. With `None`, this
+    /// happens only on request ([`super::AdminHandle::rotate_keys`]). It should be many times
+    /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect without
+    /// TLS.
+    pub key_rotation: Option<Duration>,
+    /// The treatment of members whose certificates have expired. Their connections are closed in
+    /// any case. This has no effect without TLS.
+    pub expired_member: CertExpiryPolicy,
+    /// The time after which the certificates of members are verified again. `None` means only when
+    /// new certificates are loaded. This has no effect without TLS.
+    pub trust_age_max: Option<Duration>,
+    /// The first metadata of the node. See [`super::Node::set_metadata`].
+    pub metadata: Metadata,
+    /// The options of messages and byte streams.
+    pub messaging: MessagingConfig,
+    /// A secret that every node of the cluster knows. A joining node needs it in addition to its
+    /// certificate. Both ends prove that they know it, and never send it. Without TLS, it excludes
+    /// strangers who cannot read the traffic. Others can try to guess a weak token.
+    pub token: Option<TokenSource>,
+    /// A replacement for the operating system, for example a simulation. `None` means the operating
+    /// system.
+    #[doc(hidden)]
+    pub runtime: Option<Arc<dyn NodeRuntime>>,
+}
+
+/// The source of a node's certificates.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum NodeSecurity {
+    /// The certificates are in files, which the node reads at its start.
+    Files(Box<TlsConfig>),
+    /// The certificates are already loaded. This is for tests. Programs with PEM texts use
+    /// [`TlsConfig::inline`].
+    #[doc(hidden)]
+    Loaded(TlsContext),
+}
+
+impl NodeConfig {
+    /// Returns the settings of a broker with Zeebe's defaults: plaintext, bound to all IPv4
+    /// addresses, and without contact points.
+    #[must_use]
+    pub fn new(id: MemberId) -> Self {
+        Self {
+            id: Some(id),
+            role: Role::Broker,
+            cluster: DEFAULT_CLUSTER.to_owned(),
+            cluster_id: None,
+            bind_host: "0.0.0.0".to_owned(),
+            bind_port: DEFAULT_PORT,
+            advertised_host: None,
+            advertised_port: None,
+            contact_points: Vec::new(),
+            join_retry_refused: false,
+            explicit_plaintext: false,
+            ready_members: 1,
+            cluster_size: 1,
+            voters: Vec::new(),
+            udp: true,
+            transport: Transport::Tcp,
+            quic_port: None,
+            sockets: SocketOptions::default(),
+            membership: SwimConfig::lan(),
+            security: None,
+            reload_interval: DEFAULT_RELOAD_INTERVAL,
+            trust_overlap: DEFAULT_TRUST_OVERLAP,
+            handshake_timeout: DEFAULT_HANDSHAKE_TIMEOUT,
+            dial_back: None,
+            key_rotation: Some(DEFAULT_KEY_ROTATION),
+            expired_member: CertExpiryPolicy::Keep,
+            trust_age_max: Some(DEFAULT_TRUST_AGE_MAX),
+            metadata: Metadata::default(),
+            messaging: MessagingConfig::default(),
+            token: None,
+            runtime: None,
+        }
+    }
+
+    /// Returns the interface to the operating system, or its replacement.
+    pub(super) fn runtime(&self) -> Arc<dyn NodeRuntime> {
+        let custom = self.runtime.clone();
+        custom.unwrap_or_else(|| Arc::new(self.sockets))
+    }
+
+    /// Returns the settings of TLS, if the node uses TLS with certificates from files.
+    #[must_use]
+    pub fn tls_config(&self) -> Option<&TlsConfig> {
+        match &self.security {
+            Some(NodeSecurity::Files(options)) => Some(options),
+            _ => None,
+        }
+    }
+
+    /// Checks all settings, as far as this is possible without opening files or ports.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Invalid`] for the first wrong setting.
+    pub fn validate(&self) -> Result<(), StartError> {
+        let name = |text: &str| match text.len() {
+            0 => Err(ConfigFieldError::Empty),
+            len if len > CLUSTER_NAME_LEN_MAX => Err(ConfigFieldError::TooLong {
+                len,
+                max: CLUSTER_NAME_LEN_MAX,
+            }),
+            _ => Ok(()),
+        };
+        name(&self.cluster).map_err(ConfigField::ClusterName.invalid())?;
+        let cluster_id = self.cluster_id.as_deref();
+        cluster_id
+            .map_or(Ok(()), name)
+            .map_err(ConfigField::ClusterId.invalid())?;
+        not_empty(&self.bind_host).map_err(ConfigField::Bind.invalid())?;
+        if let Some(host) = &self.advertised_host {
+            validate_advertised_host(host).map_err(ConfigField::AdvertisedHost.invalid())?;
+        }
+        not_zero(self.advertised_port != Some(0)).map_err(ConfigField::AdvertisedPort.invalid())?;
+        if self.transport == Transport::Quic && self.security.is_none() {
+            return Err(ConfigField::Transport.invalid()(
+                ConfigFieldError::QuicWithoutTls,
+            ));
+        }
+        if self.transport == Transport::Quic && self.runtime.is_some() {
+            return Err(ConfigField::Transport.invalid()(
+                ConfigFieldError::QuicSimulated,
+            ));
+        }
+        not_zero(!self.handshake_timeout.is_zero())
+            .map_err(ConfigField::HandshakeTimeout.invalid())?;
+        if self.voters.len() > VOTERS_MAX {
+            return Err(ConfigField::Voters.invalid()(ConfigFieldError::TooLarge {
+                value: self.voters.len() as u64,
+                max: VOTERS_MAX as u64,
+            }));
+        }
+        self.membership
+            .validate()
+            .map_err(|error| ConfigField::Membership.invalid()(error.into()))?;
+        let MessagingConfig {
+            message_len_max,
+            heartbeat_interval,
+            heartbeat_timeout,
+            request_timeout,
+            idle_timeout,
+            ..
+        } = self.messaging;
+        not_zero(message_len_max != 0).map_err(ConfigField::MessageLenMax.invalid())?;
+        if message_len_max > MESSAGE_LEN_MAX {
+            let too_large = ConfigFieldError::TooLarge {
+                value: message_len_max,
+                max: MESSAGE_LEN_MAX,
+            };
+            return Err(ConfigField::MessageLenMax.invalid()(too_large));
+        }
+        not_zero(!heartbeat_interval.is_zero())
+            .map_err(ConfigField::HeartbeatInterval.invalid())?;
+        not_zero(!request_timeout.is_zero()).map_err(ConfigField::RequestTimeout.invalid())?;
+        not_zero(!idle_timeout.is_zero()).map_err(ConfigField::IdleTimeout.invalid())?;
+        match heartbeat_timeout > heartbeat_interval {
+            true => Ok(()),
+            false => Err(ConfigField::HeartbeatTimeout.invalid()(
+                ConfigFieldError::HeartbeatTimeoutTooShort,
+            )),
+        }
+    }
+}
+
+/// Returns the options of the state machine, for a node that others reach at `advertised`.
+#[must_use]
+pub fn membership_options(
+    config: NodeConfig,
+    advertised: SocketAddr,
+    tls: Option<&TlsContext>,
+    token: Option<JoinToken>,
+) -> MembershipOptions {
+    MembershipOptions {
+        local: LocalMember {
+            id: config.id.expect("the driver chooses one if there is none"),
+            role: config.role,
+            advertised,
+            host: config
+                .advertised_host
+                .filter(|host| host.parse::<IpAddr>().is_err()),
+            udp: config.udp,
+            quic: None,
+            metadata: config.metadata,
+        },
+        cluster: config.cluster,
+        cluster_id: config.cluster_id,
+        certificate: tls.map(LocalCertificate::from),
+        params: SwimConfig {
+            tagged: tls.is_some(),
+            ..config.membership
+        },
+        handshake_timeout: config.handshake_timeout,
+        dial_back: config.dial_back.unwrap_or(match tls {
+            Some(_) => DialBackPolicy::Any,
+            None => DialBackPolicy::SameHost,
+        }),
+        key_rotation: config.key_rotation,
+        join_retry_refused: config.join_retry_refused,
+        ready_on_tls_mismatch: config.join_retry_refused
+            && (tls.is_some() || config.explicit_plaintext),
+        ready_members: config.ready_members,
+        expired_member: config.expired_member,
+        trust_age_max: config.trust_age_max,
+        token,
+        voters: config.voters,
+    }
+}
+
+fn not_empty(text: &str) -> Result<(), ConfigFieldError> {
+    match text.is_empty() {
+        true => Err(ConfigFieldError::Empty),
+        false => Ok(()),
+    }
+}
+
+fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
+    match is_nonzero {
+        true => Ok(()),
+        false => Err(ConfigFieldError::Zero),
+    }
+}
+
+fn validate_advertised_host(host: &str) -> Result<(), ConfigFieldError> {
+    not_empty(host)?;
+    match host.parse::<IpAddr>() {
+        Ok(ip) if ip.is_unspecified() => Err(ConfigFieldError::Wildcard),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,286 @@
+//! [`CertReloader`]: loads certificate files again when they change while the node runs.
+//!
+//! The keeper owns the settings of TLS. It handles every change of certificates or of these
+//! settings, one after the other. Therefore an older read never replaces a newer one. The
+//! [`CertRotation`] decides when a running node uses the new files.
+//!
+//! It compares the contents of the files, and does not watch their names. If an orchestrator mounts
+//! secrets, the file is a link through a directory that is replaced as a whole. A program that
+//! watches the file does not notice that. Files are replaced one by one. Therefore a change counts
+//! only after the files have stayed the same for a moment, and if key, certificate and trusted
+//! certificates belong together. Otherwise nothing changes, and the files are read again until they
+//! are valid.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::tasks::TaskResult;
+use crate::error::ReloadError;
+use crate::runtime::clock::NodeClock;
+use crate::security::rotation::CertRotation;
+use crate::state::command::ReloadRequest;
+use crate::state::shared::NodeState;
+use crate::transport::signed_identity;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::VerifiedIdentity;
+use phalanx_time::{ErrorChain, Timestamp, UtcDateTime};
+use phalanx_trust::{TlsConfig, TlsContext};
+
+/// The time without a change after which files are loaded.
+pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
+/// The most requests that wait for the keeper.
+pub(crate) const REQUESTS_MAX: usize = 8;
+/// The keeper uses at most one part in this number of its time to look for members that need former
+/// trusted certificates.
+const REVIEW_SHARE: u32 = 100;
+
+/// The pause between two log lines about members that need former trusted certificates.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
+
+/// Loads changed certificates while the node runs. See the [module documentation](self).
+pub(crate) struct CertReloader {
+    /// The present settings, which are the paths of the files and the identity rules.
+    pub(crate) options: TlsConfig,
+    /// The SHA-256 of the contents of the files, read before they were last loaded.
+    pub(crate) loaded: Option<[u8; 32]>,
+    /// The pause between two checks of the files.
+    pub(crate) interval: Duration,
+    /// The longest time for which the trusted certificates of former files count.
+    pub(crate) overlap: Duration,
+    pub(crate) clock: NodeClock,
+    pub(crate) requests: mpsc::Receiver<ReloadRequest>,
+    pub(crate) shared: Arc<NodeState>,
+}
+
+impl CertReloader {
+    /// Loads the files whenever their contents change, and on request.
+    pub(crate) async fn run(mut self, results: mpsc::Sender<TaskResult>) {
+        let mut changing = None;
+        let mut last_error = String::new();
+        let mut review_at = self.clock.now();
+        let mut remind_at = review_at;
+        loop {
+            let delay = match changing {
+                Some(_) => self.interval.min(DEBOUNCE_DELAY),
+                None => self.interval,
+            };
+            let request = tokio::select! {
+                biased;
+                Some(request) = self.requests.recv() => request,
+                () = sleep(delay) => {
+                    let hash = self.hash_files(&self.options).await;
+                    if hash == self.loaded {
+                        changing = None;
+                        if !std::mem::take(&mut last_error).is_empty() {
+                            tracing::info!("the certificate files have no error any more, and are those that the node uses");
+                        }
+                        let started = self.clock.now();
+                        if started >= review_at {
+                            let is_reminder = started >= remind_at;
+                            if is_reminder {
+                                remind_at = started + REMINDER_INTERVAL;
+                            }
+                            self.review(&results, is_reminder).await;
+                            let now = self.clock.now();
+                            review_at = now + now.saturating_since(started) * REVIEW_SHARE;
+                        }
+                        continue;
+                    }
+                    if changing.replace(hash) != Some(hash) {
+                        continue;
+                    }
+                    ReloadRequest::default()
+                }
+            };
+            changing = None;
+            let (reply, without_overlap) = (request.reply, request.without_overlap);
+            let options = request
+                .options
+                .map_or_else(|| self.options.clone(), |given| *given);
+            let hash = self.hash_files(&options).await;
+            let Some(result) = self.load(&options, without_overlap).await else {
+                return;
+            };
+            match &result {
+                Ok(()) => {
+                    (self.options, self.loaded) = (options, hash);
+                    last_error.clear();
+                }
+                Err(error) => {
+                    // Files with an error are read again at every check, because they may become
+                    // valid without a change.
+                    let error = ErrorChain(error).to_string();
+                    if reply.is_some() || error != last_error {
+                        tracing::error!(%error, "keeping the old certificates, because the new ones have an error");
+                    }
+                    // If the present files are refused, the cause is not in these files.
+                    if hash != self.loaded {
+                        last_error = error;
+                    }
+                }
+            }
+            let _ = results.send(TaskResult::TlsReloaded(result, reply)).await;
+        }
+    }
+
+    /// Reads the files and begins to use them. Returns `None` if the runtime ends.
+    async fn load(
+        &self,
+        options: &TlsConfig,
+        without_overlap: bool,
+    ) -> Option<Result<(), ReloadError>> {
+        let options = options.clone();
+        let shared = Arc::clone(&self.shared);
+        let overlap = match without_overlap {
+            true => Duration::ZERO,
+            false => self.overlap,
+        };
+        let (clock, now) = (self.clock.clone(), self.clock.wall());
+        let load = move || {
+            let (files, warnings) = TlsContext::load(&options, now)?;
+            let files = clock.with_runtime(&files);
+            for warning in warnings {
+                tracing::warn!("{warning}");
+            }
+            let members = shared.verified_identities();
+            let replace = |rotation: &mut CertRotation| {
+                rotation.replace(files.clone(), &members, (now, overlap))
+            };
+            let mut next = shared
+                .rotation()
+                .clone()
+                .expect("only a TLS node has files");
+            replace(&mut next);
+            if !(overlap.is_zero() && has_peer_with_same_files(&shared, &files)) {
+                ensure_some_member_trusted(&shared, next.current(), now)?;
+            }
+            let mut guard = shared.rotation();
+            let rotation = guard.as_mut().expect("only a TLS node has files");
+            replace(rotation);
+            match rotation.offered() {
+                None => log_presented(rotation.current(), false),
+                Some(_) => {
+                    let (anchors, previous) = anchor_counts(rotation.current());
+                    tracing::info!(
+                        anchors,
+                        former = previous,
+                        "the node trusts new certificates"
+                    );
+                }
+            }
+            Ok(())
+        };
+        self.clock.runtime.run_blocking(load).await
+    }
+
+    /// Drops former trusted certificates that no member needs any more. Logs a warning for each
+    /// member that needs them. A reminder names all of them again.
+    async fn review(&self, results: &mpsc::Sender<TaskResult>, is_reminder: bool) {
+        let shared = Arc::clone(&self.shared);
+        let file = self.options.ca_file().display().to_string();
+        let now = self.clock.wall();
+        let review = move || {
+            let rotation = shared.rotation().clone()?;
+            rotation.overlap_deadline()?;
+            let review = rotation.review(&shared.verified_identities(), now);
+            let needed_by = review.needed_by();
+            let is_new = |id| is_reminder || !rotation.needed_by().contains(id);
+            if needed_by.iter().any(is_new) {
+                let members: Vec<_> = needed_by.iter().map(ToString::to_string).collect();
+                let (members, ends) = (
+                    members.join(", "),
+                    UtcDateTime(rotation.overlap_deadline()?),
+                );
+                let authorities: Vec<_> = rotation.current().previous_anchors().collect();
+                let authorities: Vec<_> = authorities.iter().map(|one| &*one.subject).collect();
+                let authorities = authorities.join("; ");
+                tracing::warn!(
+                    %members, %authorities, %ends,
+                    "members still need old CAs. Give these members new certificates, or list their CA in {file} again"
+                );
+            }
+            let has_changed = shared.rotation().as_mut()?.apply_review(review, now);
+            has_changed.then(|| {
+                rotation
+                    .current()
+                    .previous_anchors()
+                    .map(|anchor| anchor.subject)
+                    .collect()
+            })
+        };
+        let dropped: Option<Option<Vec<String>>> = self.clock.runtime.run_blocking(review).await;
+        if let Some(subjects) = dropped.flatten() {
+            tracing::info!(
+                "the node no longer trusts these old CAs: {}",
+                subjects.join("; ")
+            );
+            let _ = results.send(TaskResult::TlsReloaded(Ok(()), None)).await;
+        }
+    }
+
+    /// Returns the SHA-256 of the contents of the files.
+    async fn hash_files(&self, options: &TlsConfig) -> Option<[u8; 32]> {
+        let options = options.clone();
+        let contents = move || options.contents_sha256();
+        self.clock.runtime.run_blocking(contents).await
+    }
+}
+
+/// Logs the certificate that the node now presents.
+pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
+    let (subject, until) = (tls.subject(), UtcDateTime(tls.not_after()));
+    let (anchors, previous) = anchor_counts(tls);
+    tracing::info!(is_renewed, %subject, %until, anchors, former = previous, "the certificate files are loaded");
+}
+
+/// Returns the number of trusted certificates, and the number of them that are no longer in the
+/// files.
+fn anchor_counts(tls: &TlsContext) -> (usize, usize) {
+    (tls.anchor_count(), tls.previous_anchors().count())
+}
+
+/// Returns whether another member has such files too. That member would trust this node's new
+/// certificate, and will soon present a new one itself.
+fn has_peer_with_same_files(shared: &NodeState, files: &TlsContext) -> bool {
+    let core = shared.core();
+    let waiting = core.certificates().pending();
+    waiting.is_some_and(|waiting| {
+        waiting.allowed_by > 0 && waiting.leaf == *files.leaf_sha256().as_bytes()
+    })
+}
+
+/// Refuses a change after which the node would trust no member. It applies to files that must count
+/// alone, and to other rules.
+fn ensure_some_member_trusted(
+    shared: &NodeState,
+    next: &TlsContext,
+    now: Timestamp,
+) -> Result<(), ReloadError> {
+    let members: Vec<Arc<VerifiedIdentity>> = {
+        let core = shared.core();
+        core.certificates().live().cloned().collect()
+    };
+    let current = shared.tls().expect("only a TLS node has files");
+    let is_trusted = |tls: &TlsContext, member: &Arc<VerifiedIdentity>| {
+        signed_identity::verify(tls, member.signed(), now).is_ok()
+    };
+    if members.iter().any(|member| is_trusted(next, member)) {
+        return Ok(());
+    }
+    // The operator wants to exclude members whose certificates are revoked.
+    let is_revoked = |member: &Arc<VerifiedIdentity>| {
+        let verdict = signed_identity::verify(next, member.signed(), now);
+        verdict.is_err_and(|rejected| rejected.code == RefusalCode::CertificateRevoked)
+    };
+    match members
+        .iter()
+        .filter(|member| is_trusted(&current, member) && !is_revoked(member))
+        .count()
+    {
+        0 => Ok(()),
+        members => Err(ReloadError::WouldDistrustAllMembers { members }),
+    }
+}

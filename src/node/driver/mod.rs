@@ -1,0 +1,582 @@
+//! [`Driver`]: the only loop around a [`Membership`]. It waits, passes on exactly one input, and
+//! carries out all outputs.
+//!
+//! ```text
+//!   datagram ─┐
+//! link event ─┤                                       ┌─> datagrams, frames
+//!    outcome ─┼─> one input ──> Membership ──> drain ─┼─> work: dial, resolve, sign, verify ──> outcome
+//!    command ─┤                                       └─> events
+//!   deadline ─┘
+//! ```
+//!
+//! Separate tasks do all slow work, and report an [`TaskResult`]. The loop itself never waits for
+//! another node.
+//!
+//! **Late wakeups.** After a pause of the process, the timers are due first, but the answers that
+//! would have stopped them are still unread in the sockets. Therefore, if a wakeup is late by more
+//! than a quarter of the probe interval, the loop first reads a limited number of these messages.
+//! Only then do the timers fire.
+
+pub(crate) mod cert_reload;
+mod cert_renewal;
+mod dry_run;
+mod links;
+mod log_spans;
+mod messages;
+mod outputs;
+pub(crate) mod tasks;
+
+use cert_renewal::RenewalProgress;
+use dry_run::DryRunTracker;
+use links::{OpenLink, PendingDial};
+use log_spans::ConnectionSpans;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use super::error::StopReason;
+use crate::runtime::clock::NodeClock;
+use crate::runtime::traits::NodeRuntime;
+use crate::security::expiry::ExpiryWarnings;
+use crate::state::command::{ConnectivityReply, DriverCommand};
+use crate::state::shared::NodeState;
+use crate::telemetry::isolation::IsolationWarning;
+use crate::telemetry::log::NodeLog;
+use crate::transport::link::LinkEvent;
+use crate::transport::messages::KeyBudgets;
+use crate::transport::tcp::ClusterListener;
+use crate::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
+use crate::transport::{LINGER, LinkError};
+use cert_reload::CertReloader;
+use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::PoolNodeTask;
+use phalanx_protocol::admission::{LinkChange, LinkId};
+use phalanx_protocol::membership::{ContactPoint, FailedHandshake, Membership, Output};
+use phalanx_time::{ErrorChain, Timestamp, WallClock};
+use tasks::{DialConfig, TaskResult};
+
+/// The most datagrams that are read after a late wake. A socket's buffer holds fewer by default.
+const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
+/// The time that the tasks of the links get to read after a late wake.
+const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
+/// The longest wait for acknowledgements that the node leaves, if its last handle was dropped.
+const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most link events that wait for the loop. If there is no room, the node reads nothing more
+/// from the link.
+const LINK_EVENTS_MAX: usize = 256;
+/// The most outcomes that wait for the loop. If there is no room, the task waits.
+const TASK_RESULTS_MAX: usize = 256;
+
+/// The number of sources that [`Driver::wait`] waits for.
+const INPUT_SOURCES: usize = 7;
+
+/// Everything that can wake the loop.
+enum DriverInput {
+    /// `None` means that no handle exists any more.
+    Command(Option<DriverCommand>),
+    Datagram {
+        from: SocketAddr,
+        len: usize,
+    },
+    Timer,
+    Link((LinkId, LinkEvent)),
+    TaskResult(TaskResult),
+    /// A request from the pool of message connections.
+    PoolTask(PoolNodeTask),
+}
+
+/// Everything that the loop needs at its start.
+pub(super) struct DriverSetup {
+    pub(super) shared: Arc<NodeState>,
+    pub(super) clock: NodeClock,
+    pub(super) listener: ClusterListener,
+    pub(super) udp: Option<GossipSocket>,
+    pub(super) dial_config: DialConfig,
+    pub(super) commands: mpsc::Receiver<DriverCommand>,
+    pub(super) node_tasks: mpsc::UnboundedReceiver<PoolNodeTask>,
+    /// Loads certificates again, if they come from files.
+    pub(super) reloader: Option<CertReloader>,
+    /// Other tasks that run as long as the node.
+    pub(super) background: JoinSet<()>,
+    /// The pause before members are asked about a new certificate again.
+    pub(super) reload_interval: Duration,
+    /// The expected number of members.
+    pub(super) cluster_size: usize,
+    /// The least delay of a wakeup after which the loop reads the sockets first.
+    pub(super) late_threshold: Duration,
+}
+
+/// The state of the loop: the sockets, the links, and the work that is not complete.
+pub(super) struct Driver {
+    shared: Arc<NodeState>,
+    clock: NodeClock,
+    wall_clock: WallClock,
+    renewal: RenewalProgress,
+    /// The caller that waits for an examination.
+    connectivity_reply: Option<ConnectivityReply>,
+    /// `Some` only in a node that rehearses joins.
+    dry_run: Option<DryRunTracker>,
+    udp: Option<GossipSocket>,
+    dial_config: DialConfig,
+    commands: mpsc::Receiver<DriverCommand>,
+    /// The requests of the pool of message connections.
+    node_tasks: mpsc::UnboundedReceiver<PoolNodeTask>,
+    has_handles: bool,
+    late_threshold: Duration,
+    results: mpsc::Receiver<TaskResult>,
+    result_sender: mpsc::Sender<TaskResult>,
+    link_events: mpsc::Receiver<(LinkId, LinkEvent)>,
+    link_event_sender: mpsc::Sender<(LinkId, LinkEvent)>,
+    /// Other tasks that run as long as the node.
+    background: JoinSet<()>,
+    /// Tasks that end by themselves.
+    tasks: JoinSet<()>,
+    links: BTreeMap<LinkId, OpenLink>,
+    /// The links that carry messages. Each has the handle that stops its task.
+    handed_over: BTreeMap<LinkId, AbortHandle>,
+    budgets: KeyBudgets,
+    dials: BTreeMap<LinkId, PendingDial>,
+    /// The last addresses of the contact points.
+    resolved: BTreeMap<ContactPoint, Vec<SocketAddr>>,
+    isolation: IsolationWarning,
+    log: NodeLog,
+    expiry_warnings: ExpiryWarnings,
+    accepted: u64,
+    overflowed: Vec<LinkId>,
+    wakeup: Option<Timestamp>,
+    /// The source from which the last input came.
+    last_source: usize,
+    stop_reason: Option<StopReason>,
+    buffer: Vec<u8>,
+}
+
+impl Driver {
+    /// Creates the driver, and starts to accept connections.
+    pub(super) fn new(setup: DriverSetup) -> Self {
+        let DriverSetup {
+            shared,
+            clock,
+            listener,
+            udp,
+            dial_config,
+            commands,
+            node_tasks,
+            late_threshold,
+            cluster_size,
+            reloader,
+            mut background,
+            reload_interval,
+        } = setup;
+        let (result_sender, results) = mpsc::channel(TASK_RESULTS_MAX);
+        let (link_event_sender, link_events) = mpsc::channel(LINK_EVENTS_MAX);
+        background.spawn(tasks::accept(
+            listener,
+            dial_config.security.subscribe(),
+            dial_config.handshake_timeout,
+            result_sender.clone(),
+        ));
+        if let Some(quic) = &dial_config.quic {
+            background.spawn(tasks::accept_quic(
+                quic.endpoint().clone(),
+                dial_config.security.subscribe(),
+                dial_config.handshake_timeout,
+                result_sender.clone(),
+            ));
+        }
+        background.spawn(Arc::clone(&shared.messaging).run_timers());
+        if let Some(reloader) = reloader {
+            background.spawn(reloader.run(result_sender.clone()));
+        }
+        let log = NodeLog::new(shared.core().local().id().clone());
+        Self {
+            shared,
+            clock,
+            wall_clock: WallClock::default(),
+            renewal: RenewalProgress::new(reload_interval),
+            connectivity_reply: None,
+            dry_run: None,
+            udp,
+            dial_config,
+            commands,
+            node_tasks,
+            late_threshold,
+            results,
+            result_sender,
+            link_events,
+            link_event_sender,
+            background,
+            tasks: JoinSet::new(),
+            has_handles: true,
+            links: BTreeMap::new(),
+            handed_over: BTreeMap::new(),
+            budgets: KeyBudgets::default(),
+            dials: BTreeMap::new(),
+            resolved: BTreeMap::new(),
+            isolation: IsolationWarning::new(cluster_size),
+            log,
+            expiry_warnings: ExpiryWarnings::default(),
+            accepted: 0,
+            overflowed: Vec::new(),
+            wakeup: None,
+            last_source: 0,
+            stop_reason: None,
+            buffer: vec![0; DATAGRAM_LEN_MAX],
+        }
+    }
+
+    /// Runs the node until it ends. Then it closes everything, and notifies all callers that wait
+    /// for the end.
+    pub(super) async fn run(mut self, start: impl FnOnce(&mut Membership, Timestamp)) {
+        self.feed(start);
+        while self.stop_reason.is_none() {
+            let input = self.wait().await;
+            let is_late = self.is_overdue_by(self.late_threshold);
+            self.check_wall_clock();
+            self.handle_input(input);
+            if is_late {
+                self.catch_up().await;
+            }
+            if self.is_overdue_by(Duration::ZERO) {
+                self.feed(Membership::handle_timeout);
+            }
+            self.log.report_suppressed(self.clock.now());
+            self.report_renewal();
+            self.expiry_warnings
+                .check(self.clock.wall(), self.shared.tls().as_ref());
+            let live = self.shared.core().swim().view().live_len();
+            self.isolation.check(self.clock.now(), live, &self.resolved);
+        }
+        self.close().await;
+    }
+
+    /// Waits for the next input. The sources take turns, so that a flood from one of them does not
+    /// delay the others. The same inputs always come in the same order.
+    async fn wait(&mut self) -> DriverInput {
+        let Self {
+            clock,
+            udp,
+            buffer,
+            wakeup,
+            link_events,
+            node_tasks,
+            results,
+            commands,
+            tasks,
+            last_source,
+            ..
+        } = self;
+        let mut datagram = pin!(async {
+            match udp {
+                Some(udp) => {
+                    let (from, len) = udp.receive(buffer).await;
+                    DriverInput::Datagram { from, len }
+                }
+                None => std::future::pending().await,
+            }
+        });
+        let mut due = pin!(async {
+            match *wakeup {
+                Some(at) => sleep(clock.until(at)).await,
+                None => std::future::pending().await,
+            }
+            DriverInput::Timer
+        });
+        poll_fn(|cx| {
+            for _ in 0..INPUT_SOURCES {
+                *last_source = (*last_source + 1) % INPUT_SOURCES;
+                let input = match *last_source {
+                    0 => datagram.as_mut().poll(cx).map(Some),
+                    1 => link_events
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::Link)),
+                    2 => node_tasks
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::PoolTask)),
+                    3 => results
+                        .poll_recv(cx)
+                        .map(|it| it.map(DriverInput::TaskResult)),
+                    4 if !self.has_handles => Poll::Pending,
+                    4 => commands
+                        .poll_recv(cx)
+                        .map(|it| Some(DriverInput::Command(it))),
+                    5 => tasks
+                        .poll_join_next(cx)
+                        .map(|it| it.map(|_| DriverInput::Timer)),
+                    _ => due.as_mut().poll(cx).map(Some),
+                };
+                if let Poll::Ready(Some(input)) = input {
+                    return Poll::Ready(input);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Handles one input.
+    fn handle_input(&mut self, input: DriverInput) {
+        match input {
+            DriverInput::Command(Some(command)) => self.handle_command(command),
+            DriverInput::Command(None) => {
+                self.has_handles = false;
+                self.leave(DROP_LEAVE_TIMEOUT);
+            }
+            DriverInput::Datagram { from, len } => self.handle_datagram(from, len),
+            DriverInput::Timer => {}
+            DriverInput::Link((link, event)) => self.handle_link_event(link, event),
+            DriverInput::TaskResult(task_result) => {
+                self.handle_task_result(task_result);
+                self.log.clear_pending_error();
+            }
+            DriverInput::PoolTask(task) => self.handle_node_task(task),
+        }
+    }
+
+    fn handle_command(&mut self, command: DriverCommand) {
+        match command {
+            DriverCommand::Abort => self.stop_reason = Some(StopReason::Aborted),
+            DriverCommand::Run(apply, done) => {
+                self.feed(apply);
+                // The caller may have stopped waiting.
+                let _ = done.send(());
+            }
+            DriverCommand::CheckConnectivity(chain, reply) => self.check_connectivity(chain, reply),
+            DriverCommand::Leave(drain_timeout) => self.leave(drain_timeout),
+        }
+    }
+
+    fn check_connectivity(&mut self, chain: Option<Vec<Vec<u8>>>, reply: ConnectivityReply) {
+        let mut started = Ok(());
+        // The caller must be stored before the result can come, because that may happen at once.
+        let previous = self.connectivity_reply.replace(reply);
+        self.feed(|core, now| started = core.check_connectivity(now, chain));
+        if let Err(error) = started
+            && let Some(reply) = std::mem::replace(&mut self.connectivity_reply, previous)
+        {
+            let _ = reply.send(Err(error));
+        }
+    }
+
+    fn handle_datagram(&mut self, from: SocketAddr, len: usize) {
+        let buffer = std::mem::take(&mut self.buffer);
+        self.feed(|core, now| {
+            // The state machine counts errors. They get no answer.
+            let _ = core.handle_datagram(now, from, &buffer[..len]);
+        });
+        self.buffer = buffer;
+    }
+
+    fn handle_task_result(&mut self, task_result: TaskResult) {
+        match task_result {
+            TaskResult::AcceptFailed(error) => self.log.accept_failed(self.clock.now(), &error),
+            TaskResult::Accepted {
+                peer,
+                secured,
+                permit,
+            } => {
+                self.accepted += 1;
+                let id = LinkId::accepted(self.accepted);
+                let spans = ConnectionSpans::new(id, peer, None);
+                self.open(id, peer, Side::Listener, secured, Some(permit), spans);
+            }
+            TaskResult::ChainVerified(id, failure) => {
+                self.feed(|core, now| core.handle_chain_verified(now, id, failure));
+            }
+            TaskResult::Dialed(id, result) => {
+                let Some(PendingDial { addr, spans, .. }) = self.dials.remove(&id) else {
+                    return;
+                };
+                let span = spans.innermost().clone();
+                let _entered = span.enter();
+                if let Some(dry_run) = &mut self.dry_run {
+                    dry_run.record_dial(self.clock.wall(), addr, &result);
+                }
+                match result {
+                    Ok(secured) => self.open(id, addr, Side::Dialer, secured, None, spans),
+                    Err(error) => {
+                        self.log.dial_failed(self.clock.now(), addr, &error);
+                        let code = error.code;
+                        self.shared.handshakes.record_failure(Side::Dialer, code);
+                        let rejection = error.certificate_error().map(ToString::to_string);
+                        self.feed(|core, now| {
+                            core.record_dial_failure(id, rejection, error.correlation);
+                            if !matches!(
+                                code,
+                                RefusalCode::HandshakeTimeout | RefusalCode::Unreachable
+                            ) {
+                                core.handle_refused(
+                                    now,
+                                    failed_handshake(Side::Dialer, addr, &error),
+                                );
+                            }
+                            core.handle_link(now, id, LinkChange::Failed(code));
+                        });
+                    }
+                }
+            }
+            TaskResult::Refused { peer, error } => {
+                if let Some(source) = &error.source {
+                    self.log.set_pending_error(ErrorChain(source));
+                }
+                self.shared
+                    .handshakes
+                    .record_failure(Side::Listener, error.code);
+                self.feed(|core, now| {
+                    core.handle_refused(now, failed_handshake(Side::Listener, peer, &error))
+                });
+            }
+            TaskResult::MessagesClosed(link, closed) => self.handle_messages_closed(link, closed),
+            TaskResult::PortChecked(check, state) => {
+                self.feed(|core, now| core.handle_port(now, check, state));
+            }
+            TaskResult::Resolved(contact, addrs) => {
+                self.resolved.insert(contact.clone(), addrs.clone());
+                self.feed(|core, now| core.handle_resolved(now, &contact, &addrs));
+            }
+            TaskResult::TlsReloaded(result, reply) => self.handle_reload(result, reply),
+            TaskResult::Signed(identity) => self.handle_signed_identity(identity),
+            TaskResult::Verified(id, result) => {
+                let rejected = result.as_ref().err();
+                if let Some(source) = rejected.and_then(|rejected| rejected.source.as_ref()) {
+                    self.log.set_pending_error(source);
+                }
+                let result = result.map_err(|rejected| rejected.code);
+                self.feed(|core, now| core.handle_verified(now, id, result));
+                self.log.identity_refused(self.clock.now());
+            }
+        }
+    }
+
+    /// Reads the messages that came while the process stood still, before the timers can declare
+    /// their senders dead.
+    async fn catch_up(&mut self) {
+        self.log.woken_late(self.clock.now());
+        let late_wakes = &self.shared.counters.late_wakes;
+        late_wakes.fetch_add(1, Ordering::Relaxed);
+        for _ in 0..CATCH_UP_DATAGRAMS_MAX {
+            let received = match &self.udp {
+                Some(udp) => udp.try_receive(&mut self.buffer),
+                None => None,
+            };
+            let Some((from, len)) = received else { break };
+            self.handle_datagram(from, len);
+        }
+        if !self.links.is_empty() {
+            sleep(CATCH_UP_DELAY).await;
+        }
+        for _ in 0..LINK_EVENTS_MAX {
+            let Ok((link, event)) = self.link_events.try_recv() else {
+                break;
+            };
+            self.handle_link_event(link, event);
+        }
+    }
+
+    fn runtime(&self) -> Arc<dyn NodeRuntime> {
+        Arc::clone(&self.clock.runtime)
+    }
+
+    fn is_overdue_by(&self, delay: Duration) -> bool {
+        self.wakeup.is_some_and(|at| self.clock.now() >= at + delay)
+    }
+
+    /// Gives the core one input, and carries out all outputs.
+    fn feed(&mut self, input: impl FnOnce(&mut Membership, Timestamp)) {
+        let shared = Arc::clone(&self.shared);
+        let mut core = shared.core();
+        let now = self.clock.now();
+        input(&mut core, now);
+        loop {
+            let output = core.poll_output();
+            shared.live.update_from(&core, &output);
+            match output {
+                Output::Wait(wakeup) => {
+                    shared.update_quorum(&core);
+                    break self.wakeup = wakeup.map(|wakeup| wakeup.at);
+                }
+                output => self.handle_output(&core, output),
+            }
+        }
+        drop(core);
+        for id in std::mem::take(&mut self.overflowed) {
+            self.close_link(id, LinkChange::Closed(RefusalCode::Overflow));
+        }
+    }
+
+    /// Tells other members without a runtime that this node leaves. It uses datagrams, and does not
+    /// wait for acknowledgements.
+    fn send_leave_datagrams(&self, udp: &GossipSocket) {
+        let (mut core, now) = (self.shared.core(), self.clock.now());
+        core.leave(now, now);
+        loop {
+            match core.poll_output() {
+                Output::Transmit { to, payload } => udp.send(to, &payload),
+                Output::Wait(_) => break,
+                _ => {}
+            }
+        }
+    }
+
+    /// Stops the node, and closes everything. Links first send their queued frames, unless the node
+    /// is aborted.
+    async fn close(mut self) {
+        self.udp = None;
+        let reason = self.stop_reason.take().unwrap_or(StopReason::Aborted);
+        self.shared.messaging.stop(&reason);
+        self.background.shutdown().await;
+        self.link_events.close();
+        self.results.close();
+        self.links.clear();
+        self.dials.values().for_each(|dial| dial.task.abort());
+        if reason != StopReason::Aborted {
+            let all = async { while self.tasks.join_next().await.is_some() {} };
+            if timeout(2 * LINGER, all).await.is_err() {
+                tracing::debug!(
+                    left = self.tasks.len(),
+                    "cutting connections that do not close in time"
+                );
+            }
+        }
+        self.tasks.shutdown().await;
+        if let Some(quic) = self.dial_config.quic.take().and_then(Arc::into_inner) {
+            quic.close(LINGER).await;
+        }
+        self.shared.set_stopped(reason);
+    }
+}
+
+fn failed_handshake(side: Side, peer: SocketAddr, error: &LinkError) -> FailedHandshake {
+    // If only one side has TLS, the listener refuses and the dialer is refused.
+    let is_ours = side == Side::Listener && error.code == RefusalCode::SecurityMismatch;
+    FailedHandshake {
+        peer,
+        code: error.code,
+        by_us: is_ours || !error.is_peer_alert(),
+        correlation: error.correlation,
+    }
+}
+
+impl Drop for Driver {
+    /// The runtime can end before the node, for example at the end of `main`. In that case this
+    /// notifies callers that wait for the end of the node, and also the other members.
+    fn drop(&mut self) {
+        // If the node itself has panicked, its core may not be able to send this.
+        if let Some(udp) = self.udp.take()
+            && !std::thread::panicking()
+        {
+            self.send_leave_datagrams(&udp);
+        }
+        self.shared.messaging.stop(&StopReason::Aborted);
+        self.shared.set_stopped(StopReason::Aborted);
+    }
+}

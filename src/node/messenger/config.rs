@@ -1,0 +1,93 @@
+//! [`MessagingConfig`]: the settings for messages and streams.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::time::Duration;
+
+use super::handler_queue::HandlerLimits;
+use phalanx_messages::{Compression, SessionOptions};
+
+/// The longest message that may be configured, in bytes: 512 MiB.
+pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
+
+/// The settings for messages and streams.
+///
+/// Build it with `..MessagingConfig::default()`, because later versions add fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessagingConfig {
+    /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
+    /// have no such limit. Each connection in use can take up to four times as much memory.
+    pub message_len_max: u64,
+    /// The most bytes of one stream that wait to be read, up to 1 GiB. A stream to this node moves
+    /// at most this many bytes per round trip. Each stream with a slow reader needs this much
+    /// memory.
+    pub stream_window: NonZeroU32,
+    /// The most streams that one member may have open to this node. Further ones wait. An HTTP
+    /// connection is a stream, even while it is idle.
+    pub streams_max: NonZeroU32,
+    /// The compression of messages from 1 KiB on, if the other end supports it. Streams are never
+    /// compressed.
+    pub compression: Compression,
+    /// The time without data after which a connection is tested. Not zero.
+    pub heartbeat_interval: Duration,
+    /// The time without data after which a connection counts as lost. Longer than the interval.
+    pub heartbeat_timeout: Duration,
+    /// The timeout of requests, messages and the opening of streams, if the call sets none. Not
+    /// zero.
+    pub request_timeout: Duration,
+    /// The time after which an unused connection is closed. Not zero.
+    pub idle_timeout: Duration,
+    /// The most messages that one subject handles at the same time. The others wait.
+    pub handlers_max: NonZeroUsize,
+    /// The most one-way messages that wait for the handlers of one subject and count as taken.
+    /// Together they have at most 8 MiB, or twice the longest message if that is more. The senders
+    /// of further messages wait.
+    pub queue_len_max: NonZeroUsize,
+}
+
+impl Default for MessagingConfig {
+    /// Returns Zeebe's defaults, as far as Zeebe has these settings. These are 4 MiB, no
+    /// compression, a heartbeat every 5 s, a lost connection after 15 s, and requests of 15 s.
+    fn default() -> Self {
+        let session = SessionOptions::default();
+        Self {
+            message_len_max: session.message_len_max.into(),
+            stream_window: NonZeroU32::new(session.stream_window).expect("not zero"),
+            streams_max: NonZeroU32::new(session.streams_max).expect("not zero"),
+            compression: session.compression,
+            heartbeat_interval: session.heartbeat_interval,
+            heartbeat_timeout: session.heartbeat_timeout,
+            request_timeout: Duration::from_secs(15),
+            idle_timeout: Duration::from_secs(60),
+            handlers_max: NonZeroUsize::new(256).expect("not zero"),
+            queue_len_max: NonZeroUsize::new(1_024).expect("not zero"),
+        }
+    }
+}
+
+impl MessagingConfig {
+    /// Returns the limits of each subject.
+    pub(super) fn limits(&self) -> HandlerLimits {
+        HandlerLimits {
+            running: self.handlers_max,
+            accepted: self.queue_len_max,
+            accepted_len: SessionOptions::from(self).settings().requests_window as usize,
+        }
+    }
+}
+
+impl From<&MessagingConfig> for SessionOptions {
+    /// Returns the options of each connection.
+    fn from(options: &MessagingConfig) -> Self {
+        let message_len_max = options.message_len_max.min(MESSAGE_LEN_MAX);
+        Self {
+            message_len_max: u32::try_from(message_len_max).expect("it fits"),
+            stream_window: options.stream_window.get(),
+            streams_max: options.streams_max.get(),
+            compression: options.compression,
+            heartbeat_interval: options.heartbeat_interval,
+            heartbeat_timeout: options.heartbeat_timeout,
+            idle_timeout: options.idle_timeout,
+            ..Self::default()
+        }
+    }
+}

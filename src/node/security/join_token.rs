@@ -1,0 +1,197 @@
+//! The configured join token. This module reads and checks it, and never prints it.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+use phalanx_gossip::wire::codec::truncate_str;
+use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
+use phalanx_time::ErrorChain;
+use phalanx_trust::Secret;
+
+/// The most bytes of a file that are read. This is enough for two tokens and some lines of notes.
+const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
+/// The shortest token that causes no warning, in bytes.
+const STRONG_LEN: usize = 16;
+/// The least number of different characters in a token that causes no warning.
+const STRONG_CHARACTERS: usize = 8;
+/// Words from examples and manuals, and other common words. A token with one of them is weak.
+const WEAK_WORDS: [&str; 12] = [
+    "0123456",
+    "123456",
+    "changeme",
+    "change-me",
+    "default",
+    "example",
+    "password",
+    "phalanx",
+    "sample",
+    "secret",
+    "token",
+    "zeebe",
+];
+
+/// The source of the join token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TokenSource {
+    /// The token is the first line of this file. A second line has another token, which is accepted
+    /// too while the token changes.
+    File(PathBuf),
+    /// The token itself.
+    Inline(Secret),
+}
+
+/// The reason why the join token cannot be used. The error does not have the token.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum TokenLoadError {
+    /// The file cannot be read.
+    #[error("cannot read the token's file {}", file.display())]
+    Read {
+        /// The file.
+        file: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The text is not a valid token.
+    #[error("the token cannot be used")]
+    Unusable {
+        /// The file, if the token comes from one.
+        file: Option<PathBuf>,
+        /// The reason.
+        source: TokenError,
+    },
+}
+
+phalanx_time::debug_as_text! { TokenLoadError; }
+
+impl TokenSource {
+    /// Reads the token, and logs a warning if it is easy to guess.
+    #[doc(hidden)]
+    pub fn load(&self, name: &str) -> Result<JoinToken, TokenLoadError> {
+        let token = self.read()?;
+        if let Some(weakness) = token.expose().find_map(weakness) {
+            tracing::warn!(
+                "{name} is easy to guess: {weakness}; make one with `openssl rand -hex 32`"
+            );
+        }
+        Ok(token)
+    }
+
+    fn read(&self) -> Result<JoinToken, TokenLoadError> {
+        let (text, file) = match self {
+            Self::Inline(secret) => (Zeroizing::new(secret.expose().to_owned()), None),
+            Self::File(file) => (read(file)?, Some(file.clone())),
+        };
+        JoinToken::new(&text).map_err(|source| TokenLoadError::Unusable { file, source })
+    }
+
+    /// Reads the file again at intervals, and on each signal of `signal`. Passes on each new token.
+    /// If the file has no valid token, the old one stays.
+    #[doc(hidden)]
+    pub async fn watch(
+        self,
+        (name, current): (&'static str, JoinToken),
+        (interval, signal): (Duration, Arc<Notify>),
+        apply: impl Fn(JoinToken),
+    ) {
+        let mut last = Ok(current);
+        while let Self::File(_) = self {
+            // Both the interval and the signal are reasons to read the file.
+            let _ = timeout(interval, signal.notified()).await;
+            let source = self.clone();
+            let Ok(read) = spawn_blocking(move || source.read()).await else {
+                return;
+            };
+            let read = read.map_err(|error| ErrorChain(&error).to_string());
+            if read == last {
+                continue;
+            }
+            match &read {
+                Ok(token) => {
+                    apply(token.clone());
+                    tracing::info!("{name} has changed and was loaded");
+                }
+                Err(error) => tracing::error!(
+                    error,
+                    "the new value of {name} cannot be used, so the old one stays"
+                ),
+            }
+            last = read;
+        }
+    }
+}
+
+fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
+    let failed = |source| TokenLoadError::Read {
+        file: file.clone(),
+        source,
+    };
+    let bytes = Zeroizing::new(fs::read(file).map_err(failed)?);
+    let text = std::str::from_utf8(&bytes);
+    let text = text.map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+    // If the file is something else, it may be long. Only its start is kept.
+    Ok(Zeroizing::new(truncate_str(text, FILE_LEN_MAX).to_owned()))
+}
+
+/// Returns why a token is easy to guess, or `None`.
+fn weakness(token: &[u8]) -> Option<&'static str> {
+    let token = std::str::from_utf8(token).expect("it was a text");
+    let lower = Zeroizing::new(token.to_lowercase());
+    let characters: BTreeSet<char> = token.chars().collect();
+    if WEAK_WORDS.iter().any(|word| lower.contains(word)) {
+        Some("it has a word that is often in examples")
+    } else if token.len() < STRONG_LEN {
+        Some("it has fewer than 16 characters")
+    } else if characters.len() < STRONG_CHARACTERS {
+        Some("it has fewer than 8 different characters")
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn weak_tokens_are_detected() {
+        for (token, is_weak) in [
+            ("8d6bff1b2c0e4a7f93", false),
+            ("short-one-1", true),
+            ("change-me-before-use", true),
+            ("MySecretWhichIsLong", true),
+            ("abababababababababab", true),
+            ("correct horse battery staple", false),
+        ] {
+            assert_eq!(weakness(token.as_bytes()).is_some(), is_weak, "{token}");
+        }
+    }
+
+    #[test]
+    fn token_is_first_line_of_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("token");
+        fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
+        let token = TokenSource::File(file).read().unwrap();
+        assert_eq!(token, JoinToken::new("8d6bff1b2c0e4a7f93").unwrap());
+    }
+
+    #[test]
+    fn token_error_does_not_leak_token() {
+        let error = TokenSource::Inline("seven77".into()).read().unwrap_err();
+        let text = format!("{error:?} {error}");
+        assert!(!text.contains("seven77"), "{text}");
+        let dir = tempfile::tempdir().unwrap();
+        let missing = TokenSource::File(dir.path().join("none")).read();
+        assert!(matches!(missing, Err(TokenLoadError::Read { .. })));
+    }
+}

@@ -1,0 +1,339 @@
+//! [`NodeBuilder`]: builds a node from single settings.
+
+use std::sync::Arc;
+
+use crate::api::node::Node;
+#[cfg(doc)]
+use crate::config::DEFAULT_CLUSTER;
+use crate::config::{NodeConfig, NodeSecurity};
+use crate::error::{ConfigField, ConfigFieldError, StartError};
+use crate::messenger::MessagingConfig;
+use crate::runtime::traits::NodeRuntime;
+use crate::security::join_token::TokenSource;
+use crate::transport::Transport;
+use phalanx_gossip::member::{ContactPointError, MemberId, Role};
+use phalanx_gossip::swim::SwimConfig;
+use phalanx_trust::{Secret, TlsConfig, TlsContext};
+
+impl Node {
+    /// Returns a builder for a node.
+    pub fn builder() -> NodeBuilder {
+        NodeBuilder::new()
+    }
+}
+
+/// Builds a node from single settings. It keeps the first mistake, and [`NodeBuilder::start`]
+/// reports it.
+#[derive(Debug)]
+#[must_use]
+pub struct NodeBuilder {
+    config: NodeConfig,
+    error: Option<StartError>,
+}
+
+impl NodeBuilder {
+    pub(crate) fn new() -> Self {
+        let placeholder = MemberId::new("unnamed").expect("it is printable");
+        Self {
+            config: NodeConfig {
+                id: None,
+                ..NodeConfig::new(placeholder)
+            },
+            error: None,
+        }
+    }
+
+    /// Sets the member id, which has 1 to 64 printable ASCII characters and is unique in the
+    /// cluster. There is no default.
+    pub fn member_id(mut self, id: impl ToString) -> Self {
+        match MemberId::new(&id.to_string()) {
+            Ok(id) => self.config.id = Some(id),
+            Err(error) => self.record_error(ConfigField::MemberId, error.into()),
+        }
+        self
+    }
+
+    /// Sets the kind of node (default: broker).
+    pub fn role(mut self, role: Role) -> Self {
+        self.config.role = role;
+        self
+    }
+
+    /// Sets the name of the cluster (default: [`DEFAULT_CLUSTER`]).
+    pub fn cluster_name(mut self, name: impl ToString) -> Self {
+        self.config.cluster = name.to_string();
+        self
+    }
+
+    /// Sets the id of the cluster (default: none).
+    pub fn cluster_id(mut self, id: impl ToString) -> Self {
+        self.config.cluster_id = Some(id.to_string());
+        self
+    }
+
+    /// Sets the address to bind as `host:port` (default: `0.0.0.0:26502`). Port 0 stands for any
+    /// free port.
+    pub fn bind(mut self, addr: impl ToString) -> Self {
+        let addr = addr.to_string();
+        match host_and_port(&addr) {
+            Some((host, port)) => {
+                host.clone_into(&mut self.config.bind_host);
+                self.config.bind_port = port;
+            }
+            None => self.record_error(ConfigField::Bind, not_host_and_port(&addr)),
+        }
+        self
+    }
+
+    /// Sets the address at which other nodes reach this one as `host:port`. By default, the node
+    /// finds it by itself.
+    pub fn advertise(mut self, addr: impl ToString) -> Self {
+        let addr = addr.to_string();
+        match host_and_port(&addr) {
+            Some((host, port)) => {
+                self.config.advertised_host = Some(host.to_owned());
+                self.config.advertised_port = Some(port);
+            }
+            None => self.record_error(ConfigField::AdvertisedHost, not_host_and_port(&addr)),
+        }
+        self
+    }
+
+    /// Adds a contact point as `host:port`. Call it again for more, or use
+    /// [`NodeBuilder::contact_points`].
+    #[doc(alias = "seed")]
+    #[doc(alias = "bootstrap")]
+    pub fn contact_point(mut self, contact: impl ToString) -> Self {
+        match contact.to_string().parse() {
+            Ok(contact) => self.config.contact_points.push(contact),
+            Err(error) => {
+                let error: ContactPointError = error;
+                self.record_error(ConfigField::ContactPoints, error.into());
+            }
+        }
+        self
+    }
+
+    /// Adds several contact points, for example from `contacts.split(',')`.
+    pub fn contact_points(self, contacts: impl IntoIterator<Item: ToString>) -> Self {
+        contacts.into_iter().fold(self, Self::contact_point)
+    }
+
+    /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
+    /// the same list. A member stays on it when it is down. See [`Node::quorum`].
+    #[doc(alias = "quorum")]
+    pub fn voters(mut self, ids: impl IntoIterator<Item: ToString>) -> Self {
+        for id in ids {
+            match MemberId::new(&id.to_string()) {
+                Ok(id) => self.config.voters.push(id),
+                Err(error) => self.record_error(ConfigField::Voters, error.into()),
+            }
+        }
+        self
+    }
+
+    /// Sets whether the node uses UDP (default: true).
+    pub fn udp(mut self, udp: bool) -> Self {
+        self.config.udp = udp;
+        self
+    }
+
+    /// Sets the transport of messages and byte streams (default: TCP). See
+    /// [`NodeConfig::transport`].
+    pub fn transport(mut self, transport: Transport) -> Self {
+        self.config.transport = transport;
+        self
+    }
+
+    /// Sets the parameters of failure detection, gossip and syncs (default: Zeebe's timings).
+    pub fn membership(mut self, params: SwimConfig) -> Self {
+        self.config.membership = params;
+        self
+    }
+
+    /// Secures all connections by TLS, with certificates from files.
+    pub fn tls(mut self, files: TlsConfig) -> Self {
+        self.config.security = Some(NodeSecurity::Files(Box::new(files)));
+        self
+    }
+
+    /// Secures all connections by TLS, with certificates that are already loaded. This is for
+    /// tests. Programs with PEM texts use [`NodeBuilder::tls`] with [`TlsConfig::inline`].
+    #[doc(hidden)]
+    pub fn trust(mut self, trust: TlsContext) -> Self {
+        self.config.security = Some(NodeSecurity::Loaded(trust));
+        self
+    }
+
+    /// Sets a value of the metadata that all members see from the start. See
+    /// [`crate::Node::set_metadata`].
+    #[doc(alias = "tags")]
+    #[doc(alias = "labels")]
+    #[doc(alias = "zone")]
+    pub fn metadata(mut self, key: impl AsRef<str>, value: impl AsRef<[u8]>) -> Self {
+        let value = value.as_ref();
+        if let Err(error) = self.config.metadata.insert(key.as_ref(), value) {
+            self.record_error(ConfigField::Metadata, error.into());
+        }
+        self
+    }
+
+    /// Sets the options of messages and byte streams (default: Zeebe's limits and timings).
+    pub fn messaging(mut self, options: MessagingConfig) -> Self {
+        self.config.messaging = options;
+        self
+    }
+
+    /// Sets the join token, a secret that every node of the cluster knows. See
+    /// [`NodeConfig::token`].
+    pub fn token(mut self, token: impl AsRef<str>) -> Self {
+        let token = Secret::from(token.as_ref());
+        self.config.token = Some(TokenSource::Inline(token));
+        self
+    }
+
+    /// Replaces the operating system, for example by a simulation.
+    #[doc(hidden)]
+    pub fn runtime(mut self, runtime: Arc<dyn NodeRuntime>) -> Self {
+        self.config.runtime = Some(runtime);
+        self
+    }
+
+    /// Returns the settings as a value, so that you can change settings without a method here.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Invalid`] for the first mistake.
+    pub fn config(mut self) -> Result<NodeConfig, StartError> {
+        if self.config.id.is_none() {
+            self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
+        }
+        match self.error {
+            Some(error) => Err(error),
+            None => self.config.validate().map(|()| self.config),
+        }
+    }
+
+    /// Starts the node.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`]. Nothing stays open.
+    pub async fn start(self) -> Result<Node, StartError> {
+        Node::start(self.config()?).await
+    }
+
+    fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
+        self.error
+            .get_or_insert(StartError::Invalid { field, source });
+    }
+}
+
+/// Splits `host:port`. An IPv6 host must be in brackets.
+fn host_and_port(text: &str) -> Option<(&str, u16)> {
+    let (host, port) = text.rsplit_once(':')?;
+    let host = match host.strip_prefix('[') {
+        Some(bracketed) => bracketed.strip_suffix(']')?,
+        None if host.contains(':') => return None,
+        None => host,
+    };
+    (!host.is_empty()).then_some((host, port.parse().ok()?))
+}
+
+fn not_host_and_port(text: &str) -> ConfigFieldError {
+    ConfigFieldError::NotHostAndPort {
+        text: text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn host_and_port_splits_valid_addresses() {
+        for (text, expected) in [
+            ("127.0.0.1:0", Some(("127.0.0.1", 0))),
+            ("[::1]:26502", Some(("::1", 26_502))),
+            ("zeebe-0.zeebe:1", Some(("zeebe-0.zeebe", 1))),
+            ("::1:26502", None),
+            ("[::1:26502", None),
+            ("host", None),
+            (":1", None),
+            ("host:65536", None),
+            ("host:", None),
+        ] {
+            assert_eq!(host_and_port(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn builder_accepts_strings_and_lists() {
+        let (text, contacts) = (String::from("1"), "a:1,b:2");
+        let builder = NodeBuilder::new().member_id(&text).cluster_name(&text);
+        let builder = builder.metadata(&text, &text).metadata("port", b"80");
+        let builder = builder
+            .token(&text)
+            .contact_points(contacts.split(','))
+            .contact_points([&String::from("c:3")]);
+        let config = builder.config().unwrap();
+        assert_eq!(config.metadata.get("1"), Some(&b"1"[..]));
+        let contacts: Vec<_> = config
+            .contact_points
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(contacts, ["a:1", "b:2", "c:3"]);
+    }
+
+    #[test]
+    fn builder_error_names_invalid_field() {
+        type BuilderStep = fn(NodeBuilder) -> NodeBuilder;
+        let rows: [(BuilderStep, ConfigField); 9] = [
+            (|builder| builder.member_id("a b"), ConfigField::MemberId),
+            (|builder| builder.cluster_name(""), ConfigField::ClusterName),
+            (
+                |builder| builder.cluster_id("x".repeat(129)),
+                ConfigField::ClusterId,
+            ),
+            (|builder| builder.bind("nowhere"), ConfigField::Bind),
+            (
+                |builder| builder.advertise("0.0.0.0:1"),
+                ConfigField::AdvertisedHost,
+            ),
+            (
+                |builder| builder.advertise("host:0"),
+                ConfigField::AdvertisedPort,
+            ),
+            (
+                |builder| builder.contact_point("host:0"),
+                ConfigField::ContactPoints,
+            ),
+            (
+                |mut builder| {
+                    builder.config.handshake_timeout = Duration::ZERO;
+                    builder
+                },
+                ConfigField::HandshakeTimeout,
+            ),
+            (
+                |mut builder| {
+                    builder.config.id = None;
+                    builder
+                },
+                ConfigField::MemberId,
+            ),
+        ];
+        let valid = || NodeBuilder::new().member_id("1");
+        assert!(valid().config().is_ok());
+        for (step, expected) in rows {
+            let error = step(valid()).config().unwrap_err();
+            let StartError::Invalid { field, .. } = error else {
+                panic!("{error}");
+            };
+            assert_eq!(field, expected);
+        }
+    }
+}

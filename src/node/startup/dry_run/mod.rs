@@ -1,0 +1,94 @@
+//! Rehearses joins without joining, for `phalanx doctor`.
+//!
+//! A rehearsal does the same as the start of a node. It loads the same files, binds the same port,
+//! resolves the same names, and dials every address with the node's own credentials. The same
+//! driver runs the node. The only difference is that it asks each contact point to check a join
+//! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)), and does not
+//! join.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `while_running` | rehearsals while the node is already running |
+//! | `report` | the results |
+//! | `clock_skew` | differences between clocks |
+
+mod clock_skew;
+mod report;
+mod while_running;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+pub use clock_skew::ClockSkew;
+pub(crate) use clock_skew::{SkewEvidence, diagnose};
+pub use report::{DryRunAttempt, DryRunFailure, DryRunReport, OwnCertificate};
+
+use super::start::assemble;
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use while_running::{local_dial_addr, prepare_with_fallback_port, recognize_running_node};
+
+/// The longest time for connecting and for a handshake. It is short, because an operator waits.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Rehearses joins of a node through all its contact points.
+///
+/// # Errors
+///
+/// [`StartError`] if the node could not start. A node that is already running is not an error.
+pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, StartError> {
+    config.handshake_timeout = config.handshake_timeout.min(DRY_RUN_TIMEOUT);
+    let (resources, in_use) = prepare_with_fallback_port(&config).await?;
+    let mut contacts = Vec::new();
+    for point in &config.contact_points {
+        let runtime = &resources.dial_config.runtime;
+        let addrs = runtime.resolve(&point.host, point.port).await;
+        contacts.push((point.clone(), addrs));
+    }
+    let names: BTreeMap<_, Vec<SocketAddr>> = contacts
+        .iter()
+        .filter_map(|(point, addrs)| Some((point.clone(), addrs.as_ref().ok()?.clone())))
+        .collect();
+    let mut addrs: BTreeSet<SocketAddr> = names.values().flatten().copied().collect();
+    addrs.extend(in_use.as_ref().map(|in_use| local_dial_addr(in_use.addr)));
+    let mut report = DryRunReport {
+        id: resources.options.local.id.clone(),
+        bound: in_use
+            .as_ref()
+            .map_or(resources.bound, |in_use| in_use.addr),
+        advertised: resources.options.local.advertised,
+        udp: resources.udp.is_some(),
+        is_running: in_use.is_some(),
+        certificate: resources.tls.as_ref().map(OwnCertificate::from),
+        ready_on_tls_mismatch: resources.options.ready_on_tls_mismatch,
+        contacts: Vec::new(),
+    };
+    let (node, driver) = assemble(&config, resources);
+    let count = addrs.len();
+    let mut results = driver.dry_run_joins(names, addrs.into_iter().collect());
+    let mut attempts = BTreeMap::new();
+    while attempts.len() < count
+        && let Some(attempt) = results.recv().await
+        && let Some(addr) = attempt.addr
+    {
+        attempts.insert(addr, attempt);
+    }
+    node.leave(Duration::ZERO).await;
+    if let Some(in_use) = in_use
+        && !recognize_running_node(&in_use, &mut attempts)
+    {
+        return Err(in_use.into());
+    }
+    for (point, addrs) in contacts {
+        let attempts = match addrs {
+            Ok(addrs) => {
+                let found = addrs.iter().filter_map(|addr| attempts.get(addr).cloned());
+                found.collect()
+            }
+            Err(error) => vec![DryRunAttempt::unresolved(&error)],
+        };
+        report.contacts.push((point, attempts));
+    }
+    Ok(report)
+}

@@ -1,0 +1,338 @@
+//! Starts a node from its configuration. All errors of the start happen here, before the first byte
+//! is sent.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::api::events::EventStream;
+use crate::api::live_view;
+use crate::api::node::Node;
+use crate::config::{NodeConfig, NodeSecurity, membership_options};
+use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
+use crate::driver::tasks::DialConfig;
+use crate::driver::{Driver, DriverSetup};
+use crate::error::{ConfigField, ConfigFieldError, StartError};
+use crate::messenger::MessagingState;
+use crate::runtime::clock::NodeClock;
+use crate::runtime::traits::NodeRuntime;
+use crate::security::rotation::CertRotation;
+use crate::state::shared::NodeState;
+use crate::transport::advertise;
+use crate::transport::quic::QuicEndpoint;
+use crate::transport::quic_fallback::QuicDialer;
+use crate::transport::tcp::{BindError, ClusterListener};
+use crate::transport::udp::GossipSocket;
+use crate::transport::{Transport, TransportSecurity, tcp};
+use phalanx_gossip::member::{MemberId, Role};
+use phalanx_protocol::crypto::Seed;
+use phalanx_protocol::membership::{EnvironmentChange, LocalMember, Membership, MembershipOptions};
+use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
+
+/// The most commands that wait for the driver.
+const COMMANDS_MAX: usize = 8;
+
+impl Node {
+    /// Starts a node. It binds its sockets, and then joins through its contact points in the
+    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] has the cause. Nothing stays open.
+    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
+        Ok(start(config).await?.0)
+    }
+
+    /// Like [`Node::start`], but also returns all events from the very start. [`Node::events`] has
+    /// only events after the call, and by then the node may already be ready.
+    ///
+    /// # Errors
+    ///
+    /// As [`Node::start`].
+    pub async fn start_with_events(config: NodeConfig) -> Result<(Self, EventStream), StartError> {
+        start(config).await
+    }
+}
+
+/// The sockets and other resources of a node.
+pub(crate) struct BoundResources {
+    pub(crate) clock: NodeClock,
+    pub(crate) tls: Option<TlsContext>,
+    /// The SHA-256 of the contents of the certificate files, if there are such files.
+    pub(crate) files_sha256: Option<[u8; 32]>,
+    pub(crate) seed: Seed,
+    pub(crate) listener: ClusterListener,
+    pub(crate) udp: Option<GossipSocket>,
+    /// The address on which the node listens.
+    pub(crate) bound: SocketAddr,
+    pub(crate) dial_config: DialConfig,
+    pub(crate) options: MembershipOptions,
+}
+
+/// Loads the files, binds the sockets, and finds the address to advertise.
+pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, StartError> {
+    config.validate()?;
+    let runtime = config.runtime();
+    if config.id.is_none() {
+        config.id = Some(random_id(&*runtime, config.role)?);
+    }
+    let clock = NodeClock::start(Arc::clone(&runtime));
+    let (tls, files_sha256) = load_tls(&config, &clock).await?;
+    let token = config.token.as_ref();
+    let token = token
+        .map(|token| token.load("the join token"))
+        .transpose()?;
+    let seed = Seed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
+    let host = (&*config.bind_host, config.bind_port);
+    let bind = resolve(&*runtime, ConfigField::Bind, host, None).await?;
+    let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
+    let bound = listener.local_addr().map_err(|source| BindError {
+        protocol: "TCP",
+        addr: bind,
+        source,
+    })?;
+    let advertised = advertised(&*runtime, &config, bound).await?;
+    if let Some(tls) = &tls {
+        warn_if_identity_mismatch(tls, &config, advertised.ip());
+    }
+    let quic = bind_quic(&config, bound, tls.as_ref())?;
+    let dial_config = DialConfig {
+        quic: quic.clone(),
+        source: bind.ip(),
+        runtime,
+        security: watch::Sender::new(
+            tls.clone()
+                .map_or(TransportSecurity::Plain, TransportSecurity::Tls),
+        ),
+        handshake_timeout: config.handshake_timeout,
+    };
+    let mut options = membership_options(config, advertised, tls.as_ref(), token);
+    options.local.quic = quic.map(|quic| quic.stats().port);
+    Ok(BoundResources {
+        clock,
+        tls,
+        files_sha256,
+        seed,
+        listener,
+        udp,
+        bound,
+        dial_config,
+        options,
+    })
+}
+
+/// Returns an id that no other node has, such as `gateway-qkzvbmat`.
+fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartError> {
+    let random = runtime.random_bytes().map_err(StartError::Entropy)?;
+    let letters = random
+        .iter()
+        .take(8)
+        .map(|byte| char::from(b'a' + byte % 26));
+    let id = format!("{role}-{}", letters.collect::<String>());
+    Ok(MemberId::new(&id).expect("it is short and printable"))
+}
+
+/// Starts a node. The event stream exists before the node does anything.
+pub(crate) async fn start(config: NodeConfig) -> Result<(Node, EventStream), StartError> {
+    let resources = prepare(config.clone()).await?;
+    let (node, driver) = assemble(&config, resources);
+    let events = node.events();
+    let contacts = config.contact_points;
+    tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
+    Ok((node, events))
+}
+
+/// Creates a node from its resources. It does nothing until its driver runs.
+pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node, Driver) {
+    let late_threshold = config.membership.probe_interval / 4;
+    let cluster_size = config.cluster_size;
+    let reload_interval = config.reload_interval;
+    let trust_overlap = config.trust_overlap;
+    let files = config.tls_config().cloned();
+    let token = config.token.clone();
+    let BoundResources {
+        clock,
+        tls,
+        files_sha256,
+        seed,
+        listener,
+        udp,
+        bound,
+        dial_config,
+        options,
+    } = resources;
+    let LocalMember { id, advertised, .. } = &options.local;
+    let leaf = options.certificate.map(|certificate| certificate.leaf);
+    let token = token.zip(options.token.clone());
+    let (messaging, node_tasks) =
+        MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
+    tracing::info!(member = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    let core = Membership::new(clock.now(), options, seed);
+    let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
+    let mut shared = NodeState::new(
+        clock.clone(),
+        core,
+        udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
+        dial_config.quic.as_ref().map(|quic| quic.stats()),
+        messaging,
+    );
+    shared.reloads = files.is_some().then_some(reloads);
+    let shared = Arc::new(shared);
+    *shared.rotation() = tls.map(CertRotation::new);
+    live_view::serve_barrier_requests(&shared);
+    let reloader = files.map(|options| CertReloader {
+        options,
+        loaded: files_sha256,
+        interval: reload_interval,
+        overlap: trust_overlap,
+        clock: clock.clone(),
+        requests,
+        shared: Arc::clone(&shared),
+    });
+    let mut background = JoinSet::new();
+    if let Some((source, current)) = token {
+        let when = (reload_interval, Arc::clone(&shared.reload_signal));
+        let node = Arc::clone(&shared);
+        let apply = move |token| {
+            // The next joins need the token. The driver has nothing to do.
+            let changed = EnvironmentChange::JoinToken(token);
+            node.core()
+                .handle_environment_change(node.clock.now(), changed);
+        };
+        background.spawn(source.watch(("the join token", current), when, apply));
+    }
+    let (sender, commands) = mpsc::channel(COMMANDS_MAX);
+    let driver = Driver::new(DriverSetup {
+        shared: Arc::clone(&shared),
+        clock,
+        listener,
+        udp,
+        dial_config,
+        commands,
+        node_tasks,
+        late_threshold,
+        cluster_size,
+        reloader,
+        background,
+        reload_interval,
+    });
+    (Node::new(shared, sender), driver)
+}
+
+/// Binds the QUIC endpoint, if QUIC is configured. Its default port is the one after the listener's
+/// port, or any free port if the listener's port was also chosen by the system.
+fn bind_quic(
+    config: &NodeConfig,
+    bound: SocketAddr,
+    tls: Option<&TlsContext>,
+) -> Result<Option<Arc<QuicDialer>>, StartError> {
+    let (Transport::Quic, Some(tls)) = (config.transport, tls) else {
+        return Ok(None);
+    };
+    let next = || config.bind_port.checked_add(1).filter(|port| *port > 1);
+    let port = config.quic_port.or_else(next).unwrap_or(0);
+    let addr = SocketAddr::new(bound.ip(), port);
+    let endpoint = QuicEndpoint::bind(addr, &config.sockets, tls).map_err(StartError::BindQuic)?;
+    Ok(Some(Arc::new(QuicDialer::new(endpoint))))
+}
+
+/// Loads certificates. If they come from files, also returns the SHA-256 of the files' contents.
+async fn load_tls(
+    config: &NodeConfig,
+    clock: &NodeClock,
+) -> Result<(Option<TlsContext>, Option<[u8; 32]>), StartError> {
+    let files = match &config.security {
+        None => return Ok((None, None)),
+        Some(NodeSecurity::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
+        Some(NodeSecurity::Files(files)) => files,
+    };
+    let (tls, warnings, contents) = loop {
+        let contents = files.contents_sha256();
+        match TlsContext::load(files, clock.wall()) {
+            Ok((tls, warnings)) => break (tls, warnings, contents),
+            // Somebody may be replacing the files one by one right now.
+            Err(error) if error.reason() == "key-mismatch" => {
+                sleep(DEBOUNCE_DELAY).await;
+                if files.contents_sha256() == contents {
+                    return Err(error.into());
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+    };
+    tls.check_not_revoked().map_err(CertLoadError::unusable)?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    if !files.identity.binds_ids() {
+        tracing::info!(
+            "any trusted certificate can take any free member id. To bind certificates to ids, set peerIdentity with {{memberId}}"
+        );
+    }
+    Ok((Some(clock.with_runtime(&tls)), Some(contents)))
+}
+
+/// Logs a warning if nodes with the same settings would refuse this one, because its certificate
+/// does not have the advertised host.
+fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) {
+    let host = config.advertised_host.clone();
+    let hosts = [host.unwrap_or_else(|| advertised.to_string())];
+    let claim = PeerClaims {
+        member_id: config.id.as_ref().map(MemberId::as_str),
+        hosts: &hosts,
+    };
+    let remedy = match tls.authorize_self(&claim) {
+        Ok(()) => return,
+        Err(error @ VerifyError::HostMismatch { .. }) => (
+            error,
+            "set advertisedHost to a name in the certificate, or issue a new certificate",
+        ),
+        Err(error) => (
+            error,
+            "add a rule for it to peerIdentity, or issue a new certificate",
+        ),
+    };
+    let (error, remedy) = remedy;
+    tracing::warn!("nodes with the same settings refuse this one: {error}; {remedy}");
+}
+
+async fn resolve(
+    runtime: &dyn NodeRuntime,
+    field: ConfigField,
+    (host, port): (&str, u16),
+    same_family_as: Option<IpAddr>,
+) -> Result<SocketAddr, StartError> {
+    let resolved = advertise::resolve_one(runtime, host, port, same_family_as).await;
+    resolved.map_err(|source| StartError::Resolve {
+        field,
+        host: host.to_owned(),
+        source,
+    })
+}
+
+async fn advertised(
+    runtime: &dyn NodeRuntime,
+    config: &NodeConfig,
+    bound: SocketAddr,
+) -> Result<SocketAddr, StartError> {
+    let port = config.advertised_port.unwrap_or_else(|| bound.port());
+    match &config.advertised_host {
+        Some(host) => {
+            let (field, same_family_as) = (ConfigField::AdvertisedHost, Some(bound.ip()));
+            let addr = resolve(runtime, field, (host, port), same_family_as).await?;
+            let (ip, bound) = (addr.ip(), bound.ip());
+            if bound.is_ipv4() != ip.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
+                let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
+                return Err(ConfigField::AdvertisedHost.invalid()(mismatch));
+            }
+            Ok(addr)
+        }
+        None => {
+            let ip = advertise::detect(bound.ip(), &config.contact_points).await;
+            Ok(SocketAddr::new(ip, port))
+        }
+    }
+}

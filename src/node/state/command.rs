@@ -1,0 +1,68 @@
+//! [`DriverCommand`] and [`ReloadRequest`]: the requests of handles to the driver, and to the task that
+//! loads certificate files.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::error::ReloadError;
+use phalanx_gossip::member::MemberId;
+use phalanx_protocol::membership::{ConnectivityCheckError, Membership, PeerCheckReport};
+use phalanx_time::Timestamp;
+use phalanx_trust::TlsConfig;
+
+/// A command from a handle to the driver.
+pub(crate) enum DriverCommand {
+    /// Stop without a message to other members.
+    Abort,
+    /// Give the state machine a command, carry out all outputs, and then notify the caller.
+    Run(MembershipCommand, oneshot::Sender<()>),
+    /// Ask all live members whether they reach and trust each other, or whether they would trust
+    /// these certificates of this node.
+    CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReply),
+    /// Leave the cluster, and then stop. The time is the longest wait for acknowledgements.
+    Leave(Duration),
+}
+
+/// A command for the state machine.
+pub(crate) type MembershipCommand = Box<dyn FnOnce(&mut Membership, Timestamp) + Send>;
+
+/// The caller that waits for an examination.
+pub(crate) type ConnectivityReply =
+    oneshot::Sender<Result<Vec<PeerCheckReport>, ConnectivityCheckError>>;
+
+/// The result of loading certificates again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReloadOutcome {
+    /// True if the node presents another certificate than before.
+    pub is_renewed: bool,
+    /// The subject of the certificate in the files.
+    pub subject: String,
+    /// The last second at which that certificate is valid.
+    pub not_after: Timestamp,
+    /// The number of trusted certificates.
+    pub anchors: usize,
+    /// The number of trusted certificates that the files no longer list. The node trusts them until
+    /// no member needs them.
+    pub previous_anchors: usize,
+    /// The members that would not trust the certificate yet. The node presents its former one until
+    /// they do.
+    pub waiting_for: Vec<MemberId>,
+    /// The latest time at which the node presents the certificate, if it waits.
+    pub deadline: Option<Timestamp>,
+}
+
+/// The caller that waits for a reload.
+pub(crate) type ReloadReply = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;
+
+/// A request to load the files now.
+#[derive(Default)]
+pub(crate) struct ReloadRequest {
+    /// New settings, which replace the old ones if they are valid.
+    pub(crate) options: Option<Box<TlsConfig>>,
+    /// True if the trust in former certificates must end now.
+    pub(crate) without_overlap: bool,
+    /// The caller, if one waits.
+    pub(crate) reply: Option<ReloadReply>,
+}

@@ -1,0 +1,56 @@
+//! [`ConnectionInfo`]: the facts about a node's proven connection that an application can see.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::transport::Transport;
+use crate::transport::tls::session::TlsSession;
+use phalanx_gossip::member::MemberId;
+use phalanx_protocol::admission::LinkId;
+
+/// One proven connection to a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConnectionInfo {
+    /// The member at the other end.
+    pub member: MemberId,
+    /// The address of the other end. If this node dialled, it is the member's advertised address.
+    /// Otherwise it has the port from which the member dialled.
+    pub peer: SocketAddr,
+    /// True if this node opened it.
+    pub is_dialed: bool,
+    /// The encryption, or `None` without TLS.
+    pub session: Option<TlsSession>,
+    /// The transport.
+    pub transport: Transport,
+    /// True if it carries messages and byte streams.
+    pub has_messages: bool,
+}
+
+/// The other end and the encryption of each open connection. The driver writes them, and handles
+/// read them.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionTable(Mutex<BTreeMap<LinkId, ConnectionEntry>>);
+
+pub(crate) type ConnectionEntry = (SocketAddr, Option<TlsSession>, Transport);
+
+impl ConnectionTable {
+    pub(crate) fn insert(
+        &self,
+        link: LinkId,
+        peer: SocketAddr,
+        session: Option<TlsSession>,
+        transport: Transport,
+    ) {
+        self.lock().insert(link, (peer, session, transport));
+    }
+
+    pub(crate) fn remove(&self, link: LinkId) {
+        self.lock().remove(&link);
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<LinkId, ConnectionEntry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,5 @@
+//! The state that the driver shares with the handles of a node, and the commands that they send it.
+
+pub(crate) mod command;
+pub(crate) mod connections;
+pub(crate) mod shared;

@@ -1,0 +1,373 @@
+//! [`NodeState`]: the data that the driver and all handles of a node share.
+//!
+//! The state machine is in a mutex. Therefore views are exact, and a handle need not ask the
+//! driver. The lock is held for one input or one view, and never across an `await`.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, broadcast, mpsc, watch};
+
+use super::command::ReloadRequest;
+use super::connections::ConnectionTable;
+use crate::api::quorum::QuorumPublisher;
+use crate::error::StopReason;
+use crate::messenger::MessagingState;
+use crate::runtime::clock::NodeClock;
+use crate::security::rotation::CertRotation;
+use crate::telemetry::handshake_stats::HandshakeStats;
+use crate::transport::quic_fallback::QuicStats;
+use phalanx_gossip::member::MemberVersion;
+use phalanx_gossip::swim::Member;
+use phalanx_protocol::membership::{Event, LiveView, Membership, Output, VerifiedIdentity};
+use phalanx_time::Timestamp;
+use phalanx_trust::TlsContext;
+
+/// The most events that wait for a reader. A slower reader misses some.
+pub const EVENTS_MAX: usize = 1_024;
+
+/// The state that the driver and all handles share.
+#[derive(Debug)]
+pub(crate) struct NodeState {
+    pub(crate) clock: NodeClock,
+    core: Mutex<Membership>,
+    events: broadcast::Sender<(Timestamp, Event)>,
+    /// The number of events so far. It changes only while the state machine is locked.
+    published: AtomicU64,
+    pub(crate) status: watch::Sender<NodeStatus>,
+    pub(crate) counters: DriverCounters,
+    pub(crate) connections: ConnectionTable,
+    pub(crate) handshakes: HandshakeStats,
+    pub(crate) messaging: Arc<MessagingState>,
+    pub(crate) live: LiveViewPublisher,
+    pub(crate) quorum: QuorumPublisher,
+    /// `None` if QUIC is not configured.
+    pub(crate) quic: Option<Arc<QuicStats>>,
+    /// The certificates that the node trusts and presents, or `None` without TLS. If you need both
+    /// locks, lock the core first.
+    pub(crate) rotation: Mutex<Option<CertRotation>>,
+    /// Requests to load certificates again, if they come from files.
+    pub(crate) reloads: Option<mpsc::Sender<ReloadRequest>>,
+    /// Notifies all tasks that read other files.
+    pub(crate) reload_signal: Arc<Notify>,
+}
+
+/// The counters of the driver.
+#[derive(Debug, Default)]
+pub(crate) struct DriverCounters {
+    pub(crate) late_wakes: AtomicU64,
+    pub(crate) overflows: AtomicU64,
+    /// The errors of the socket, or 0 without UDP.
+    pub(crate) datagram_errors: Arc<AtomicU64>,
+}
+
+/// The progress of the node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeStatus {
+    pub(crate) is_ready: bool,
+    pub(crate) stop_reason: Option<StopReason>,
+}
+
+impl NodeState {
+    pub(crate) fn new(
+        clock: NodeClock,
+        core: Membership,
+        datagram_errors: Arc<AtomicU64>,
+        quic: Option<Arc<QuicStats>>,
+        messaging: Arc<MessagingState>,
+    ) -> Self {
+        Self {
+            clock,
+            messaging,
+            quic,
+            live: LiveViewPublisher::new(&core),
+            quorum: QuorumPublisher::default(),
+            core: Mutex::new(core),
+            counters: DriverCounters {
+                datagram_errors,
+                ..DriverCounters::default()
+            },
+            events: broadcast::Sender::new(EVENTS_MAX),
+            published: AtomicU64::new(0),
+            status: watch::Sender::default(),
+            connections: ConnectionTable::default(),
+            handshakes: HandshakeStats::default(),
+            rotation: Mutex::default(),
+            reloads: None,
+            reload_signal: Arc::default(),
+        }
+    }
+
+    /// Locks the core, for one input or one view.
+    pub(crate) fn core(&self) -> MutexGuard<'_, Membership> {
+        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn rotation(&self) -> MutexGuard<'_, Option<CertRotation>> {
+        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the present trust, or `None` without TLS.
+    pub(crate) fn tls(&self) -> Option<TlsContext> {
+        let guard = self.rotation();
+        guard.as_ref().map(|rotation| rotation.current().clone())
+    }
+
+    /// Returns the verified introductions of all members that the node remembers.
+    pub(crate) fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
+        self.core().certificates().all().cloned().collect()
+    }
+
+    /// Publishes an event. The caller must hold the lock of the core, so that no snapshot is taken
+    /// between an event and its effect.
+    pub(crate) fn publish(&self, at: Timestamp, event: Event) {
+        self.published.fetch_add(1, Ordering::Relaxed);
+        // There may be no reader.
+        let _ = self.events.send((at, event));
+    }
+
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<(Timestamp, Event)> {
+        self.events.subscribe()
+    }
+
+    pub(crate) fn position(&self) -> u64 {
+        self.published.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_ready(&self) {
+        self.status.send_modify(|status| status.is_ready = true);
+    }
+
+    pub(crate) fn set_stopped(&self, reason: StopReason) {
+        self.live.stop();
+        self.status.send_modify(|status| {
+            status.stop_reason.get_or_insert(reason);
+        });
+        self.quorum.stop();
+    }
+
+    pub(crate) fn snapshot(&self, core: &Membership) -> Arc<[Member]> {
+        let mut members: Vec<_> = core.members().cloned().collect();
+        members[1..].sort_unstable_by(|one, other| one.id().cmp(other.id()));
+        members.into()
+    }
+}
+
+/// Waits until the node has ended, and returns how.
+pub(crate) async fn wait_stopped(status: &mut watch::Receiver<NodeStatus>) -> StopReason {
+    let status = status.wait_for(|status| status.stop_reason.is_some()).await;
+    // If the sender is gone, the end was not recorded.
+    let reason = status.ok().and_then(|status| status.stop_reason.clone());
+    reason.unwrap_or(StopReason::Aborted)
+}
+
+/// The newest view, for all handles of a node.
+#[derive(Debug)]
+pub(crate) struct LiveViewPublisher(watch::Sender<LatestView>);
+
+/// The newest view, and whether it is current.
+#[derive(Clone, Debug)]
+pub(crate) struct LatestView {
+    pub(crate) view: Arc<LiveView>,
+    /// The version of this node's record in the view.
+    version: MemberVersion,
+    /// True if the view has the effect of the present input.
+    is_current: bool,
+    is_stopped: bool,
+}
+
+impl LiveViewPublisher {
+    pub(crate) fn new(core: &Membership) -> Self {
+        let latest = LatestView {
+            view: Arc::new(LiveView::new(core)),
+            version: core.local().version(),
+            is_current: false,
+            is_stopped: false,
+        };
+        Self(watch::Sender::new(latest))
+    }
+
+    /// Returns a receiver for the newest view and each later one.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<LatestView> {
+        self.0.subscribe()
+    }
+
+    /// Returns the newest view.
+    pub(crate) fn view(&self) -> Arc<LiveView> {
+        Arc::clone(&self.0.borrow().view)
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.0.borrow().is_stopped
+    }
+
+    /// Creates a new view if an input may have changed it. The driver passes each output to this
+    /// function before it carries the output out. Therefore every reader of an event finds its
+    /// effect in the view.
+    pub(crate) fn update_from(&self, core: &Membership, output: &Output) {
+        let is_last = matches!(output, Output::Wait(_));
+        let is_change = match output {
+            Output::Event(event) | Output::SuppressedEvent(event) => affects_live_view(event),
+            _ => false,
+        };
+        if !is_last && !is_change {
+            return;
+        }
+        let version = core.local().version();
+        self.0.send_if_modified(|latest| {
+            // No event reports changes of this node itself.
+            let may_differ = is_change || latest.version != version;
+            let is_due = may_differ && !latest.is_current && !latest.is_stopped;
+            latest.version = version;
+            latest.is_current = !is_last;
+            is_due && latest.replace(LiveView::new(core))
+        });
+    }
+
+    /// Publishes a last, empty view, because the node is about to end.
+    pub(crate) fn stop(&self) {
+        self.0.send_if_modified(|latest| {
+            latest.replace(LiveView::default());
+            !std::mem::replace(&mut latest.is_stopped, true)
+        });
+    }
+}
+
+impl LatestView {
+    /// Returns whether anything differs. If not, the former view stays, so that no reader is woken
+    /// without need.
+    fn replace(&mut self, view: LiveView) -> bool {
+        let differs = *self.view != view;
+        if differs {
+            self.view = Arc::new(view);
+        }
+        differs
+    }
+}
+
+/// Returns whether an event may change the set of live members or their metadata. Events that
+/// strangers can cause never do that.
+const fn affects_live_view(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::MemberDied { .. }
+            | Event::MemberForgotten(_)
+            | Event::MemberJoined(_)
+            | Event::MemberLeft(_)
+            | Event::MemberRefuted(_)
+            | Event::MemberSteady(_)
+            | Event::MemberUnstable(_)
+            | Event::MemberUpdated(_)
+            | Event::MetadataChanged { .. }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::transport::tcp::SocketOptions;
+    use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
+    use phalanx_gossip::member::{MemberId, Metadata, Role};
+    use phalanx_protocol::crypto::Seed;
+    use phalanx_protocol::membership::{
+        DialBackPolicy, LocalMember, MembershipOptions, SwimConfig,
+    };
+
+    fn shared() -> Arc<NodeState> {
+        let options = MembershipOptions {
+            local: LocalMember {
+                id: MemberId::new("1").unwrap(),
+                role: Role::Broker,
+                advertised: "127.0.0.1:1".parse().unwrap(),
+                host: None,
+                udp: true,
+                quic: None,
+                metadata: Metadata::default(),
+            },
+            cluster: "test".to_owned(),
+            cluster_id: None,
+            certificate: None,
+            params: SwimConfig::lan(),
+            handshake_timeout: Duration::from_secs(1),
+            dial_back: DialBackPolicy::Any,
+            key_rotation: None,
+            join_retry_refused: false,
+            ready_on_tls_mismatch: false,
+            ready_members: 1,
+            token: None,
+            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
+            trust_age_max: None,
+            voters: Vec::new(),
+        };
+        let core = Membership::new(Timestamp::from_secs(1), options, Seed::new([1; 32]));
+        let (id, options) = (core.local().id().clone(), MessagingConfig::default());
+        let clock = NodeClock::start(Arc::new(SocketOptions::default()));
+        let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
+        Arc::new(NodeState::new(clock, core, Arc::default(), None, messaging))
+    }
+
+    #[tokio::test]
+    async fn lagging_event_reader_gets_new_snapshot() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        let sent = EVENTS_MAX as u64 + 10;
+        (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        let Some(StreamItem::Lagged(count)) = events.next().await else {
+            panic!("more was sent than is kept");
+        };
+        assert_eq!(count, sent);
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        shared.publish(Timestamp::ZERO, Event::Alone);
+        let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
+            panic!("what comes after the snapshot is not missed");
+        };
+    }
+
+    #[tokio::test]
+    async fn event_stream_next_is_cancel_safe() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        events.next().await;
+        for event in [Event::Ready, Event::Alone] {
+            let waited = tokio::time::timeout(Duration::ZERO, events.next()).await;
+            assert!(waited.is_err(), "nothing has happened");
+            shared.publish(Timestamp::ZERO, event.clone());
+            let Some(StreamItem::Event(received)) = events.next().await else {
+                panic!("it has happened");
+            };
+            assert_eq!(received, event);
+        }
+        assert_eq!(events.position(), 2);
+    }
+
+    #[tokio::test]
+    async fn event_stream_ends_after_last_event() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        events.next().await;
+        shared.publish(Timestamp::ZERO, Event::Alone);
+        shared.set_stopped(StopReason::Aborted);
+        assert!(matches!(
+            events.next().await,
+            Some(StreamItem::Event(Event::Alone))
+        ));
+        assert!(events.next().await.is_none());
+        assert_eq!(node.joined().await, Err(NodeStopped(StopReason::Aborted)));
+        assert_eq!(node.stopped().await, StopReason::Aborted);
+    }
+
+    #[tokio::test]
+    async fn joined_succeeds_after_ready_node_stops() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        shared.set_ready();
+        shared.set_stopped(StopReason::Left { acknowledged: 1 });
+        assert_eq!(node.joined().await, Ok(()));
+    }
+}

@@ -1,0 +1,68 @@
+//! [`HandshakeCount`]: the results of the handshakes that secure connections.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::transport::tls::session::TlsSession;
+use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The number of handshakes with the same result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HandshakeCount {
+    /// True if this node opened the connection.
+    pub is_dialed: bool,
+    /// The reason of a failure, or `None`.
+    pub code: Option<RefusalCode>,
+    /// The key exchange of TLS, such as `X25519MLKEM768`. `None` after a failure, and without TLS.
+    pub key_exchange: Option<&'static str>,
+    /// The number since the start.
+    pub count: u64,
+}
+
+type HandshakeKey = (bool, Option<RefusalCode>, Option<&'static str>);
+
+/// The handshakes by result. Each handshake takes the lock once, and data on the connection never
+/// does.
+#[derive(Debug, Default)]
+pub(crate) struct HandshakeStats(Mutex<BTreeMap<HandshakeKey, u64>>);
+
+impl HandshakeStats {
+    /// Counts a successful handshake.
+    pub(crate) fn record_success(&self, side: Side, session: Option<&TlsSession>) {
+        self.count((
+            side == Side::Dialer,
+            None,
+            session.map(TlsSession::key_exchange),
+        ));
+    }
+
+    /// Counts a failed handshake.
+    pub(crate) fn record_failure(&self, side: Side, code: RefusalCode) {
+        self.count((side == Side::Dialer, Some(code), None));
+    }
+
+    /// Returns one entry for each result that has occurred.
+    pub(crate) fn list(&self) -> Vec<HandshakeCount> {
+        let counted = self.lock();
+        let entries = counted.iter().map(|(key, count)| {
+            let (is_dialed, code, key_exchange) = *key;
+            HandshakeCount {
+                is_dialed,
+                code,
+                key_exchange,
+                count: *count,
+            }
+        });
+        entries.collect()
+    }
+
+    fn count(&self, key: HandshakeKey) {
+        *self.lock().entry(key).or_default() += 1;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<HandshakeKey, u64>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

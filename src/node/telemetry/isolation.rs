@@ -1,0 +1,143 @@
+//! [`IsolationWarning`]: logs a warning while a node is alone, although it should have other members.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::ContactPoint;
+use phalanx_time::Timestamp;
+
+/// The time that a node may be alone before the first warning, because members that start together
+/// need some time.
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(15);
+/// The time between two warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The expected number of members, and the time since which this node is alone.
+#[derive(Debug)]
+pub(crate) struct IsolationWarning {
+    expected: usize,
+    next_at: Option<Timestamp>,
+    /// The last contact point that refused this node, and the code.
+    refusal: Option<(SocketAddr, RefusalCode)>,
+}
+
+impl IsolationWarning {
+    /// Expects this number of members, including this node. With 1, there is never a warning.
+    pub(crate) const fn new(expected: usize) -> Self {
+        Self {
+            expected,
+            next_at: None,
+            refusal: None,
+        }
+    }
+
+    /// Records that a contact point has refused this node.
+    pub(crate) const fn record_refusal(&mut self, addr: SocketAddr, code: RefusalCode) {
+        self.refusal = Some((addr, code));
+    }
+
+    /// Logs a warning if this node is alone and should not be. `names` has the addresses to which
+    /// the contact points resolve.
+    pub(crate) fn check(
+        &mut self,
+        now: Timestamp,
+        live: usize,
+        names: &BTreeMap<ContactPoint, Vec<SocketAddr>>,
+    ) {
+        if !self.poll_due(now, live) {
+            return;
+        }
+        let (expected, remedy) = (self.expected, self.remedy(names));
+        tracing::warn!("this node is alone, but {expected} members are expected; {remedy}");
+    }
+
+    fn remedy(&self, names: &BTreeMap<ContactPoint, Vec<SocketAddr>>) -> String {
+        let unresolved = names.iter().filter(|(_, addrs)| addrs.is_empty());
+        let unresolved: Vec<_> = unresolved.map(|(name, _)| name.to_string()).collect();
+        match (&unresolved[..], self.refusal) {
+            ([], None) => "no node of this cluster answers at initialContactPoints".to_owned(),
+            ([], Some((addr, code))) => {
+                format!("{addr} refuses it ({code}): {}", code.help().line())
+            }
+            (names, _) => format!(
+                "these names in initialContactPoints do not resolve: {}",
+                names.join(", ")
+            ),
+        }
+    }
+
+    fn poll_due(&mut self, now: Timestamp, live: usize) -> bool {
+        if live > 1 || self.expected <= 1 {
+            self.next_at = None;
+            self.refusal = None;
+            return false;
+        }
+        let next_at = *self.next_at.get_or_insert(now + FIRST_WARNING_DELAY);
+        let is_due = next_at <= now;
+        if is_due {
+            self.next_at = Some(now + WARNING_INTERVAL);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn isolated_node_warns_at_intervals() {
+        let (mut expects_three, mut expects_none) =
+            (IsolationWarning::new(3), IsolationWarning::new(1));
+        let rows = [
+            (0, 1, false),
+            (14, 1, false),
+            (15, 1, true),
+            (16, 1, false),
+            (615, 1, true),
+            (616, 2, false),
+            (617, 1, false),
+            (632, 1, true),
+        ];
+        for (secs, live, expected) in rows {
+            let now = Timestamp::from_secs(1_000 + secs);
+            assert_eq!(
+                expects_three.poll_due(now, live),
+                expected,
+                "after {secs} s"
+            );
+            assert!(!expects_none.poll_due(now, live));
+        }
+    }
+
+    #[test]
+    fn isolation_warning_names_cause() {
+        let mut warning = IsolationWarning::new(3);
+        let mut names = BTreeMap::new();
+        assert!(
+            warning
+                .remedy(&names)
+                .contains("no node of this cluster answers")
+        );
+        let addr = "127.0.0.1:26502".parse().unwrap();
+        warning.record_refusal(addr, RefusalCode::SecurityMismatch);
+        let remedy = warning.remedy(&names);
+        for words in [
+            "127.0.0.1:26502",
+            "SecurityMismatch",
+            "set security.enabled",
+        ] {
+            assert!(remedy.contains(words), "{words}: {remedy}");
+        }
+        let contact = ContactPoint {
+            host: "a.invalid".to_owned(),
+            port: 1,
+        };
+        names.insert(contact, Vec::new());
+        assert!(warning.remedy(&names).contains("a.invalid"));
+        warning.poll_due(Timestamp::from_secs(1), 2);
+        assert_eq!(warning.refusal, None, "it was let in");
+    }
+}

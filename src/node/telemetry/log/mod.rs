@@ -1,0 +1,282 @@
+//! Writes the log for operators. Each event has one line, and uses the same terms as JSON, metrics
+//! and docs.
+//!
+//! Others can cause some lines at any time. Strangers can connect, and members can suspect each
+//! other. The [`LogLimiter`] limits these lines and the events for readers. Counters are not limited.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::{fmt, io};
+
+use super::log_limiter::LogLimiter;
+use crate::transport::LinkError;
+use crate::transport::tcp::resource_limit_remedy;
+use phalanx_gossip::event::{Event, EventDetails, Severity};
+use phalanx_gossip::member::{Generation, Incarnation, MemberId};
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::{ErrorChain, Timestamp};
+use tracing::field::display;
+
+/// The most stored refusals. One attempt at all contact points causes fewer.
+const REFUSALS_MAX: usize = 64;
+
+/// The log of one node.
+#[derive(Debug)]
+pub(crate) struct NodeLog {
+    /// The id of the node. Each line about an event has it, because a program can run several
+    /// nodes.
+    node: MemberId,
+    limiter: LogLimiter<(&'static str, RefusalCode)>,
+    /// Counts the suspicions of each member.
+    suspicions: LogLimiter<MemberId>,
+    /// The fault at one of the two ends. It is stored until the refusal is logged that it explains.
+    pending_error: Option<String>,
+    /// The latest refusals by this node and by others.
+    refusals: VecDeque<LoggedRefusal>,
+    /// The codes with which contact points have refused this node, and whose remedies were already
+    /// logged.
+    explained: BTreeSet<RefusalCode>,
+}
+
+/// A refusal, with the data that the last line of a node needs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LoggedRefusal {
+    correlation: Option<CorrelationId>,
+    /// True if this node refused the other end.
+    pub(crate) by_us: bool,
+    /// The exact fault, if this node knows it.
+    pub(crate) detail: Option<String>,
+}
+
+impl NodeLog {
+    pub(crate) fn new(node: MemberId) -> Self {
+        Self {
+            node,
+            limiter: LogLimiter::new(),
+            suspicions: LogLimiter::new(),
+            pending_error: None,
+            refusals: VecDeque::new(),
+            explained: BTreeSet::new(),
+        }
+    }
+
+    /// Stores the reason of the next refusal, so that one line has both.
+    pub(crate) fn set_pending_error(&mut self, detail: impl fmt::Display) {
+        self.pending_error = Some(detail.to_string());
+    }
+
+    /// Drops the stored reason, because no refusal was reported.
+    pub(crate) fn clear_pending_error(&mut self) {
+        self.pending_error = None;
+    }
+
+    /// Stores the error of the socket or of TLS after a failed dial. Logs errors that no refusal
+    /// will report.
+    pub(crate) fn dial_failed(&mut self, now: Timestamp, addr: SocketAddr, error: &LinkError) {
+        if let Some(source) = &error.source {
+            self.set_pending_error(ErrorChain(source));
+            if let Some(remedy) = resource_limit_remedy(source) {
+                return self.resource_exhausted(now, "cannot dial", source, remedy);
+            }
+        }
+        let (chain, correlation) = (ErrorChain(error), error.correlation.map(display));
+        if error.code == RefusalCode::HandshakeTimeout
+            && self.allow(now, "cannot open a link", error.code)
+        {
+            tracing::info!(%addr, error = %chain, correlation, "cannot open a link");
+        } else {
+            tracing::debug!(%addr, error = %chain, correlation, "cannot open a link");
+        }
+    }
+
+    /// Logs a warning if a node that advertises loopback dials another machine, because that
+    /// machine cannot dial back.
+    pub(crate) fn warn_if_loopback_advertised(
+        &mut self,
+        now: Timestamp,
+        addr: SocketAddr,
+        advertised: SocketAddr,
+    ) {
+        let is_cut_off = advertised.ip().is_loopback() && !addr.ip().is_loopback();
+        let kind = ("loopback is advertised", RefusalCode::OwnAddress);
+        if is_cut_off && self.limiter.is_first(now, kind) {
+            let remedy = match addr.is_ipv6() && advertised.is_ipv4() {
+                true => "set host to `::`",
+                false => {
+                    "set advertisedHost to an address of this machine, and also host if it is loopback"
+                }
+            };
+            tracing::warn!(
+                %advertised,
+                "{addr} cannot reach this node, because the node advertises a loopback address; {remedy}"
+            );
+        }
+    }
+
+    /// Logs that the system could not accept a connection.
+    pub(crate) fn accept_failed(&mut self, now: Timestamp, error: &io::Error) {
+        let remedy = resource_limit_remedy(error).unwrap_or("it is tried again ten times a second");
+        self.resource_exhausted(now, "cannot accept connections", error, remedy);
+    }
+
+    /// Logs an error that repeats until an operator fixes it, once a minute.
+    fn resource_exhausted(
+        &mut self,
+        now: Timestamp,
+        what: &'static str,
+        error: &io::Error,
+        remedy: &str,
+    ) {
+        self.report_suppressed(now);
+        if self.limiter.is_first(now, (what, RefusalCode::Unspecified)) {
+            tracing::warn!(%error, remedy, "{what}");
+        }
+    }
+
+    /// Logs that the loop was woken late. A pause of the process can cause that, and also a flood
+    /// of messages.
+    pub(crate) fn woken_late(&mut self, now: Timestamp) {
+        if self.allow(now, "woken late", RefusalCode::Unspecified) {
+            tracing::info!(
+                "the process stood still, so the node reads the waiting messages before it judges others"
+            );
+        }
+    }
+
+    /// Logs why an introduction is refused, unless a refusal has already reported that.
+    pub(crate) fn identity_refused(&mut self, now: Timestamp) {
+        if let Some(error) = self.pending_error.take()
+            && self.allow(
+                now,
+                "an introduction was refused",
+                RefusalCode::CertificateRejected,
+            )
+        {
+            tracing::warn!(error, "an introduction was refused");
+        }
+    }
+
+    /// Logs an event. Returns false if other nodes have caused too many such events. Such an event
+    /// is not logged, and must not be reported.
+    pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
+        self.record_refusal(event);
+        let details = event.details();
+        let is_allowed = match event {
+            Event::MemberSuspected { record, .. } => {
+                self.report_suppressed(now);
+                self.suspicions.allow(now, record.id.clone())
+            }
+            // If the suspicion was reported, its end must be reported too.
+            Event::MemberRefuted(record) => self.suspicions.was_allowed(&record.id),
+            Event::Refused { code, .. } => self.allow(now, details.message, *code),
+            _ => true,
+        };
+        if !is_allowed {
+            return false;
+        }
+        let refused = matches!(event, Event::JoinRefused { .. });
+        let code = details.code.filter(|_| refused);
+        let code = code.map(|code| code.root_cause(details.cause));
+        let remedy = code.filter(|code| self.explained.insert(*code));
+        self.write(&details, remedy);
+        true
+    }
+
+    /// Logs an event that the application does not receive.
+    pub(crate) fn suppressed_event(&mut self, event: &Event) {
+        self.record_refusal(event);
+        let mut details = event.details();
+        details.severity = Severity::Debug;
+        self.write(&details, None);
+    }
+
+    /// Returns the known facts about the refusal of a connection.
+    pub(crate) fn refusal(&self, correlation: Option<CorrelationId>) -> LoggedRefusal {
+        let mut refusals = self.refusals.iter();
+        let found = refusals.find(|refusal| refusal.correlation == correlation);
+        found.cloned().unwrap_or_default()
+    }
+
+    fn record_refusal(&mut self, event: &Event) {
+        let dialed_back = match event {
+            Event::Refused {
+                by_us, correlation, ..
+            } => {
+                self.refusals.truncate(REFUSALS_MAX);
+                return self.refusals.push_front(LoggedRefusal {
+                    correlation: *correlation,
+                    by_us: *by_us,
+                    detail: self.pending_error.take(),
+                });
+            }
+            Event::JoinRefused { dialed_back, .. } => *dialed_back,
+            _ => None,
+        };
+        if let (Some(addr), Some(refusal)) = (dialed_back, self.refusals.front_mut()) {
+            let detail = format!("the contact point cannot reach this node at {addr}");
+            refusal.detail.get_or_insert(detail);
+        }
+    }
+
+    /// Logs how many lines were left out, after their time has ended.
+    pub(crate) fn report_suppressed(&mut self, now: Timestamp) {
+        for ((what, code), lines) in self.limiter.take_suppressed(now) {
+            tracing::warn!(lines, %code, "suppressed lines in the last minute: {what}");
+        }
+        for (member, suspicions) in self.suspicions.take_suppressed(now) {
+            tracing::warn!(
+                suspicions,
+                %member,
+                "suppressed lines in the last minute: the member was suspected and refuted that"
+            );
+        }
+    }
+
+    fn allow(&mut self, now: Timestamp, what: &'static str, code: RefusalCode) -> bool {
+        self.report_suppressed(now);
+        self.limiter.allow(now, (what, code))
+    }
+
+    /// Writes one line with the fields of the event, and with the remedy for `refused`.
+    fn write(&self, details: &EventDetails<'_>, refused: Option<RefusalCode>) {
+        let remedy = refused.map(|code| code.help().remedy_and_command());
+        let error = details
+            .code
+            .and_then(|_| self.refusal(details.correlation).detail);
+        macro_rules! line {
+            ($level:ident) => {
+                tracing::$level!(
+                    peer = details.peer.map(display),
+                    member = details.member.map(display),
+                    addr = details.addr.map(display),
+                    generation = details.generation.map(Generation::get),
+                    incarnation = details.incarnation.map(Incarnation::get),
+                    version = details.version,
+                    by = details.by.map(display),
+                    code = details.code.map(display),
+                    cause = details.cause.map(display),
+                    after = details.after.map(tracing::field::debug),
+                    correlation = details.correlation.map(display),
+                    error,
+                    acknowledged = details.acknowledged,
+                    cluster = details.cluster.map(|cluster| display(cluster.describe())),
+                    merged = details.merged.map(|merged| display(merged.describe())),
+                    node = %self.node,
+                    remedy,
+                    "{}",
+                    details.message
+                )
+            };
+        }
+        match details.severity {
+            Severity::Error => line!(error),
+            Severity::Warning => line!(warn),
+            Severity::Info => line!(info),
+            _ => line!(debug),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! [`LogLimiter`]: limits the number of log lines of each kind, so that strangers cannot fill the log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use phalanx_time::Timestamp;
+
+/// The most log lines of one kind in a [`WINDOW`].
+pub(crate) const LINES_MAX: u64 = 10;
+/// The time after which lines of a kind are logged again.
+pub(crate) const WINDOW: Duration = Duration::from_secs(60);
+
+/// Counts lines by kind. The first [`LINES_MAX`] lines within [`WINDOW`] are logged. The others are
+/// only counted, and their number is reported after the window.
+#[derive(Debug)]
+pub(crate) struct LogLimiter<Kind> {
+    windows: BTreeMap<Kind, RateWindow>,
+}
+
+#[derive(Debug)]
+struct RateWindow {
+    since: Timestamp,
+    lines: u64,
+}
+
+impl<Kind: Clone + Ord> LogLimiter<Kind> {
+    pub(crate) const fn new() -> Self {
+        let windows = BTreeMap::new();
+        Self { windows }
+    }
+
+    /// Returns whether a line of this kind may be logged now.
+    pub(crate) fn allow(&mut self, now: Timestamp, kind: Kind) -> bool {
+        let window = self.windows.entry(kind).or_insert(RateWindow {
+            since: now,
+            lines: 0,
+        });
+        window.lines += 1;
+        window.lines <= LINES_MAX
+    }
+
+    /// Returns whether the last line of this kind was logged.
+    pub(crate) fn was_allowed(&self, kind: &Kind) -> bool {
+        let window = self.windows.get(kind);
+        window.is_none_or(|window| window.lines <= LINES_MAX)
+    }
+
+    /// Returns whether this is the first line of this kind within [`WINDOW`]. The others are not
+    /// counted, because they have the same text.
+    pub(crate) fn is_first(&mut self, now: Timestamp, kind: Kind) -> bool {
+        let is_first = !self.windows.contains_key(&kind);
+        if is_first {
+            let (since, lines) = (now, 1);
+            self.windows.insert(kind, RateWindow { since, lines });
+        }
+        is_first
+    }
+
+    /// Returns the kinds whose window has ended, each with the number of lines that were not
+    /// logged. Call it before [`LogLimiter::allow`], and from time to time.
+    pub(crate) fn take_suppressed(&mut self, now: Timestamp) -> Vec<(Kind, u64)> {
+        let mut suppressed = Vec::new();
+        self.windows.retain(|kind, window| {
+            let is_over = now.saturating_since(window.since) >= WINDOW;
+            if is_over && window.lines > LINES_MAX {
+                suppressed.push((kind.clone(), window.lines - LINES_MAX));
+            }
+            !is_over
+        });
+        suppressed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_flood_is_suppressed_and_counted() {
+        let mut limiter = LogLimiter::new();
+        let (start, end) = (Timestamp::from_secs(100), Timestamp::from_secs(160));
+        let (flood, other) = (("refused", "UnknownIssuer"), ("refused", "BadSignature"));
+        let logged = (0..100_000).filter(|_| limiter.allow(start, flood)).count();
+        assert_eq!(logged as u64, LINES_MAX);
+        assert!(!limiter.was_allowed(&flood) && limiter.was_allowed(&other));
+        assert!(
+            limiter.allow(start, other),
+            "another kind has room of its own"
+        );
+        assert_eq!(limiter.take_suppressed(start + WINDOW / 2), []);
+        assert_eq!(limiter.take_suppressed(end), [(flood, 100_000 - LINES_MAX)]);
+        assert_eq!(limiter.take_suppressed(end), []);
+        assert!(limiter.allow(end, flood));
+        assert!(
+            limiter.windows.len() == 1,
+            "nothing is kept of what is over"
+        );
+    }
+
+    #[test]
+    fn repeated_error_is_logged_once_per_window() {
+        let mut limiter = LogLimiter::new();
+        let (start, kind) = (Timestamp::from_secs(100), "no room");
+        let logged = (0..600).filter(|_| limiter.is_first(start, kind)).count();
+        assert_eq!(logged, 1);
+        assert_eq!(limiter.take_suppressed(start + WINDOW), []);
+        assert!(limiter.is_first(start + WINDOW, kind));
+    }
+}

@@ -1,0 +1,295 @@
+//! The injector's connections. It sends plain bytes, TLS without a certificate, and TLS with a
+//! certificate that it has made itself.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::RngExt;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::cluster::ClusterCa;
+use super::forged_datagrams::DatagramForger;
+use crate::DEFAULT_CLUSTER;
+use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::frame::{
+    DigestEntry, Frame, PageEntry, WireAccusationKind, WireKey, WireKeyring,
+};
+use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::update::{encode_record, record_body};
+use phalanx_protocol::crypto::{GossipKeyPair, SecretGenerator, Seed};
+use phalanx_trust::{ALPN, TlsContext};
+
+/// The longest time that a node may take to close a connection with only false data.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The ways in which the injector connects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DialMode {
+    Raw,
+    TlsWithoutCertificate,
+    TlsWithOwnCertificate,
+}
+
+impl DialMode {
+    pub(super) const ALL: [Self; 3] = [
+        Self::Raw,
+        Self::TlsWithoutCertificate,
+        Self::TlsWithOwnCertificate,
+    ];
+}
+
+/// The injector's certificate, and its knowledge about the cluster.
+pub(super) struct FrameForger {
+    own: TlsContext,
+    certificate: CertificateDer<'static>,
+    key: PrivatePkcs8KeyDer<'static>,
+    /// The cluster's CA, which is not secret. Without it, the injector would not complete a TLS
+    /// handshake.
+    roots: Arc<RootCertStore>,
+}
+
+impl FrameForger {
+    pub(super) fn new(cluster_ca: &ClusterCa) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots
+            .add(CertificateDer::from_slice(cluster_ca.der()))
+            .unwrap();
+        let pair = rcgen::generate_simple_self_signed(["node-0".to_owned()]).unwrap();
+        Self {
+            own: ClusterCa::new("intruder").issue("node-0"),
+            certificate: pair.cert.der().clone(),
+            key: PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()),
+            roots: Arc::new(roots),
+        }
+    }
+
+    /// Sends bytes to a node whose certificate is for `name`, from any loopback address, and waits
+    /// until the node has closed the connection.
+    pub(super) async fn send(
+        &self,
+        mode: DialMode,
+        (name, to): (&str, SocketAddr),
+        from: Ipv4Addr,
+        bytes: &[u8],
+    ) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((from, 0).into()).unwrap();
+        // If checks are switched off, the injector may have stopped the node.
+        let Ok(stream) = socket.connect(to).await else {
+            return;
+        };
+        let sent = async {
+            match mode {
+                DialMode::Raw => send_until_closed(stream, bytes).await,
+                mode => {
+                    if let Some(stream) = self.secure(mode, name, stream).await {
+                        send_until_closed(stream, bytes).await;
+                    }
+                }
+            }
+        };
+        let closed = timeout(CLOSE_TIMEOUT, sent).await;
+        assert!(closed.is_ok(), "{mode:?}: the node has not hung up");
+    }
+
+    /// Makes a TLS handshake, as far as the node allows it.
+    async fn secure(
+        &self,
+        mode: DialMode,
+        name: &str,
+        stream: TcpStream,
+    ) -> Option<tokio_rustls::client::TlsStream<TcpStream>> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap()
+            .with_root_certificates(Arc::clone(&self.roots));
+        let mut config = match mode {
+            DialMode::TlsWithOwnCertificate => builder
+                .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key().into())
+                .unwrap(),
+            _ => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        let name = ServerName::try_from(name.to_owned()).unwrap();
+        let connector = TlsConnector::from(Arc::new(config));
+        connector.connect(name, stream).await.ok()
+    }
+
+    /// Returns one frame of every kind in the name of a member, followed by all frames of a join.
+    pub(super) fn frames(&self, forger: &mut DatagramForger) -> Vec<Vec<Frame>> {
+        let member = forger.pick();
+        let identity = self.signed_identity(&member);
+        let join = JoinId(forger.rng.random());
+        let ring = || WireKeyring {
+            keys: vec![WireKey {
+                epoch: 9,
+                secret: [9; 32],
+            }],
+        };
+        let entries = || {
+            vec![PageEntry {
+                record: member.encoded().to_vec(),
+                accusation: Some(WireAccusationKind::Dead),
+            }]
+        };
+        let record = self.record(&member, &identity);
+        let request = Frame::JoinRequest {
+            join,
+            record,
+            token: None,
+        };
+        let body = Frame::Body(forger.body(member.id()));
+        let page = Frame::Page {
+            entries: entries(),
+            last: true,
+        };
+        let hello = |purpose| self.hello(&member, &identity, purpose);
+        let view = forger.rng.random();
+        let mut each = vec![
+            body.clone(),
+            Frame::Bye,
+            Frame::Digest {
+                entries: vec![DigestEntry {
+                    id: view,
+                    generation: 1,
+                    incarnation: 1,
+                }],
+                last: true,
+            },
+            hello(LinkPurpose::Join),
+            hello(LinkPurpose::Member),
+            hello(LinkPurpose::DialBack(join)),
+            hello(LinkPurpose::Messages),
+            Frame::Identity(identity.clone()),
+            Frame::Identities {
+                entries: vec![identity.clone()],
+                last: true,
+            },
+            Frame::JoinAccept {
+                join,
+                ring: ring(),
+                token: None,
+                origin: ClusterOrigin([1; 16]),
+            },
+            Frame::JoinDone { join, ring: ring() },
+            Frame::JoinRefused {
+                join,
+                code: RefusalCode::MemberIdInUse,
+                cause: None,
+                address: None,
+            },
+            request.clone(),
+            Frame::JoinRetry {
+                join,
+                generation: 1 << 50,
+            },
+            Frame::Keys(ring()),
+            page.clone(),
+            Frame::Probe { probe: 1, view },
+            Frame::ProbeAck { probe: 1, view },
+            Frame::Ready,
+            Frame::Refused {
+                code: RefusalCode::MemberIdInUse,
+                after_ms: 0,
+            },
+            Frame::Same,
+            Frame::Sync {
+                key_ids: vec![1],
+                view,
+                origin: ClusterOrigin([1; 16]),
+            },
+            Frame::Want(vec![view]),
+            Frame::WantIdentity,
+            Frame::WantIdentities(vec![IdentityDigest([1; 16])]),
+        ];
+        let purposes = [
+            LinkPurpose::Join,
+            LinkPurpose::Member,
+            LinkPurpose::Messages,
+        ];
+        let sequences = purposes.map(|purpose| {
+            let identity = Frame::Identity(identity.clone());
+            let rest = [Frame::Ready, request.clone(), page.clone(), body.clone()];
+            [vec![hello(purpose), identity], rest.to_vec()].concat()
+        });
+        each.drain(..)
+            .map(|frame| vec![frame])
+            .chain(sequences)
+            .collect()
+    }
+
+    /// Returns the best introduction that the injector can make, with its own certificate and its
+    /// own gossip key.
+    fn signed_identity(&self, member: &Member) -> SignedIdentity {
+        let claims = IdentityClaims {
+            cluster: DEFAULT_CLUSTER.to_owned(),
+            cluster_id: None,
+            id: member.id().clone(),
+            generation: member.record().generation.next(),
+            serial: 1,
+            gossip_key: gossip().public(),
+            agreement_key: gossip().agreement(),
+            advertised: member.record().addr.to_string(),
+            leaf: *self.own.leaf_sha256().as_bytes(),
+            quic: None,
+        };
+        let claims = claims.encode();
+        let signature = self.own.sign_identity(&claims).unwrap();
+        SignedIdentity {
+            claims,
+            chain: self.own.chain().iter().map(|der| der.to_vec()).collect(),
+            scheme: signature.scheme,
+            signature: signature.bytes,
+        }
+    }
+
+    fn record(&self, member: &Member, identity: &SignedIdentity) -> Vec<u8> {
+        let mut record = member.record().clone();
+        record.generation = record.generation.next();
+        record.identity = Some(identity.hash().digest());
+        encode_record(&record, &gossip().sign(&record_body(&record)))
+    }
+
+    fn hello(&self, member: &Member, identity: &SignedIdentity, purpose: LinkPurpose) -> Frame {
+        let hello = Hello {
+            protocols: ProtocolRange { min: 1, max: 1 },
+            cluster: DEFAULT_CLUSTER.to_owned(),
+            cluster_id: None,
+            tls: true,
+            id: member.id().clone(),
+            generation: member.record().generation.next(),
+            identity: Some(identity.hash()),
+            key_ids: Vec::new(),
+            nonce: [7; 32],
+            echo: None,
+            purpose,
+            origin: None,
+        };
+        let hello = hello.encode();
+        let proof = gossip().sign(&hello).to_vec();
+        Frame::Hello { hello, proof }
+    }
+}
+
+fn gossip() -> GossipKeyPair {
+    SecretGenerator::new(Seed::new([9; 32])).gossip_key_pair()
+}
+
+/// Sends the bytes and waits for the end. Errors do not matter, because the node may close the
+/// connection at any time.
+async fn send_until_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]) {
+    let _ = stream.write_all(bytes).await;
+    let _ = stream.flush().await;
+    let _ = stream.shutdown().await;
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+}

@@ -1,0 +1,222 @@
+//! [`DatagramForger`]: makes the datagrams of an attacker who hears the whole cluster but has none of its
+//! keys.
+
+use std::time::Duration;
+
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
+
+use crate::DEFAULT_CLUSTER;
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MetadataDigest, MetadataVersion};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header, parse};
+use phalanx_gossip::wire::hash::cluster_hash;
+use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_gossip::wire::update::{
+    AccusationKind, AccusationRef, SIGNATURE_LEN, encode_accusation, encode_record,
+};
+use phalanx_protocol::crypto::{GossipKeyPair, Keyring, SecretGenerator, Seed};
+use phalanx_time::Timestamp;
+
+/// The kinds of forged datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DatagramForgery {
+    /// Every kind of message, with the cluster's key id and a random tag.
+    BadTag,
+    /// A captured datagram with additional bytes at its end.
+    Extended,
+    /// A captured datagram with one changed bit.
+    Flipped,
+    /// Every kind of message, in the form of nodes without TLS.
+    Plain,
+    /// Random bytes.
+    Random,
+    /// An unchanged captured datagram. Some are from former generations.
+    Replayed,
+    /// Every kind of message, with a correct tag of another cluster's key.
+    ForeignKey,
+    /// The same, but with the id of this cluster's key.
+    ForeignKeyWithOurId,
+    /// A captured datagram without its last bytes.
+    Truncated,
+}
+
+impl DatagramForgery {
+    pub(super) const ALL: [Self; 9] = [
+        Self::BadTag,
+        Self::Extended,
+        Self::Flipped,
+        Self::Plain,
+        Self::Random,
+        Self::Replayed,
+        Self::ForeignKey,
+        Self::ForeignKeyWithOurId,
+        Self::Truncated,
+    ];
+}
+
+/// The captured data, and the data for forgeries.
+pub(super) struct DatagramForger {
+    pub(super) rng: Pcg64,
+    /// The captured datagrams, unchanged.
+    captured: Vec<Vec<u8>>,
+    /// All members, as in gossip.
+    members: Vec<Member>,
+    /// The id of the key with which the cluster tags datagrams.
+    key: KeyId,
+    /// The key of another cluster.
+    foreign_keys: Keyring,
+}
+
+impl DatagramForger {
+    pub(super) fn new(seed: u64, captured: Vec<Vec<u8>>, members: Vec<Member>) -> Self {
+        let last = parse(captured.last().expect("something was heard")).unwrap();
+        let DatagramScope::Tagged { key, .. } = last.header.scope else {
+            panic!("the cluster runs TLS");
+        };
+        let own = SecretGenerator::new(Seed::new([0x5e; 32])).gossip_key();
+        Self {
+            rng: Pcg64::seed_from_u64(seed),
+            captured,
+            members,
+            key,
+            foreign_keys: Keyring::new(Timestamp::ZERO, own, Duration::from_secs(30)),
+        }
+    }
+
+    /// Returns a forged datagram for this member.
+    pub(super) fn forge(&mut self, forgery: DatagramForgery, to: &MemberId) -> Vec<u8> {
+        match forgery {
+            DatagramForgery::Plain => {
+                let cluster = DatagramScope::Plain(cluster_hash(DEFAULT_CLUSTER));
+                self.encode(cluster, to)
+            }
+            DatagramForgery::BadTag => {
+                let mut datagram = self.encode(tagged(self.key), to);
+                datagram.extend(self.rng.random::<[u8; 16]>());
+                datagram
+            }
+            DatagramForgery::ForeignKey => self.encode_tagged(self.foreign_keys.active(), to),
+            DatagramForgery::ForeignKeyWithOurId => self.encode_tagged(self.key, to),
+            DatagramForgery::Random => {
+                let len = self.rng.random_range(0..1_400);
+                (0..len).map(|_| self.rng.random()).collect()
+            }
+            DatagramForgery::Extended
+            | DatagramForgery::Flipped
+            | DatagramForgery::Replayed
+            | DatagramForgery::Truncated => self.mutate(forgery),
+        }
+    }
+
+    /// Returns a captured datagram with a change.
+    fn mutate(&mut self, forgery: DatagramForgery) -> Vec<u8> {
+        let mut datagram = self.captured[self.rng.random_range(0..self.captured.len())].clone();
+        let at = self.rng.random_range(0..datagram.len());
+        match forgery {
+            DatagramForgery::Extended => datagram.extend_from_within(at..),
+            DatagramForgery::Flipped => datagram[at] ^= 1 << self.rng.random_range(0..8),
+            DatagramForgery::Truncated => datagram.truncate(at),
+            _ => {}
+        }
+        datagram
+    }
+
+    fn encode_tagged(&mut self, key: KeyId, to: &MemberId) -> Vec<u8> {
+        let mut datagram = self.encode(tagged(key), to);
+        let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
+        let pair = own.agree(&other.agreement()).expect("both are sound");
+        datagram.extend(self.foreign_keys.tag(&pair, &datagram));
+        datagram
+    }
+
+    /// Returns a header in the name of some member, and a body.
+    fn encode(&mut self, scope: DatagramScope, to: &MemberId) -> Vec<u8> {
+        let sender = self.pick();
+        let header = DatagramHeader {
+            scope,
+            sender: sender.id().as_str(),
+            generation: sender.record().generation,
+            recipient: to.as_str(),
+            sequence: self.rng.random(),
+        };
+        let mut datagram = Vec::new();
+        encode_header(&header, &mut datagram);
+        datagram.extend(self.body(sender.id()));
+        datagram
+    }
+
+    /// Returns a message of any kind, with false updates after it.
+    pub(super) fn body(&mut self, target: &MemberId) -> Vec<u8> {
+        let (probe, view) = (self.rng.random(), self.rng.random());
+        let generation = self.pick().record().generation;
+        let target = target.as_str();
+        let messages = [
+            GossipMessage::Ack {
+                probe,
+                generation,
+                view,
+                mac: None,
+            },
+            GossipMessage::Gossip,
+            GossipMessage::Nack { probe, generation },
+            GossipMessage::Ping {
+                probe,
+                view,
+                origin: None,
+            },
+            GossipMessage::PingReq { probe, target },
+        ];
+        let mut body = Vec::new();
+        encode_message(
+            &messages[self.rng.random_range(0..messages.len())],
+            &mut body,
+        );
+        for _ in 0..self.rng.random_range(1..4) {
+            body.extend(self.false_update());
+        }
+        body
+    }
+
+    /// Returns a false update about a member.
+    fn false_update(&mut self) -> Vec<u8> {
+        let member = self.pick();
+        let mut record = member.record().clone();
+        record.incarnation = Incarnation::new(record.incarnation.get() + 1);
+        match self.rng.random_range(0..8) {
+            0 => return accuse(&member, AccusationKind::Dead),
+            1 => return accuse(&member, AccusationKind::Suspect),
+            2 => return member.encoded().to_vec(),
+            3 => record.lifecycle = Lifecycle::Left,
+            4 => record.addr.set_port(9),
+            5 => record.generation = record.generation.next(),
+            6 => record.id = MemberId::new("stranger").unwrap(),
+            _ => {
+                record.metadata = MetadataVersion {
+                    version: 7,
+                    digest: Some(MetadataDigest([7; 16])),
+                }
+            }
+        }
+        let signature: [u8; SIGNATURE_LEN] = self.rng.random();
+        encode_record(&record, &signature)
+    }
+
+    pub(super) fn pick(&mut self) -> Member {
+        self.members[self.rng.random_range(0..self.members.len())].clone()
+    }
+}
+
+const fn tagged(key: KeyId) -> DatagramScope {
+    DatagramScope::Tagged { key, newest: key }
+}
+
+fn accuse(member: &Member, kind: AccusationKind) -> Vec<u8> {
+    encode_accusation(&AccusationRef {
+        id: member.id().as_str(),
+        generation: member.record().generation,
+        incarnation: member.record().incarnation,
+        kind,
+        accuser: "0",
+    })
+}

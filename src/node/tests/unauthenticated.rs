@@ -1,0 +1,171 @@
+//! Strangers without a certificate open as many connections as they can. Nevertheless, members can
+//! join and leave.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{ClusterCa, wait_until};
+use crate::transport::TransportSecurity;
+use crate::transport::handshake;
+use crate::transport::tcp::SocketOptions;
+use crate::{AdminHandle, Node};
+use phalanx_gossip::member::MemberState;
+use phalanx_gossip::wire::frame::FRAME_MAGIC;
+use phalanx_trust::TlsContext;
+
+/// The number of addresses of strangers, and of the connections that each address holds.
+const SOURCES: u8 = 64;
+const CONNECTIONS_PER_SOURCE: usize = 8;
+/// No handshake times out during a test, so a member can join only if it displaces another peer.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// The first bytes of strangers.
+const SILENCE: &[u8] = &[];
+/// A TLS record with half a ClientHello.
+const HALF_HELLO: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 7, 7, 7, 7];
+
+/// Keeps connections to `target` open, and opens each again after it is closed.
+fn flood(target: SocketAddr, bytes: &'static [u8]) -> JoinSet<()> {
+    let mut attackers = JoinSet::new();
+    for source in (1..=SOURCES).flat_map(|source| [source; CONNECTIONS_PER_SOURCE]) {
+        attackers.spawn(async move {
+            loop {
+                let socket = TcpSocket::new_v4().unwrap();
+                socket
+                    .bind((Ipv4Addr::new(127, 9, 0, source), 0).into())
+                    .unwrap();
+                if let Ok(mut stream) = socket.connect(target).await {
+                    let _ = stream.write_all(bytes).await;
+                    let _ = stream.read_to_end(&mut Vec::new()).await;
+                }
+            }
+        });
+    }
+    attackers
+}
+
+async fn start(trust: Option<&TlsContext>, id: &str, contact: Option<SocketAddr>) -> Node {
+    let mut builder = Node::builder().member_id(id).bind("127.0.0.1:0");
+    if let Some(contact) = contact {
+        builder = builder.contact_point(contact);
+    }
+    if let Some(trust) = trust {
+        builder = builder.trust(trust.clone());
+    }
+    let mut config = builder.config().unwrap();
+    config.handshake_timeout = HANDSHAKE_TIMEOUT;
+    Node::start(config).await.unwrap()
+}
+
+/// Waits until a node sees this number of live members.
+async fn wait_for_members(node: &Node, count: usize) {
+    let live = || {
+        let members = node.members();
+        let is_live = |member: &&phalanx_gossip::swim::Member| member.state() == MemberState::Alive;
+        members.iter().filter(is_live).count()
+    };
+    wait_until("it sees all", || live() == count, || live().to_string()).await;
+}
+
+async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
+    let ca = ClusterCa::new("company");
+    let trusts: Vec<_> = ["0", "1", "2"].map(|id| ca.issue(id)).into();
+    let trust = |index: usize| is_tls.then(|| &trusts[index]);
+    let contact = start(trust(0), "0", None).await;
+    let addr = contact.local().record().addr;
+    let member = start(trust(1), "1", Some(addr)).await;
+    wait_for_members(&contact, 2).await;
+    let attackers = flood(addr, bytes);
+    // After this time, the strangers have all the connections that they can get.
+    sleep(Duration::from_millis(500)).await;
+    let joiner = start(trust(2), "2", Some(addr)).await;
+    wait_for_members(&joiner, 3).await;
+    member.abort().await;
+    let restarted = start(trust(1), "1", Some(addr)).await;
+    wait_for_members(&restarted, 3).await;
+    drop(attackers);
+    for node in [contact, joiner, restarted] {
+        node.abort().await;
+    }
+}
+
+#[ignore = "it takes seconds"]
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connection_flood_does_not_block_joins() {
+    assert_joins_succeed_during_flood(true, SILENCE).await;
+}
+
+#[ignore = "it takes seconds"]
+#[tokio::test(flavor = "multi_thread")]
+async fn partial_tls_hello_flood_does_not_block_joins() {
+    assert_joins_succeed_during_flood(true, HALF_HELLO).await;
+}
+
+#[ignore = "it takes seconds"]
+#[tokio::test(flavor = "multi_thread")]
+async fn partial_plaintext_hello_flood_does_not_block_joins() {
+    assert_joins_succeed_during_flood(false, &FRAME_MAGIC).await;
+}
+
+/// Members on one machine have the same address. Each may dial all others at the same time, because
+/// `phalanx doctor` asks for that.
+#[ignore = "it takes seconds"]
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_handshakes_from_one_address_succeed() {
+    let ca = ClusterCa::new("company");
+    let node = start(Some(&ca.issue("0")), "0", None).await;
+    let target = node.local().record().addr;
+    let security = TransportSecurity::Tls(ca.issue("1"));
+    let mut dials = JoinSet::new();
+    for _ in 0..60 {
+        let security = security.clone();
+        dials.spawn(async move {
+            let options = SocketOptions::default();
+            // No connection is closed before all are open.
+            handshake::dial(target.into(), &options, &security, Duration::from_secs(60)).await
+        });
+    }
+    let dialed = dials.join_all().await;
+    let failed: Vec<_> = dialed.iter().filter_map(|it| it.as_ref().err()).collect();
+    assert!(failed.is_empty(), "{failed:?}");
+    node.abort().await;
+}
+
+/// The 3,540 handshakes need an optimised build and a quiet machine.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a release build: .ci/run long"]
+async fn connectivity_check_passes_with_sixty_colocated_members() {
+    const COUNT: usize = 60;
+    let ca = ClusterCa::new("company");
+    let first = start(Some(&ca.issue("0")), "0", None).await;
+    let contact = Some(first.local().record().addr);
+    let mut nodes = vec![first];
+    for index in 1..COUNT {
+        let id = index.to_string();
+        nodes.push(start(Some(&ca.issue(&id)), &id, contact).await);
+    }
+    for node in &nodes {
+        wait_for_members(node, COUNT).await;
+    }
+    let started = Instant::now();
+    let reports = AdminHandle::new(&nodes[0])
+        .check_connectivity()
+        .await
+        .unwrap();
+    println!("{} pairs in {:?}", reports.len(), started.elapsed());
+    let faults: Vec<_> = reports.iter().filter(|pair| pair.fault.is_some()).collect();
+    assert!(
+        faults.is_empty(),
+        "{} faults, such as {:?}",
+        faults.len(),
+        faults[0]
+    );
+    for node in nodes {
+        node.abort().await;
+    }
+}

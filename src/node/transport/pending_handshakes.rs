@@ -1,0 +1,293 @@
+//! [`PendingHandshakes`]: places for connections whose other ends are strangers.
+//!
+//! No connection is refused. If all places are taken, a new connection gets the place of another
+//! one. The choice is such that attackers lose their places first:
+//!
+//! 1. It comes from the source that has the most places. Therefore an attacker needs as many
+//!    addresses as there are places before it can remove the only connection of another source.
+//! 2. Among these connections, it has sent nothing yet.
+//! 3. Among these, it is the oldest.
+//!
+//! If a silent connection loses its place, it is closed a second later, unless the number of such
+//! connections is above the number of places. Without this pause, a client with many connections
+//! would open them again at full speed, and leave the system no time for others.
+//!
+//! OpenSSH also drops connections while too many are not authenticated (`MaxStartups`). It chooses
+//! them at random, regardless of their source.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::io::ReadBuf;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use crate::runtime::traits::AsyncTcpStream;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The time that a dialer has for its first byte. It is enough for two lost packets.
+pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time that a silent connection stays open after it has lost its place.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Places for connections whose other ends are strangers. Clones have the same places.
+#[derive(Clone, Debug)]
+pub struct PendingHandshakes {
+    capacity: usize,
+    table: Arc<Mutex<PermitTable>>,
+}
+
+#[derive(Debug, Default)]
+struct PermitTable {
+    /// The holders, by the numbers of their places. Numbers rise, so the oldest is the first.
+    holders: BTreeMap<u64, PermitHolder>,
+    next_id: u64,
+    /// The number of connections that stay open without a place.
+    lingering: usize,
+}
+
+#[derive(Debug)]
+struct PermitHolder {
+    source: IpAddr,
+    has_sent_data: bool,
+    evicted: Arc<Notify>,
+}
+
+/// The place of one connection. It is free again after it is given back or dropped.
+#[derive(Debug)]
+pub struct HandshakePermit {
+    table: Arc<Mutex<PermitTable>>,
+    capacity: usize,
+    id: u64,
+    evicted: Arc<Notify>,
+}
+
+impl PendingHandshakes {
+    /// Creates a room with this number of places.
+    #[must_use]
+    pub fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            table: Arc::default(),
+        }
+    }
+
+    /// Gives a place to a new connection from this address. If no place is free, another connection
+    /// loses its own.
+    #[must_use]
+    pub fn acquire(&self, from: IpAddr) -> HandshakePermit {
+        let mut table = lock(&self.table);
+        if table.holders.len() >= self.capacity
+            && let Some(id) = table.next_to_evict()
+            && let Some(holder) = table.holders.remove(&id)
+        {
+            holder.evicted.notify_one();
+        }
+        let id = table.next_id;
+        table.next_id += 1;
+        let evicted = Arc::new(Notify::new());
+        let holder = PermitHolder {
+            source: source(from),
+            has_sent_data: false,
+            evicted: Arc::clone(&evicted),
+        };
+        table.holders.insert(id, holder);
+        HandshakePermit {
+            table: Arc::clone(&self.table),
+            capacity: self.capacity,
+            id,
+            evicted,
+        }
+    }
+}
+
+impl PermitTable {
+    /// Returns the connection that loses its place next. See the [module documentation](self).
+    fn next_to_evict(&self) -> Option<u64> {
+        let mut counts = BTreeMap::new();
+        for holder in self.holders.values() {
+            *counts.entry(holder.source).or_insert(0_usize) += 1;
+        }
+        let holders = self.holders.iter();
+        // If several are equal, the first is the oldest.
+        let victim = holders.max_by_key(|(id, holder)| {
+            (
+                counts[&holder.source],
+                !holder.has_sent_data,
+                u64::MAX - **id,
+            )
+        });
+        victim.map(|(id, _)| *id)
+    }
+}
+
+impl HandshakePermit {
+    /// Waits for the first byte of an accepted connection, for at most `first_byte_timeout`. Then does
+    /// `work` with it.
+    ///
+    /// # Errors
+    ///
+    /// [`RefusalCode::HandshakeTimeout`] if nothing came in time, or [`RefusalCode::Busy`] if another connection
+    /// has got the place. The connection is then closed.
+    pub async fn run_handshake<Stream: AsyncTcpStream, Work: Future>(
+        &self,
+        stream: Stream,
+        first_byte_timeout: Duration,
+        work: impl FnOnce(Stream) -> Work,
+    ) -> Result<Work::Output, RefusalCode> {
+        let mut first = [0];
+        let peeked = poll_fn(|context| stream.poll_peek(context, &mut ReadBuf::new(&mut first)));
+        match self.run(timeout(first_byte_timeout, peeked)).await {
+            None => {
+                self.linger().await;
+                return Err(RefusalCode::Busy);
+            }
+            Some(Err(_)) => return Err(RefusalCode::HandshakeTimeout),
+            Some(Ok(_)) => self.record_data(),
+        }
+        self.run(work(stream)).await.ok_or(RefusalCode::Busy)
+    }
+
+    /// Waits before the connection is closed, unless too many connections are waiting already.
+    async fn linger(&self) {
+        let count = |change: fn(usize) -> usize| {
+            let mut table = lock(&self.table);
+            table.lingering = change(table.lingering);
+            table.lingering
+        };
+        if count(|lingering| lingering + 1) <= self.capacity {
+            sleep(LINGER).await;
+        }
+        count(|lingering| lingering - 1);
+    }
+
+    fn record_data(&self) {
+        if let Some(holder) = lock(&self.table).holders.get_mut(&self.id) {
+            holder.has_sent_data = true;
+        }
+    }
+
+    /// Gives the place back, because the other end is no longer a stranger.
+    pub fn release(&self) {
+        lock(&self.table).holders.remove(&self.id);
+    }
+
+    /// Does the work of the connection. Returns `None` if another connection has got the place. In
+    /// that case, the work and the connection were dropped.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.evicted.notified() => None,
+        }
+    }
+}
+
+impl Drop for HandshakePermit {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Returns the source of an address. For IPv6 it is the /64 network, because a host usually has all
+/// addresses of its network.
+fn source(from: IpAddr) -> IpAddr {
+    match from.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip => ip,
+    }
+}
+
+fn lock(table: &Mutex<PermitTable>) -> MutexGuard<'_, PermitTable> {
+    table.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    fn v4(host: u8) -> IpAddr {
+        [10, 0, 0, host].into()
+    }
+
+    /// Takes a place for each of these addresses. Some of the connections send a byte.
+    fn acquire_all(
+        handshakes: &PendingHandshakes,
+        from: &[(IpAddr, bool)],
+    ) -> Vec<HandshakePermit> {
+        let permits = from.iter().map(|(from, sends_data)| {
+            let permit = handshakes.acquire(*from);
+            if *sends_data {
+                permit.record_data();
+            }
+            permit
+        });
+        permits.collect()
+    }
+
+    async fn evicted_indices(permits: &[HandshakePermit]) -> Vec<usize> {
+        let mut evicted = Vec::new();
+        for (index, permit) in permits.iter().enumerate() {
+            let has_permit = lock(&permit.table).holders.contains_key(&permit.id);
+            if !has_permit {
+                assert_eq!(permit.run(pending::<()>()).await, None);
+                evicted.push(index);
+            }
+        }
+        evicted
+    }
+
+    #[tokio::test]
+    async fn busiest_source_loses_oldest_idle_connection() {
+        let (one, two, three) = (v4(1), v4(2), v4(3));
+        let [near, far] = ["fd77::1:1", "fd77::2:2"].map(|ip| ip.parse().unwrap());
+        let rows = [
+            ("the oldest", [(one, false); 4], 0),
+            (
+                "a silent one",
+                [(one, true), (one, true), (one, false), (one, false)],
+                2,
+            ),
+            (
+                "not the silent one of somebody else",
+                [(one, false), (two, true), (two, true), (three, false)],
+                1,
+            ),
+            (
+                "an IPv6 network is one source",
+                [(one, false), (two, false), (near, false), (far, false)],
+                2,
+            ),
+            (
+                "the oldest, if each has one",
+                [(one, false), (two, false), (three, false), (near, false)],
+                0,
+            ),
+        ];
+        for (what, holders, expected) in rows {
+            let handshakes = PendingHandshakes::new(4);
+            let permits = acquire_all(&handshakes, &holders);
+            assert!(evicted_indices(&permits).await.is_empty());
+            let newest = handshakes.acquire(v4(9));
+            assert_eq!(evicted_indices(&permits).await, [expected], "{what}");
+            assert_eq!(newest.run(ready(7)).await, Some(7));
+        }
+    }
+
+    #[tokio::test]
+    async fn released_permit_frees_capacity() {
+        let handshakes = PendingHandshakes::new(1);
+        let first = handshakes.acquire(v4(1));
+        first.release();
+        let second = handshakes.acquire(v4(1));
+        assert_eq!(first.run(ready(())).await, Some(()));
+        drop(second);
+        assert!(lock(&handshakes.table).holders.is_empty());
+    }
+}

@@ -1,0 +1,460 @@
+//! QUIC (RFC 9000), an alternative transport for messages and streams. It has its own UDP port.
+//!
+//! ```text
+//! Initial ──> Retry, nothing kept ──> Initial with its token ──> a place ──> TLS 1.3 handshake ──> first stream ──> Secured
+//! ```
+//!
+//! * The endpoint stores state for a source only after the source has proven that it receives
+//!   packets at its address (RFC 9000 §8.1.2). The connection also needs a place in the
+//!   [`room`](super::pending) of the endpoint. No answer to a stranger is longer than the stranger's
+//!   packet.
+//! * The same verifier as over TCP decides about certificates ([`TlsContext::quic_server_config`]). There
+//!   are no tickets, no resumption, no early data, no address tokens for later connections, and no
+//!   migration. A connection always uses the addresses with which it was made.
+//! * The dialer opens the first bidirectional stream. It carries the same data as a TCP connection,
+//!   which are frames and then a session of messages. The exporter value comes from the QUIC
+//!   connection, so proofs are bound to it. Only the bytes of byte streams use other streams
+//!   (`carrier`). Therefore a lost packet delays only one of them.
+//! * If a certificate is refused, the peer receives the same code as over TCP. It is the error code
+//!   that closes the connection.
+
+mod streams;
+
+use std::any::Any;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
+use quinn::{
+    ClientConfig, Connecting, ConnectionError, ConnectionId, EndpointConfig, Incoming, ReadError,
+    ServerConfig, TokioRuntime, TransportConfig, ValidationTokenConfig, VarInt, WriteError,
+};
+use rustls::crypto::aws_lc_rs::cipher_suite;
+use rustls::pki_types::CertificateDer;
+use rustls::quic::Suite;
+use rustls::{AlertDescription, Tls13CipherSuite};
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::time::timeout;
+
+use super::handshake::{SecuredStream, attach_correlation, with_handshake_timeout};
+use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
+use super::tcp::{self, BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
+use super::tls::session::TlsSession;
+use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
+use super::{LinkError, canonical};
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::hash::sha256;
+use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError, fill_random};
+
+/// The supported version of QUIC (RFC 9000).
+const VERSION: u32 = 1;
+/// The most bytes that an unproven peer may send, apart from the TLS handshake. QUIC itself limits
+/// that.
+const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
+/// The most bytes on the way from a proven peer, in all streams together.
+const WINDOW: u32 = 16 << 20;
+/// Replaces [`WINDOW`] if many connections share a foreign key.
+const SMALL_WINDOW: u32 = 128 << 10;
+/// The most bytes on the way in one byte stream. The session's credit limits them too.
+const STREAM_WINDOW: u32 = 768 << 10;
+/// The most new connections that wait, and the most bytes that are stored for the next one.
+const INCOMING_MAX: usize = 1_024;
+const INCOMING_LEN_MAX: u64 = 16 << 10;
+/// The pause between two tests whether the port is free.
+const PORT_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The length of the connection id that a dialer chooses for the listener. It is the greatest
+/// possible length, and the one that quinn uses.
+const FIRST_ID_LEN: usize = 20;
+/// The range of QUIC's error codes for TLS alerts (RFC 9001 §4.8).
+const CRYPTO_ERRORS: std::ops::Range<u64> = 0x100..0x200;
+/// The error code of a listener that accepts no connections (RFC 9000 §20.1).
+const CONNECTION_REFUSED: u64 = 0x2;
+
+/// The UDP socket that dials and accepts QUIC connections. Clones have the same socket.
+#[derive(Clone, Debug)]
+pub struct QuicEndpoint {
+    inner: quinn::Endpoint,
+    port: u16,
+    server: ServerConfig,
+    transport: Arc<TransportConfig>,
+    pending: PendingHandshakes,
+}
+
+/// A dialer that has proven that it receives packets at its address.
+#[derive(Debug)]
+pub struct IncomingQuic {
+    /// The address of the client.
+    pub peer: SocketAddr,
+    incoming: Incoming,
+    server: ServerConfig,
+}
+
+/// A secured QUIC connection, without its first stream.
+#[derive(Clone, Debug)]
+pub struct QuicConnection(quinn::Connection);
+
+/// A certificate of this node, or an address, that QUIC cannot use.
+#[derive(Debug, thiserror::Error)]
+#[error("QUIC cannot be set up")]
+struct QuicSetupError;
+
+impl QuicEndpoint {
+    /// Binds the UDP address `addr`. Port 0 stands for any free port. Call this within a tokio
+    /// runtime.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`]. Nothing stays bound.
+    pub fn bind(
+        addr: SocketAddr,
+        options: &SocketOptions,
+        trust: &TlsContext,
+    ) -> Result<Self, BindError> {
+        let failed = |source| BindError {
+            protocol: "UDP (QUIC)",
+            addr,
+            source,
+        };
+        let transport = Arc::new(transport_config());
+        let (crypto, _) = server_crypto(trust).map_err(failed)?;
+        let mut server = ServerConfig::with_crypto(crypto);
+        server
+            .transport_config(Arc::clone(&transport))
+            .validation_token_config(ValidationTokenConfig::default().sent(0).clone())
+            .migration(false)
+            .max_incoming(INCOMING_MAX)
+            .incoming_buffer_size(INCOMING_LEN_MAX)
+            .incoming_buffer_size_total(INCOMING_MAX as u64 * INCOMING_LEN_MAX / 4);
+        let mut config = EndpointConfig::default();
+        config.supported_versions(vec![VERSION]);
+        let socket = bind(addr, options).map_err(failed)?;
+        let runtime = Arc::new(TokioRuntime);
+        let inner = quinn::Endpoint::new(config, Some(server.clone()), socket, runtime);
+        let inner = inner.map_err(failed)?;
+        Ok(Self {
+            port: inner.local_addr().map_err(failed)?.port(),
+            inner,
+            server,
+            transport,
+            pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
+        })
+    }
+
+    /// Returns the bound port.
+    #[must_use]
+    pub const fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Waits for the next dialer, and gives it a place among the unproven connections. Returns
+    /// `None` after the endpoint is closed.
+    pub async fn accept(&self) -> Option<(IncomingQuic, HandshakePermit)> {
+        loop {
+            let incoming = self.inner.accept().await?;
+            if !incoming.remote_address_validated() {
+                // This sends a token, in a packet that is shorter than the dialer's. If it cannot
+                // be sent, the effect is the same as if it were lost.
+                let _ = incoming.retry();
+                continue;
+            }
+            let peer = canonical(incoming.remote_address());
+            let dialer = IncomingQuic {
+                peer,
+                incoming,
+                server: self.server.clone(),
+            };
+            return Some((dialer, self.pending.acquire(peer.ip())));
+        }
+    }
+
+    /// Dials an address, and opens the first stream. `hosts` are the names that resolve to the
+    /// address. All of this takes at most `handshake_timeout`.
+    ///
+    /// # Errors
+    ///
+    /// [`LinkError`] with [`RefusalCode::HandshakeTimeout`] if nothing answers, for example because UDP is
+    /// blocked.
+    pub async fn dial(
+        &self,
+        addr: SocketAddr,
+        hosts: &[String],
+        trust: &TlsContext,
+        handshake_timeout: Duration,
+    ) -> Result<SecuredStream, LinkError> {
+        let (tls, verdict) = trust.quic_client_config(hosts);
+        let crypto = QuicClientConfig::with_initial(tls, initial_suite())
+            .map_err(|_| setup_error(QuicSetupError))?;
+        let mut config = ClientConfig::new(Arc::new(crypto));
+        let mut first_id = [0; FIRST_ID_LEN];
+        fill_random(&mut first_id).map_err(setup_error)?;
+        let (first_id, correlation) = (
+            ConnectionId::new(&first_id),
+            CorrelationId::from_random(&first_id),
+        );
+        config
+            .transport_config(Arc::clone(&self.transport))
+            .initial_dst_cid_provider(Arc::new(move || first_id))
+            .version(VERSION);
+        // The name is neither sent nor checked.
+        let name = addr.ip().to_string();
+        let connecting = self.inner.connect_with(config, addr, &name);
+        let connecting = connecting.map_err(setup_error)?;
+        let secured = with_handshake_timeout(
+            handshake_timeout,
+            secure(connecting, Side::Dialer, trust, &verdict),
+        );
+        attach_correlation(secured.await, Some(correlation))
+    }
+
+    /// Closes all connections, and waits until their other ends know that. If this is the last
+    /// clone, also waits until the port is free. Each of these takes at most `close_timeout`.
+    pub async fn close(self, close_timeout: Duration) {
+        self.inner.close(VarInt::from_u32(0), &[]);
+        let _ = timeout(close_timeout, self.inner.wait_idle()).await;
+        let Ok(addr) = self.inner.local_addr() else {
+            return;
+        };
+        // quinn closes the socket in a separate task.
+        drop(self);
+        let is_free = || bind(addr, &SocketOptions::default()).is_ok();
+        let free = async {
+            while !is_free() {
+                tokio::time::sleep(PORT_POLL_INTERVAL).await;
+            }
+        };
+        let _ = timeout(close_timeout, free).await;
+    }
+}
+
+impl IncomingQuic {
+    /// Accepts or refuses the dialer, and waits for its first stream. All of this takes at most
+    /// `handshake_timeout`.
+    ///
+    /// # Errors
+    ///
+    /// [`LinkError`].
+    pub async fn accept(
+        self,
+        trust: &TlsContext,
+        handshake_timeout: Duration,
+    ) -> Result<SecuredStream, LinkError> {
+        let (crypto, verdict) = server_crypto(trust).map_err(setup_error)?;
+        let correlation = Some(CorrelationId::from_random(&self.incoming.orig_dst_cid()));
+        let mut server = self.server;
+        server.crypto = crypto;
+        let connecting = self.incoming.accept_with(Arc::new(server));
+        let connecting = connecting.map_err(handshake_error)?;
+        let secured = with_handshake_timeout(
+            handshake_timeout,
+            secure(connecting, Side::Listener, trust, &verdict),
+        );
+        attach_correlation(secured.await, correlation)
+    }
+}
+
+impl QuicConnection {
+    /// Raises the peer's limit to that of a member, because the peer is proven.
+    pub fn lift_limit(&self) {
+        self.0.set_receive_window(VarInt::from_u32(WINDOW));
+        self.0.set_send_window(WINDOW.into());
+    }
+
+    /// Lets QUIC buffer only a few bytes in each direction.
+    pub fn use_small_windows(&self) {
+        self.0.set_receive_window(VarInt::from_u32(SMALL_WINDOW));
+        self.0.set_send_window(SMALL_WINDOW.into());
+    }
+
+    /// Closes the connection now. The peer receives the code.
+    pub fn close(&self, code: RefusalCode) {
+        self.0.close(code.number().into(), &[]);
+    }
+}
+
+/// Waits for a handshake, verifies the peer, and begins to use the first stream.
+async fn secure(
+    connecting: Connecting,
+    side: Side,
+    trust: &TlsContext,
+    verdict: &PeerVerdict,
+) -> Result<SecuredStream, LinkError> {
+    let connection = connecting.await.map_err(handshake_error)?;
+    let (security, peer) = verify_peer(&connection, side, trust, verdict)?;
+    let stream = match side {
+        Side::Dialer => connection.open_bi().await,
+        Side::Listener => connection.accept_bi().await,
+    };
+    let (send, recv) = stream.map_err(handshake_error)?;
+    // Messages go before the bytes of byte streams, which have the priority 0.
+    let _ = send.set_priority(1);
+    Ok(SecuredStream {
+        stream: Box::new(tokio::io::join(recv, send)),
+        security,
+        peer,
+        session: Some(TlsSession::quic()),
+        quic: Some(QuicConnection(connection)),
+        correlation: None,
+    })
+}
+
+/// Verifies the peer after the handshake. If this fails, nothing is read or written.
+fn verify_peer(
+    connection: &quinn::Connection,
+    side: Side,
+    trust: &TlsContext,
+    verdict: &PeerVerdict,
+) -> Result<(LinkSecurity, Option<VerifiedPeer>), LinkError> {
+    let peer = match (verdict.get(), side) {
+        (Some(Ok(peer)), _) => Some(peer),
+        (None, Side::Listener) => None,
+        (Some(Err(error)), _) => return Err(refuse(connection, error)),
+        (None, Side::Dialer) => return Err(refuse(connection, VerifyError::NoCertificate)),
+    };
+    let negotiated: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
+    let protocol = negotiated.and_then(|negotiated| negotiated.protocol);
+    if protocol.as_deref() != Some(ALPN_QUIC) {
+        QuicConnection(connection.clone()).close(RefusalCode::ProtocolMismatch);
+        return Err(RefusalCode::ProtocolMismatch.into());
+    }
+    let mut exporter = [0; 32];
+    connection
+        .export_keying_material(&mut exporter, EXPORTER_LABEL, &[])
+        .map_err(|_| LinkError::from(RefusalCode::HandshakeFailed))?;
+    let chain: Option<Box<Vec<CertificateDer<'static>>>> = downcast(connection.peer_identity());
+    let leaf = chain.as_ref().and_then(|chain| chain.first());
+    let security = LinkSecurity::Tls {
+        exporter,
+        peer_leaf: leaf.map(|leaf| sha256(leaf)),
+        our_leaf: Some(*trust.leaf_sha256().as_bytes()),
+    };
+    Ok((security, peer))
+}
+
+fn downcast<T: 'static>(value: Option<Box<dyn Any>>) -> Option<Box<T>> {
+    value?.downcast().ok()
+}
+
+/// Refuses the peer with the code, and sends nothing else.
+fn refuse(connection: &quinn::Connection, error: VerifyError) -> LinkError {
+    let code = certificate_code(&error);
+    QuicConnection(connection.clone()).close(code);
+    LinkError::new(code, io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+fn server_crypto(trust: &TlsContext) -> io::Result<(Arc<QuicServerConfig>, PeerVerdict)> {
+    let (tls, verdict) = trust.quic_server_config();
+    let crypto = QuicServerConfig::with_initial(tls, initial_suite()).map_err(io::Error::other)?;
+    Ok((Arc::new(crypto), verdict))
+}
+
+/// Returns the cipher suite that protects the first packets of every connection (RFC 9001 §5.2),
+/// before there is a secret.
+fn initial_suite() -> Suite {
+    let suite = cipher_suite::TLS13_AES_128_GCM_SHA256.tls13();
+    let suite = suite.and_then(Tls13CipherSuite::quic_suite);
+    suite.expect("it is a suite of TLS 1.3 that QUIC can use")
+}
+
+/// Returns the settings of a connection. It has no time limit for silence, because the session has
+/// heartbeats, and the handshake has its own limit.
+fn transport_config() -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config
+        .max_concurrent_bidi_streams(VarInt::from_u32(1))
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .datagram_receive_buffer_size(None)
+        .receive_window(VarInt::from_u32(HANDSHAKE_WINDOW))
+        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
+        .send_window(WINDOW.into())
+        .max_idle_timeout(None);
+    config
+}
+
+fn bind(addr: SocketAddr, options: &SocketOptions) -> io::Result<std::net::UdpSocket> {
+    let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
+    tcp::set_dual_stack(&socket, addr)?;
+    options.apply(&socket)?;
+    socket.bind(&addr.into())?;
+    Ok(socket.into())
+}
+
+/// Returns the QUIC address of a member, in the form that a socket with the address `source` can
+/// use.
+#[must_use]
+pub fn address(addr: SocketAddr, port: u16, source: IpAddr) -> SocketAddr {
+    let ip = match (addr.ip(), source) {
+        (IpAddr::V4(ip), IpAddr::V6(_)) => ip.to_ipv6_mapped().into(),
+        (ip, _) => ip,
+    };
+    SocketAddr::new(ip, port)
+}
+
+fn setup_error(error: impl std::error::Error + Send + Sync + 'static) -> LinkError {
+    LinkError::new(RefusalCode::Unreachable, io::Error::other(error))
+}
+
+fn handshake_error(error: ConnectionError) -> LinkError {
+    LinkError::new(code(&error), io::Error::other(error))
+}
+
+/// Returns the code for a connection that ended before it was secured.
+fn code(error: &ConnectionError) -> RefusalCode {
+    match error {
+        ConnectionError::ApplicationClosed(close) => application_code(close.error_code),
+        ConnectionError::ConnectionClosed(close) => transport_code(close.error_code.into()),
+        ConnectionError::TransportError(error) => transport_code(error.code.into()),
+        ConnectionError::TimedOut => RefusalCode::HandshakeTimeout,
+        ConnectionError::VersionMismatch => RefusalCode::ProtocolMismatch,
+        ConnectionError::CidsExhausted
+        | ConnectionError::LocallyClosed
+        | ConnectionError::Reset => RefusalCode::Unreachable,
+    }
+}
+
+fn application_code(number: VarInt) -> RefusalCode {
+    u16::try_from(number.into_inner()).map_or(RefusalCode::Unspecified, RefusalCode::from_number)
+}
+
+fn transport_code(number: u64) -> RefusalCode {
+    match number {
+        CONNECTION_REFUSED => RefusalCode::Busy,
+        number if CRYPTO_ERRORS.contains(&number) => {
+            let alert = u8::try_from(number - CRYPTO_ERRORS.start).expect("the range has 256");
+            alert_code(AlertDescription::from(alert))
+        }
+        _ => RefusalCode::HandshakeFailed,
+    }
+}
+
+/// Returns the reason for which the peer closed an established connection, if it sent one.
+pub(crate) fn closed_code(error: &io::Error) -> Option<RefusalCode> {
+    let cause = error.get_ref()?;
+    let read = cause.downcast_ref().and_then(|error| match error {
+        ReadError::ConnectionLost(lost) => Some(lost),
+        _ => None,
+    });
+    let written = || match cause.downcast_ref()? {
+        WriteError::ConnectionLost(lost) => Some(lost),
+        _ => None,
+    };
+    let lost = read
+        .or_else(written)
+        .or_else(|| cause.downcast_ref::<ConnectionError>())?;
+    match lost {
+        ConnectionError::ApplicationClosed(close) if close.error_code.into_inner() == 0 => None,
+        ConnectionError::ApplicationClosed(_) => Some(code(lost)),
+        ConnectionError::ConnectionClosed(close) => {
+            let number = close.error_code.into();
+            let is_ours = CRYPTO_ERRORS.contains(&number) || number == CONNECTION_REFUSED;
+            is_ours.then(|| transport_code(number))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,201 @@
+//! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a member, they
+//! use TCP.
+//!
+//! ```text
+//! member advertises QUIC? ──yes──> dial it, not for long ──secured──> QUIC
+//!            │ no                          │ refused, silence          ▲ again after a minute,
+//!            └──> TCP, said once <─────────┘ ─────────── then two, and so on
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::transport::LinkError;
+use crate::transport::handshake::{DialTarget, SecuredStream};
+use crate::transport::quic::{self, QuicEndpoint};
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
+use phalanx_time::ErrorChain;
+use phalanx_trust::TlsContext;
+
+/// The longest time for a QUIC handshake before TCP is tried. It is enough for a few round trips
+/// and a lost datagram.
+const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which QUIC is tried again if it did not work. It doubles each time, because each
+/// attempt costs up to [`QUIC_HANDSHAKE_TIMEOUT`].
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The longest such time.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
+/// The most members remembered as unreachable over QUIC. Others are tried each time.
+const BLOCKED_MAX: usize = 1_024;
+
+/// The endpoint, and the members that it does not reach.
+pub(crate) struct QuicDialer {
+    endpoint: QuicEndpoint,
+    /// The members that QUIC does not reach, by advertised address.
+    blocked: Mutex<BTreeMap<SocketAddr, QuicBackoff>>,
+    stats: Arc<QuicStats>,
+}
+
+/// A member that QUIC does not reach.
+#[derive(Clone, Copy, Debug)]
+struct QuicBackoff {
+    retry_at: Instant,
+    /// The pause after the last attempt, or zero if the member has no QUIC.
+    delay: Duration,
+}
+
+/// The state for handles. It does not have the endpoint, because this would keep the port open.
+#[derive(Debug)]
+pub(crate) struct QuicStats {
+    /// The UDP port.
+    pub(crate) port: u16,
+    fallbacks: AtomicU64,
+}
+
+impl QuicStats {
+    /// Returns the number of connections that use TCP instead of QUIC.
+    pub(crate) fn fallbacks(&self) -> u64 {
+        self.fallbacks.load(Ordering::Relaxed)
+    }
+}
+
+impl QuicDialer {
+    pub(crate) fn new(endpoint: QuicEndpoint) -> Self {
+        let stats = QuicStats {
+            port: endpoint.port(),
+            fallbacks: AtomicU64::new(0),
+        };
+        Self {
+            endpoint,
+            blocked: Mutex::default(),
+            stats: Arc::new(stats),
+        }
+    }
+
+    pub(crate) fn endpoint(&self) -> &QuicEndpoint {
+        &self.endpoint
+    }
+
+    pub(crate) fn stats(&self) -> Arc<QuicStats> {
+        Arc::clone(&self.stats)
+    }
+
+    /// Closes the endpoint. See [`QuicEndpoint::close`].
+    pub(crate) async fn close(self, timeout: Duration) {
+        self.endpoint.close(timeout).await;
+    }
+
+    /// Dials a member at its advertised port. Returns `None` if the connection must use TCP.
+    pub(crate) async fn dial(
+        &self,
+        target: &DialTarget,
+        port: Option<u16>,
+        tls: &TlsContext,
+        timeout: Duration,
+    ) -> Option<SecuredStream> {
+        let member = target.addr;
+        let Some(port) = port else {
+            self.fall_back(member, None, None);
+            return None;
+        };
+        if self.retry_at(member).is_some_and(|at| Instant::now() < at) {
+            self.stats.fallbacks.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
+        let addr = quic::address(member, port, target.source);
+        let timeout = QUIC_HANDSHAKE_TIMEOUT.min(timeout / 2);
+        let dialed = self.endpoint.dial(addr, &target.hosts, tls, timeout);
+        match dialed.await {
+            Ok(secured) => {
+                if self.lock().remove(&member).is_some() {
+                    tracing::info!(peer = %member, port, "QUIC works again with this member");
+                }
+                Some(secured)
+            }
+            Err(error) => {
+                self.fall_back(member, Some(port), Some(&error));
+                None
+            }
+        }
+    }
+
+    /// Counts a connection that uses TCP instead. Logs a warning for the first one to a member.
+    fn fall_back(&self, member: SocketAddr, port: Option<u16>, error: Option<&LinkError>) {
+        self.stats.fallbacks.fetch_add(1, Ordering::Relaxed);
+        let mut blocked = self.lock();
+        let previous = blocked.get(&member).map(|blocked| blocked.delay);
+        let is_known = previous.is_some();
+        let delay = match port {
+            Some(_) => next_delay(previous.unwrap_or_default()),
+            None => Duration::ZERO,
+        };
+        if is_known || blocked.len() < BLOCKED_MAX {
+            let retry_at = Instant::now() + delay;
+            blocked.insert(member, QuicBackoff { retry_at, delay });
+        }
+        drop(blocked);
+        match (port, error) {
+            _ if is_known => {
+                tracing::debug!(peer = %member, "messages to this member still use TCP")
+            }
+            (Some(port), Some(error)) => {
+                let error = ErrorChain(error);
+                tracing::warn!(
+                    peer = %member, port, %error,
+                    "this member cannot be reached over QUIC, perhaps because a firewall blocks UDP; messages to it use TCP, and QUIC is tried again after {} s",
+                    delay.as_secs()
+                );
+            }
+            _ => tracing::warn!(
+                peer = %member,
+                "this member has no QUIC, so messages to it use TCP"
+            ),
+        }
+    }
+
+    fn retry_at(&self, member: SocketAddr) -> Option<Instant> {
+        self.lock().get(&member).map(|blocked| blocked.retry_at)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, QuicBackoff>> {
+        self.blocked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the pause after another failed attempt.
+fn next_delay(previous: Duration) -> Duration {
+    (previous * 2).clamp(RETRY_DELAY, RETRY_DELAY_MAX)
+}
+
+/// Returns whether a frame is permitted on a QUIC connection. QUIC carries only handshakes for
+/// messages. Joins, syncs and probes use TCP.
+pub(crate) fn is_allowed_over_quic(frame: &Frame) -> bool {
+    match frame {
+        Frame::Hello { hello, .. } => {
+            Hello::decode(hello).is_ok_and(|hello| hello.purpose == LinkPurpose::Messages)
+        }
+        frame => frame.is_handshake(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quic_retry_backs_off_exponentially() {
+        let mut delay = Duration::ZERO;
+        let minutes = std::iter::from_fn(|| {
+            delay = next_delay(delay);
+            Some(delay.as_secs() / 60)
+        });
+        let expected = [1, 2, 4, 8, 16, 32, 60, 60];
+        assert!(minutes.take(expected.len()).eq(expected));
+    }
+}

@@ -1,0 +1,107 @@
+//! [`HelloTap`]: a stream that reads the connection's id from the first bytes that it sends.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+
+/// The number of first bytes that may be the beginning of a ClientHello.
+const HELLO_PREFIX_LEN: usize = 64;
+
+/// The id of a connection, as soon as it is known. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CorrelationSlot(Arc<OnceLock<CorrelationId>>);
+
+impl CorrelationSlot {
+    pub(crate) fn get(&self) -> Option<CorrelationId> {
+        self.0.get().copied()
+    }
+
+    pub(crate) fn set(&self, correlation: CorrelationId) {
+        // The first value counts.
+        let _ = self.0.set(correlation);
+    }
+}
+
+/// A dialled stream. If the first bytes that are written are a ClientHello, they give the stream
+/// its [`CorrelationSlot`].
+#[derive(Debug)]
+pub(crate) struct HelloTap<S> {
+    stream: S,
+    slot: CorrelationSlot,
+    written: Vec<u8>,
+}
+
+impl<S> HelloTap<S> {
+    pub(crate) const fn new(stream: S, slot: CorrelationSlot) -> Self {
+        Self {
+            stream,
+            slot,
+            written: Vec::new(),
+        }
+    }
+
+    fn record(&mut self, bytes: &[u8]) {
+        let capacity = HELLO_PREFIX_LEN - self.written.len();
+        if capacity == 0 {
+            return;
+        }
+        self.written.extend(&bytes[..bytes.len().min(capacity)]);
+        if let Some(correlation) = CorrelationId::from_client_hello(&self.written) {
+            self.slot.set(correlation);
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HelloTap<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HelloTap<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write(context, bytes))?;
+        self.record(&bytes[..written]);
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(context, slices))?;
+        let mut left = written;
+        for slice in slices {
+            let part = left.min(slice.len());
+            self.record(&slice[..part]);
+            left -= part;
+        }
+        Poll::Ready(Ok(written))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,72 @@
+//! [`TlsSession`]: the encryption of one TLS connection.
+
+use std::fmt;
+
+use rustls::{CipherSuite, CommonState, NamedGroup, ProtocolVersion};
+
+/// The encryption of a TLS connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TlsSession {
+    version: ProtocolVersion,
+    key_exchange: NamedGroup,
+    cipher_suite: CipherSuite,
+}
+
+impl TlsSession {
+    /// Returns the encryption of a connection, or `None` before its handshake is complete.
+    pub(crate) fn of(state: &CommonState) -> Option<Self> {
+        Some(Self {
+            version: state.protocol_version()?,
+            key_exchange: state.negotiated_key_exchange_group()?.name(),
+            cipher_suite: state.negotiated_cipher_suite()?.suite(),
+        })
+    }
+
+    /// Returns the encryption of a QUIC connection. quinn does not report it, but only one key
+    /// exchange and one cipher suite are possible.
+    #[cfg(feature = "quic")]
+    pub(crate) const fn quic() -> Self {
+        Self {
+            version: ProtocolVersion::TLSv1_3,
+            key_exchange: NamedGroup::X25519MLKEM768,
+            cipher_suite: CipherSuite::TLS13_AES_256_GCM_SHA384,
+        }
+    }
+
+    /// Returns whether the key exchange is a hybrid with ML-KEM. If so, a quantum computer cannot
+    /// decrypt a recording of the connection.
+    #[must_use]
+    pub const fn is_post_quantum(&self) -> bool {
+        matches!(
+            self.key_exchange,
+            NamedGroup::X25519MLKEM768 | NamedGroup::secp256r1MLKEM768
+        )
+    }
+
+    /// Returns the version of TLS, such as `TLS 1.3`.
+    #[must_use]
+    pub fn version(&self) -> &'static str {
+        match self.version {
+            ProtocolVersion::TLSv1_3 => "TLS 1.3",
+            other => other.as_str().unwrap_or("unknown"),
+        }
+    }
+
+    /// Returns the name of the key exchange group in TLS, such as `X25519MLKEM768`.
+    #[must_use]
+    pub fn key_exchange(&self) -> &'static str {
+        self.key_exchange.as_str().unwrap_or("unknown")
+    }
+
+    /// Returns the name of the cipher suite in TLS, such as `TLS13_AES_256_GCM_SHA384`.
+    #[must_use]
+    pub fn cipher_suite(&self) -> &'static str {
+        self.cipher_suite.as_str().unwrap_or("unknown")
+    }
+}
+
+impl fmt::Display for TlsSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} with {}", self.cipher_suite(), self.key_exchange())
+    }
+}

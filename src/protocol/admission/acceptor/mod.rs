@@ -1,0 +1,598 @@
+//! [`Acceptor`] handles the nodes that join through this one.
+//!
+//! A joining node must prove itself before it may ask. Its request waits here until this node has
+//! connected back to the address that it advertises. It gets no part of the view before that. All
+//! limits for joining nodes are in this file.
+
+mod dial_back;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::action::{AdmissionAction, JoinVerdict, OldAddressCheck, PeerInfo};
+use super::amplification::AmplificationLimit;
+use super::context::AdmissionContext;
+use super::deadlines::DeadlineQueue;
+use super::handshake::LinkHandshake;
+use super::identities::IdentityCache;
+use super::link::{AuthenticatedLink, LinkClosure, LinkId, LinkTask};
+use super::link_table::LinkTable;
+use phalanx_gossip::member::{ClusterOrigin, Generation, MemberRecord};
+use phalanx_gossip::wire::frame::{Frame, WireKeyring};
+use phalanx_gossip::wire::hello::JoinId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+/// The most pending joins. Further joining nodes are told when to try again.
+pub const PENDING_JOINS_MAX: usize = 64;
+/// The most pending joins from one IP address, while at least half of [`PENDING_JOINS_MAX`] are pending.
+/// While there are fewer, there is no such limit, because a whole cluster may start on one host.
+pub const PENDING_PER_SOURCE_MAX: usize = 4;
+/// The most dial-backs at the same time. For each source, there is only one at a time. Further
+/// joining nodes wait in a queue.
+pub const DIAL_BACKS_MAX: usize = 16;
+/// The time limit from a join request to its acceptance, and again from there to the end of the
+/// join.
+pub const PENDING_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit of a dial-back.
+pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for an answer at the address of an earlier generation of the joining node.
+pub const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same, if that generation is alive in this node's view. Its process may only pause, for
+/// example because its virtual machine is moved to another host.
+pub const LIVE_OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The pause for the first joining node without a place. After this time, some joins have ended.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
+/// The additional delay for each further joining node, so that they do not all come at the same
+/// time.
+const RETRY_DELAY_STEP: Duration = Duration::from_millis(2);
+/// The longest pause for a joining node.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Acceptor {
+    pending: BTreeMap<JoinId, PendingJoin>,
+    deadlines: DeadlineQueue<JoinId>,
+    /// The joining nodes that wait for a dial-back, in order.
+    queue: VecDeque<JoinId>,
+    /// When the last joining node without a place will try again.
+    last_retry_at: Timestamp,
+    /// The dials that each joining node may still cause to an address at which it was not found.
+    dial_limit: AmplificationLimit<DialBackTarget>,
+}
+
+/// A joining node, and an address that this node dials because of it. The joining node is
+/// identified by its certificate, or without TLS by its host.
+type DialBackTarget = (Result<[u8; 32], IpAddr>, SocketAddr);
+
+fn dial_back_target(joiner: &PeerInfo, at: SocketAddr) -> DialBackTarget {
+    (joiner.leaf.ok_or_else(|| joiner.addr.ip()), at)
+}
+
+#[derive(Debug)]
+struct PendingJoin {
+    link: AuthenticatedLink,
+    peer: PeerInfo,
+    record: MemberRecord,
+    encoded: Vec<u8>,
+    /// The address to which this node connects back. It has the advertised host, or the host from
+    /// which the joining node's connection comes.
+    dialed: SocketAddr,
+    stage: PendingJoinStage,
+    /// True if the node only asks whether a join would succeed.
+    is_dry_run: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PendingJoinStage {
+    /// The parent decides whether the id is free.
+    Authorizing,
+    /// This node dials the address of an earlier generation.
+    CheckingOldAddress(LinkId, OldAddressCheck),
+    /// The joining node waits for a dial-back.
+    Queued,
+    /// This node connects back to the joining node.
+    DialingBack(LinkId),
+    /// The dial-back was successful. The parent provides keys and view.
+    AddressValidated,
+    /// The joining node has keys and view.
+    Accepted,
+}
+
+// Commands.
+impl Acceptor {
+    /// Continues a join after the decision of the parent about the id.
+    pub(super) fn handle_verdict(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        verdict: JoinVerdict,
+    ) {
+        if self.stage(join) != Some(PendingJoinStage::Authorizing) {
+            return;
+        }
+        match verdict {
+            JoinVerdict::CheckOldAddress(old)
+                if !self.try_reserve_dial(context.now, join, old.addr) =>
+            {
+                self.postpone(context, links, join, RefusalCode::Busy, RETRY_DELAY_MAX);
+            }
+            JoinVerdict::CheckOldAddress(old) => {
+                let work = LinkTask::OldAddress(join, old.timeout);
+                let link = links.dial(context, old.addr, work);
+                self.set_stage(join, PendingJoinStage::CheckingOldAddress(link, old));
+            }
+            JoinVerdict::Postpone(code, after) => self.postpone(context, links, join, code, after),
+            JoinVerdict::Proceed => self.check_address(context, links, join),
+            JoinVerdict::Refuse(code) => self.refuse(context, links, join, (code, None, None)),
+            JoinVerdict::Retry(min) => self.demand_generation(context, links, join, min),
+        }
+    }
+
+    /// Sends keys and view to a joining node after a successful dial-back.
+    pub(super) fn accept(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &LinkTable,
+        join: JoinId,
+        (ring, origin): (WireKeyring, ClusterOrigin),
+        pages: Vec<Frame>,
+    ) {
+        let pending = self.pending.get_mut(&join);
+        let Some(pending) =
+            pending.filter(|pending| pending.stage == PendingJoinStage::AddressValidated)
+        else {
+            return;
+        };
+        pending.stage = PendingJoinStage::Accepted;
+        let link = pending.link;
+        let handshake = links.handshake(link.id());
+        let token = handshake.and_then(|handshake| context.local.prove_token(handshake));
+        let ring = context.local.keys_to_send(ring);
+        let accept = Frame::JoinAccept {
+            join,
+            ring,
+            token,
+            origin,
+        };
+        context.send_secret(link, accept);
+        for page in pages {
+            context.send_secret(link, page);
+        }
+        self.deadlines.set(join, context.now + PENDING_JOIN_TIMEOUT);
+    }
+
+    /// Refuses a joining node after a successful dial-back, because its id belongs to another node
+    /// now.
+    pub(super) fn decline(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        after: Duration,
+    ) {
+        if self.stage(join) == Some(PendingJoinStage::AddressValidated) {
+            self.postpone(context, links, join, RefusalCode::IdNotFreeYet, after);
+        }
+    }
+
+    pub(super) fn refuse_all(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        code: RefusalCode,
+    ) {
+        let joins: Vec<_> = self.pending.keys().copied().collect();
+        for join in joins {
+            if self.stage(join) == Some(PendingJoinStage::Accepted) {
+                self.refuse_accepted(context, links, join, code);
+            } else {
+                self.refuse(context, links, join, (code, None, None));
+            }
+        }
+    }
+}
+
+// The request.
+impl Acceptor {
+    /// Takes a frame from a proven node that asks to join. Returns it if the parent must handle it.
+    /// An error refuses the node.
+    pub(super) fn handle_frame(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        cache: &IdentityCache,
+        link: LinkId,
+        frame: Frame,
+    ) -> Result<Option<Frame>, RefusalCode> {
+        let handshake = links
+            .handshake(link)
+            .ok_or(RefusalCode::ProtocolViolation)?;
+        let is_dry_run = matches!(frame, Frame::DryRunJoin { .. });
+        match frame {
+            Frame::JoinRequest {
+                join,
+                record,
+                token,
+            }
+            | Frame::DryRunJoin {
+                join,
+                record,
+                token,
+            } => {
+                context.local.check_token(handshake, token)?;
+                let pending = PendingJoin::new(context, cache, handshake, record, is_dry_run)?;
+                self.insert(context, links, join, pending)?;
+            }
+            Frame::JoinDone { join, ring } => self.commit(context, links, link, join, ring)?,
+            // The joining node has this node's view, but lacks introductions of some members in it.
+            Frame::WantIdentities(_) if self.has_accepted(link) => return Ok(Some(frame)),
+            _ => return Err(RefusalCode::ProtocolViolation),
+        }
+        Ok(None)
+    }
+
+    /// Gives a joining node a place, or tells it when to try again.
+    fn insert(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        pending: PendingJoin,
+    ) -> Result<(), RefusalCode> {
+        let link = pending.link;
+        let is_known =
+            |(id, existing): (&JoinId, &PendingJoin)| *id == join || existing.link == link;
+        if self.pending.iter().any(is_known) {
+            return Err(RefusalCode::ProtocolViolation);
+        }
+        let peer = pending.peer.clone();
+        if self.is_full_for(peer.addr.ip()) {
+            let after = self.reserve_retry_delay(context.now);
+            links.close(context, link.id(), LinkClosure::busy(after));
+            return Ok(());
+        }
+        let identity = peer.identity.map(|hash| hash.digest());
+        let work = match pending.is_dry_run {
+            false => LinkTask::JoinRequest(join),
+            true => LinkTask::DryRun { join, identity },
+        };
+        links.set_task(link.id(), work);
+        self.deadlines.set(join, context.now + PENDING_JOIN_TIMEOUT);
+        let record = pending.record.clone();
+        self.pending.insert(join, pending);
+        let action = AdmissionAction::AuthorizeJoin { join, peer, record };
+        context.actions.push_back(action);
+        Ok(())
+    }
+
+    fn has_accepted(&self, link: LinkId) -> bool {
+        let mut pending = self.pending.values();
+        pending.any(|entry| entry.link.id() == link && entry.stage == PendingJoinStage::Accepted)
+    }
+
+    fn is_full_for(&self, source: IpAddr) -> bool {
+        let is_from_source = |entry: &&PendingJoin| entry.peer.addr.ip() == source;
+        let from_source = self.pending.values().filter(is_from_source).count();
+        let is_half_full = self.pending.len() >= PENDING_JOINS_MAX / 2;
+        self.pending.len() >= PENDING_JOINS_MAX
+            || is_half_full && from_source >= PENDING_PER_SOURCE_MAX
+    }
+
+    /// Returns the pause for the next joining node without a place. The pauses differ, so that the
+    /// nodes come back one after the other.
+    fn reserve_retry_delay(&mut self, now: Timestamp) -> Duration {
+        let earliest = now + RETRY_DELAY_MIN;
+        self.last_retry_at = (self.last_retry_at + RETRY_DELAY_STEP)
+            .max(earliest)
+            .min(now + RETRY_DELAY_MAX);
+        self.last_retry_at.saturating_since(now)
+    }
+}
+
+// The address of an earlier generation.
+impl Acceptor {
+    /// Handles a proven node at the address of an earlier generation. The parent has accepted this
+    /// node. If it has the same id as the joining node and another generation, the id is in use.
+    pub(super) fn handle_old_address(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        link: LinkId,
+        join: JoinId,
+        found: &PeerInfo,
+    ) {
+        if let Some(pending) = self.pending.get(&join) {
+            self.dial_limit
+                .reset(&dial_back_target(&pending.peer, found.addr));
+        }
+        if let Some(pending) = self.pending.get(&join)
+            && matches!(pending.stage, PendingJoinStage::CheckingOldAddress(dialed, _) if dialed == link)
+            && pending.peer.id == found.id
+            && pending.peer.generation != found.generation
+        {
+            self.refuse(
+                context,
+                links,
+                join,
+                (RefusalCode::MemberIdInUse, None, None),
+            );
+        }
+        links.close(context, link, LinkClosure::Bye(RefusalCode::WrongMember));
+    }
+
+    /// Handles the end of the connection to the address of an earlier generation. If the join is
+    /// still pending, no such generation has answered.
+    pub(super) fn handle_old_address_closed(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        link: LinkId,
+        join: JoinId,
+    ) {
+        match self.stage(join) {
+            Some(PendingJoinStage::CheckingOldAddress(
+                dialed,
+                OldAddressCheck {
+                    retry_delay: None, ..
+                },
+            )) if dialed == link => {
+                self.check_address(context, links, join);
+            }
+            Some(PendingJoinStage::CheckingOldAddress(
+                dialed,
+                OldAddressCheck {
+                    retry_delay: Some(after),
+                    ..
+                },
+            )) if dialed == link => {
+                self.postpone(context, links, join, RefusalCode::IdNotFreeYet, after);
+            }
+            _ => {}
+        }
+    }
+}
+
+// The end of joins.
+impl Acceptor {
+    /// Makes the joining node a member, because it has merged this node's view.
+    fn commit(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        link: LinkId,
+        join: JoinId,
+        ring: WireKeyring,
+    ) -> Result<(), RefusalCode> {
+        let pending = self.pending.get(&join);
+        let is_expected = pending.is_some_and(|entry| {
+            entry.link.id() == link && entry.stage == PendingJoinStage::Accepted
+        });
+        if !is_expected || !context.local.accepts_joiner_keys(&ring) {
+            return Err(RefusalCode::ProtocolViolation);
+        }
+        let pending = self.remove(join).ok_or(RefusalCode::ProtocolViolation)?;
+        links.hand_to_parent(context, link);
+        context.actions.push_back(AdmissionAction::Committed {
+            join,
+            link: pending.link,
+            peer: pending.peer,
+            record: pending.encoded,
+            ring,
+        });
+        Ok(())
+    }
+
+    /// Tells a joining node to try again after some time.
+    fn postpone(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        code: RefusalCode,
+        after: Duration,
+    ) {
+        if let Some(pending) = self.remove(join) {
+            links.close(
+                context,
+                pending.link.id(),
+                LinkClosure::Refuse { code, after },
+            );
+        }
+    }
+
+    /// Tells a joining node to try again with a higher generation.
+    fn demand_generation(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        min: Generation,
+    ) {
+        if let Some(PendingJoin { link, .. }) = self.remove(join) {
+            let generation = min.get();
+            context.send_secret(link, Frame::JoinRetry { join, generation });
+            links.close(context, link.id(), LinkClosure::Bye(RefusalCode::JoinFirst));
+        }
+    }
+
+    /// Refuses a joining node, and tells it the cause and the address of the dial-back. The joining
+    /// node is proven, so it may know both.
+    fn refuse(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        (code, cause, address): (RefusalCode, Option<RefusalCode>, Option<SocketAddr>),
+    ) {
+        let Some(pending) = self.remove(join) else {
+            return;
+        };
+        let reply = match pending.is_dry_run {
+            true => dry_run_result(context.now, join, Some(code), cause, address),
+            false => Frame::JoinRefused {
+                join,
+                code,
+                cause,
+                address,
+            },
+        };
+        context.send_secret(pending.link, reply);
+        let link = pending.link.id();
+        let refusal = links.refusal(link, code, cause, true);
+        context
+            .actions
+            .extend(refusal.map(AdmissionAction::Refused));
+        links.close(context, link, LinkClosure::Bye(code));
+    }
+
+    /// Refuses a joining node that has this node's view already. It no longer expects
+    /// `JoinRefused`, so its connection is refused instead.
+    fn refuse_accepted(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+        code: RefusalCode,
+    ) {
+        if let Some(pending) = self.remove(join) {
+            links.refuse(context, pending.link.id(), code);
+        }
+    }
+
+    /// Ends the join with the earliest deadline, if that has passed.
+    pub(super) fn handle_timeout(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+    ) {
+        let Some(join) = self.deadlines.pop(context.now) else {
+            return;
+        };
+        match self.stage(join) {
+            None => {}
+            Some(PendingJoinStage::DialingBack(_)) => {
+                let refusal = self.pending[&join].dial_back_refusal(RefusalCode::HandshakeTimeout);
+                self.refuse(context, links, join, refusal);
+            }
+            Some(PendingJoinStage::Accepted) => {
+                self.refuse_accepted(context, links, join, RefusalCode::HandshakeTimeout);
+            }
+            Some(
+                PendingJoinStage::CheckingOldAddress(..)
+                | PendingJoinStage::Authorizing
+                | PendingJoinStage::AddressValidated
+                | PendingJoinStage::Queued,
+            ) => {
+                let after = self.reserve_retry_delay(context.now);
+                self.postpone(context, links, join, RefusalCode::IdNotFreeYet, after);
+            }
+        }
+        self.dial_back(context, links);
+    }
+
+    /// Drops a join, because its first connection is closed. No other node has heard of the join.
+    pub(super) fn handle_closed(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        links: &mut LinkTable,
+        join: JoinId,
+    ) {
+        let Some(pending) = self.remove(join) else {
+            return;
+        };
+        if let PendingJoinStage::CheckingOldAddress(link, _) | PendingJoinStage::DialingBack(link) =
+            pending.stage
+        {
+            links.close(context, link, LinkClosure::Bye(RefusalCode::NotPending));
+        }
+        self.dial_back(context, links);
+    }
+
+    fn remove(&mut self, join: JoinId) -> Option<PendingJoin> {
+        self.deadlines.clear(join);
+        self.queue.retain(|queued| *queued != join);
+        self.pending.remove(&join)
+    }
+
+    fn set_stage(&mut self, join: JoinId, stage: PendingJoinStage) {
+        let pending = self.pending.get_mut(&join);
+        pending.expect("the join is pending").stage = stage;
+    }
+}
+
+// Views.
+impl Acceptor {
+    /// Returns the connection on which a node has asked to join.
+    pub(super) fn link(&self, join: JoinId) -> Option<LinkId> {
+        Some(self.pending.get(&join)?.link.id())
+    }
+
+    /// Returns whether a joining node has this node's view, but is not a member yet.
+    pub(super) fn has_pending_join(&self) -> bool {
+        let mut pending = self.pending.values();
+        pending.any(|entry| entry.stage == PendingJoinStage::Accepted)
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.deadlines.next()
+    }
+
+    fn stage(&self, join: JoinId) -> Option<PendingJoinStage> {
+        Some(self.pending.get(&join)?.stage)
+    }
+}
+
+impl PendingJoin {
+    fn new(
+        context: &AdmissionContext<'_>,
+        cache: &IdentityCache,
+        handshake: &LinkHandshake,
+        encoded: Vec<u8>,
+        is_dry_run: bool,
+    ) -> Result<Self, RefusalCode> {
+        let link = handshake
+            .authenticated()
+            .ok_or(RefusalCode::ProtocolViolation)?;
+        let peer = handshake.peer().ok_or(RefusalCode::ProtocolViolation)?;
+        let local = context.local;
+        let record = local.check_record(context.now, cache, &peer, &encoded)?;
+        Ok(Self {
+            link,
+            dialed: record.addr,
+            record,
+            peer,
+            encoded,
+            stage: PendingJoinStage::Authorizing,
+            is_dry_run,
+        })
+    }
+}
+
+/// Returns whether an advertised address belongs to the host from which a connection comes. A
+/// connection over loopback comes from this node's own host. In this case, the joining node may
+/// advertise the same host as this node.
+fn is_same_host(advertised: IpAddr, source: IpAddr, ours: IpAddr) -> bool {
+    let (advertised, source) = (advertised.to_canonical(), source.to_canonical());
+    advertised == source
+        || source.is_loopback() && (advertised.is_loopback() || advertised == ours.to_canonical())
+}
+
+fn dry_run_result(
+    now: Timestamp,
+    join: JoinId,
+    code: Option<RefusalCode>,
+    cause: Option<RefusalCode>,
+    address: Option<SocketAddr>,
+) -> Frame {
+    Frame::DryRunResult {
+        join,
+        clock: now.as_millis(),
+        code,
+        cause,
+        address,
+    }
+}

@@ -1,0 +1,362 @@
+//! [`LinkHandshake`] is the handshake of one connection, which proves both ends.
+//!
+//! ```text
+//! dialer                                   listener
+//!   |---- Hello, proof ---------------------->|
+//!   |<--- WantIntroduction -------------------|   if h(I) is unknown there
+//!   |---- Introduction ---------------------->|   verified by the driver
+//!   |                                         |   the dialer is proven here
+//!   |<--- Hello, proof -----------------------|
+//!   |---- WantIntroduction ------------------>|   if h(I) is unknown here
+//!   |<--- Introduction -----------------------|
+//!   |   the listener is proven here           |
+//!   |---- Ready ----------------------------->|   both ends are proven: other frames may pass
+//! ```
+//!
+//! The listener answers only a proven dialer. A peer is proven if all of these are true:
+//!
+//! * This node has verified its introduction.
+//! * The introduction agrees with its hello, and with the certificate from the TLS handshake if
+//!   there was one.
+//! * Its gossip key pair has signed the exporter value of this connection. Something between the
+//!   two ends that terminates TLS would have another value.
+//!
+//! Without TLS, the handshake has no introductions and no proofs, so it proves nothing.
+
+use std::collections::BTreeSet;
+
+use super::action::PeerInfo;
+use super::identities::IdentityCache;
+use super::link::{AuthenticatedLink, LinkId, OpenedLink};
+use super::local_identity::LocalIdentity;
+use crate::crypto;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::{
+    Hello, IdentityClaims, IdentityHash, LinkPurpose, LinkSecurity, Side, SignedIdentity,
+    proof_statement, token_statement,
+};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+/// The most bytes that a peer may send before it is proven, including frame headers.
+pub const UNAUTHENTICATED_LEN_MAX: usize = 32 * 1024;
+
+#[derive(Debug)]
+pub(super) struct LinkHandshake {
+    link: LinkId,
+    opened: OpenedLink,
+    stage: HandshakeStage,
+    received_len: usize,
+    has_sent_identity: bool,
+    ours: Option<Hello>,
+    theirs: Option<PeerHello>,
+}
+
+/// The next frame that the peer must send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HandshakeStage {
+    Hello,
+    SignedIdentity,
+    /// None, because its introduction is being verified.
+    Verifying,
+    /// None, because this node decides whether to accept it.
+    Authorizing,
+    Ready,
+    /// Any frame, because both ends are proven.
+    Authenticated,
+}
+
+#[derive(Debug)]
+struct PeerHello {
+    hello: Hello,
+    encoded: Vec<u8>,
+    proof: Vec<u8>,
+    leaf: Option<[u8; 32]>,
+}
+
+/// The result of a frame.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum HandshakeStep {
+    /// Send this frame, and wait for the peer's next one.
+    Reply(Frame),
+    /// The peer is proven. Continue with [`LinkHandshake::create_hello`] as the listener or
+    /// [`LinkHandshake::create_ready`] as the dialer, or refuse the peer.
+    PeerAuthenticated,
+    /// Both ends are proven.
+    Complete,
+    /// Verify this introduction, and then call [`LinkHandshake::handle_verified`].
+    Verify(SignedIdentity),
+}
+
+impl LinkHandshake {
+    pub(super) const fn new(link: LinkId, opened: OpenedLink) -> Self {
+        Self {
+            link,
+            opened,
+            stage: HandshakeStage::Hello,
+            received_len: 0,
+            has_sent_identity: false,
+            ours: None,
+            theirs: None,
+        }
+    }
+
+    /// Creates this node's hello. A dialer sends it at once, and a listener after the peer is
+    /// proven.
+    pub(super) fn create_hello(&mut self, local: &LocalIdentity, hello: Hello) -> Frame {
+        let encoded = hello.encode();
+        let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
+        self.ours = Some(hello);
+        if self.opened.side == Side::Listener {
+            debug_assert_eq!(self.stage, HandshakeStage::Authorizing);
+            self.stage = HandshakeStage::Ready;
+        }
+        Frame::Hello {
+            hello: encoded,
+            proof,
+        }
+    }
+
+    /// Creates the frame that tells the listener that the dialer has verified it.
+    pub(super) fn create_ready(&mut self) -> Frame {
+        debug_assert_eq!(self.stage, HandshakeStage::Authorizing);
+        self.stage = HandshakeStage::Authenticated;
+        Frame::Ready
+    }
+
+    /// Takes a frame on a connection that is not proven yet. `own_nonces` has the nonces of this
+    /// node's hellos on all connections that it dialled.
+    pub(super) fn handle_frame(
+        &mut self,
+        now: Timestamp,
+        local: &LocalIdentity,
+        cache: &IdentityCache,
+        own_nonces: &BTreeSet<[u8; 32]>,
+        frame: Frame,
+    ) -> Result<HandshakeStep, RefusalCode> {
+        self.received_len += frame.encoded_len();
+        if self.received_len > UNAUTHENTICATED_LEN_MAX {
+            return Err(RefusalCode::ProtocolViolation);
+        }
+        match (self.stage, frame) {
+            (HandshakeStage::Hello, Frame::Hello { hello, proof }) => {
+                self.handle_hello(local, own_nonces, hello, proof)?;
+                self.authenticate_peer(now, cache)
+            }
+            (HandshakeStage::Hello | HandshakeStage::Ready, Frame::WantIdentity) => {
+                self.send_identity(local)
+            }
+            (HandshakeStage::SignedIdentity, Frame::Identity(signed_identity)) => {
+                if Some(signed_identity.hash()) != self.peer_identity_hash() {
+                    return Err(RefusalCode::ProtocolViolation);
+                }
+                self.stage = HandshakeStage::Verifying;
+                Ok(HandshakeStep::Verify(signed_identity))
+            }
+            (HandshakeStage::Ready, Frame::Ready) => {
+                self.stage = HandshakeStage::Authenticated;
+                Ok(HandshakeStep::Complete)
+            }
+            _ => Err(RefusalCode::ProtocolViolation),
+        }
+    }
+
+    /// Continues after the verification of the peer's introduction, which is in `cache` now.
+    pub(super) fn handle_verified(
+        &mut self,
+        now: Timestamp,
+        cache: &IdentityCache,
+    ) -> Result<HandshakeStep, RefusalCode> {
+        match self.authenticate_peer(now, cache)? {
+            // The certificate has expired since the verification.
+            HandshakeStep::Reply(_) => Err(RefusalCode::CertificateExpired),
+            step => Ok(step),
+        }
+    }
+
+    fn handle_hello(
+        &mut self,
+        local: &LocalIdentity,
+        own_nonces: &BTreeSet<[u8; 32]>,
+        encoded: Vec<u8>,
+        proof: Vec<u8>,
+    ) -> Result<(), RefusalCode> {
+        let hello = Hello::decode(&encoded).map_err(|_| RefusalCode::ProtocolViolation)?;
+        let is_own = own_nonces.contains(&hello.nonce);
+        let verdict = local.check_hello(&self.opened.channel, &hello, &proof, is_own);
+        let is_same_purpose = self
+            .ours
+            .as_ref()
+            .is_none_or(|ours| ours.purpose == hello.purpose);
+        // The hello is stored even if the peer is refused, because the log names the peer.
+        self.theirs = Some(PeerHello {
+            hello,
+            encoded,
+            proof,
+            leaf: None,
+        });
+        verdict?;
+        if is_same_purpose {
+            Ok(())
+        } else {
+            Err(RefusalCode::ProtocolViolation)
+        }
+    }
+
+    fn send_identity(&mut self, local: &LocalIdentity) -> Result<HandshakeStep, RefusalCode> {
+        // A listener sends its introduction only to a proven dialer. A dialer sends it only after
+        // its hello.
+        let is_allowed = self.ours.is_some() && !self.has_sent_identity;
+        let signed_identity = local.signed_identity(&self.opened.channel);
+        let signed_identity = signed_identity.filter(|_| is_allowed);
+        self.has_sent_identity = true;
+        let signed_identity = signed_identity.ok_or(RefusalCode::ProtocolViolation)?;
+        Ok(HandshakeStep::Reply(Frame::Identity(
+            signed_identity.clone(),
+        )))
+    }
+
+    /// Proves the peer if its introduction is known. Otherwise, asks for the introduction.
+    fn authenticate_peer(
+        &mut self,
+        now: Timestamp,
+        cache: &IdentityCache,
+    ) -> Result<HandshakeStep, RefusalCode> {
+        let theirs = self.theirs.as_mut().expect("identified by its hello");
+        if let Some(hash) = theirs.hello.identity {
+            let Some(verified) = cache.get(now, &hash) else {
+                self.stage = HandshakeStage::SignedIdentity;
+                return Ok(HandshakeStep::Reply(Frame::WantIdentity));
+            };
+            theirs.verify(&self.opened, verified.claims())?;
+        }
+        self.stage = HandshakeStage::Authorizing;
+        Ok(HandshakeStep::PeerAuthenticated)
+    }
+}
+
+// Views.
+impl LinkHandshake {
+    /// Returns the connection as a [`AuthenticatedLink`] if both ends are proven.
+    pub(super) fn authenticated(&self) -> Option<AuthenticatedLink> {
+        (self.stage == HandshakeStage::Authenticated).then(|| AuthenticatedLink::new(self.link))
+    }
+
+    /// Returns whether the peer is proven and waits for this node's decision.
+    pub(super) fn awaits_authorization(&self) -> bool {
+        self.stage == HandshakeStage::Authorizing
+    }
+
+    /// Returns whether the peer's introduction is being verified.
+    pub(super) fn awaits_verification(&self) -> bool {
+        self.stage == HandshakeStage::Verifying
+    }
+
+    pub(super) const fn channel(&self) -> &LinkSecurity {
+        &self.opened.channel
+    }
+
+    pub(super) const fn side(&self) -> Side {
+        self.opened.side
+    }
+
+    pub(super) const fn ours(&self) -> Option<&Hello> {
+        self.ours.as_ref()
+    }
+
+    pub(super) fn theirs(&self) -> Option<&Hello> {
+        Some(&self.theirs.as_ref()?.hello)
+    }
+
+    /// Returns the id of the connection in the logs of both ends, or `None` before the dialer has
+    /// sent its hello.
+    pub(super) fn correlation(&self) -> Option<CorrelationId> {
+        let dialer = match self.opened.side {
+            Side::Dialer => self.ours(),
+            Side::Listener => self.theirs(),
+        };
+        self.opened
+            .correlation
+            .or_else(|| dialer.map(Hello::correlation))
+    }
+
+    /// Returns the purpose of the connection, or `None` before the dialer has sent its hello.
+    pub(super) fn purpose(&self) -> Option<LinkPurpose> {
+        self.ours()
+            .or_else(|| self.theirs())
+            .map(|hello| hello.purpose)
+    }
+
+    /// Returns the other end, or `None` before it has sent its hello.
+    pub(super) fn peer(&self) -> Option<PeerInfo> {
+        let PeerHello { hello, leaf, .. } = self.theirs.as_ref()?;
+        Some(PeerInfo {
+            addr: self.opened.peer,
+            id: hello.id.clone(),
+            generation: hello.generation,
+            identity: hello.identity,
+            leaf: *leaf,
+            key_ids: hello.key_ids.clone(),
+            origin: hello.origin,
+        })
+    }
+
+    /// Returns the bytes over which the end `side` proves that it has the join token. Returns
+    /// `None` before both ends have sent hellos.
+    pub(super) fn token_statement(&self, side: Side) -> Option<Vec<u8>> {
+        let (ours, theirs) = (self.ours.as_ref()?.encode(), &self.theirs.as_ref()?.encoded);
+        let (dialer, listener) = match self.opened.side {
+            Side::Dialer => (&ours, theirs),
+            Side::Listener => (theirs, &ours),
+        };
+        Some(token_statement(
+            side,
+            &self.opened.channel,
+            dialer,
+            listener,
+        ))
+    }
+
+    fn peer_identity_hash(&self) -> Option<IdentityHash> {
+        self.theirs.as_ref()?.hello.identity
+    }
+}
+
+impl PeerHello {
+    /// Checks that a verified introduction agrees with the hello, the TLS connection and the proof.
+    fn verify(&mut self, opened: &OpenedLink, fields: &IdentityClaims) -> Result<(), RefusalCode> {
+        let LinkSecurity::Tls {
+            exporter,
+            peer_leaf,
+            ..
+        } = opened.channel
+        else {
+            return Err(RefusalCode::ProtocolViolation);
+        };
+        let claimed = (
+            &self.hello.id,
+            self.hello.generation,
+            &self.hello.cluster,
+            &self.hello.cluster_id,
+        );
+        if claimed
+            != (
+                &fields.id,
+                fields.generation,
+                &fields.cluster,
+                &fields.cluster_id,
+            )
+        {
+            return Err(RefusalCode::ProtocolViolation);
+        }
+        let statement = proof_statement(opened.side.other(), &exporter, &self.encoded);
+        let is_bound = peer_leaf.is_none_or(|leaf| leaf == fields.leaf)
+            && crypto::verify(&fields.gossip_key, &statement, &self.proof);
+        if !is_bound {
+            return Err(RefusalCode::ConnectionNotBound);
+        }
+        self.leaf = Some(fields.leaf);
+        Ok(())
+    }
+}

@@ -1,0 +1,578 @@
+//! [`LinkTable`] has all connections of this node.
+//!
+//! Each entry has the handshake and the [`LinkTask`] that needs the connection. Only [`LinkTable::close`]
+//! removes an entry. It queues a [`ClosedLink`], and admission ends the work in it. This uses a
+//! `match`, so the compiler reports a kind of work that is not handled.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::action::{AdmissionAction, LinkRefusal};
+use super::context::AdmissionContext;
+use super::deadlines::DeadlineQueue;
+use super::handshake::{HandshakeStep, LinkHandshake};
+use super::identities::IdentityCache;
+use super::link::{ClosedLink, LinkClosure, LinkId, LinkInfo, LinkTask, OpenedLink};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, SignedIdentity};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+/// The most accepted connections that are not proven yet or whose joins are pending. Further peers
+/// are told to try again later.
+pub const UNAUTHENTICATED_MAX: usize = 1_024;
+
+/// The pause for further peers.
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct LinkTable {
+    open: BTreeMap<LinkId, LinkEntry>,
+    closed: VecDeque<ClosedLink>,
+    deadlines: DeadlineQueue<LinkId>,
+    dialed: u64,
+    /// The nonces of this node's hellos on open connections that it dialled. If a received hello
+    /// has one of them, this node has dialled itself.
+    own_nonces: BTreeSet<[u8; 32]>,
+}
+
+#[derive(Debug)]
+struct LinkEntry {
+    addr: SocketAddr,
+    /// The handshake, or `None` while this node still dials.
+    handshake: Option<Box<LinkHandshake>>,
+    task: LinkTask,
+    /// The problem with the certificate of the peer.
+    rejection: Option<String>,
+    /// The id in the logs of both ends, if the dial fails before there is a connection.
+    failed_correlation: Option<CorrelationId>,
+}
+
+/// The next step after an input on a connection.
+#[derive(Debug)]
+pub(super) enum LinkInput {
+    /// The contact point of this node's join has sent this frame.
+    FromContact(JoinId, Frame),
+    /// A proven node that joins through this one has sent this frame.
+    FromJoiner(Frame),
+    /// The peer is proven. Admission must decide whether to accept it.
+    PeerAuthenticated,
+    /// There is nothing more to do.
+    Nothing,
+    /// The parent must handle this frame.
+    ForParent(Frame),
+    /// The introduction of the peer must be verified. The address is the peer's.
+    Verify(IpAddr, SignedIdentity),
+}
+
+// Opening and closing.
+impl LinkTable {
+    /// Dials an address, because `task` needs a connection.
+    pub(super) fn dial(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        addr: SocketAddr,
+        task: LinkTask,
+    ) -> LinkId {
+        let purpose = task.purpose().expect("only work with a purpose dials");
+        let link = LinkId::dialed(self.dialed);
+        self.dialed += 1;
+        // A driver limits the TCP connection and the TLS handshake to one handshake time-out each.
+        // This limit is for drivers that do not.
+        let handshake_timeout = context.local.options().handshake_timeout;
+        let timeout = task.timeout(handshake_timeout);
+        let timeout = timeout.unwrap_or(2 * handshake_timeout);
+        self.deadlines.set(link, context.now + timeout);
+        self.open.insert(link, LinkEntry::new(addr, None, task));
+        context.actions.push_back(AdmissionAction::Open {
+            link,
+            addr,
+            purpose,
+        });
+        link
+    }
+
+    /// Sends the first hello after a successful dial.
+    pub(super) fn handle_dialed(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        opened: OpenedLink,
+        echo: Option<[u8; 32]>,
+    ) {
+        let Some(entry) = self.open.get_mut(&link) else {
+            return context.actions.push_back(AdmissionAction::Close(link));
+        };
+        // On connections between members, this node shows the introduction for the certificate of
+        // the TLS handshake. On all others it shows the current introduction, because its record
+        // names that one.
+        let opened = match entry.task {
+            LinkTask::Member(_) | LinkTask::Messages(_) => opened,
+            _ => opened.without_our_leaf(),
+        };
+        let purpose = entry
+            .task
+            .purpose()
+            .expect("only work with a purpose dials");
+        let nonce = context.secrets.nonce();
+        let hello = context.local.hello(&opened.channel, purpose, nonce, echo);
+        let Some(hello) = hello else {
+            return self.close(context, link, LinkClosure::Bye(RefusalCode::Busy));
+        };
+        let mut handshake = LinkHandshake::new(link, opened);
+        let frame = handshake.create_hello(context.local, hello);
+        entry.handshake = Some(Box::new(handshake));
+        let handshake_timeout = context.local.options().handshake_timeout;
+        if entry.task.timeout(handshake_timeout).is_none() {
+            self.deadlines.set(link, context.now + handshake_timeout);
+        }
+        self.own_nonces.insert(nonce);
+        context.send(link, frame);
+    }
+
+    /// Waits for the hello of a peer that has dialled this node.
+    pub(super) fn handle_accepted(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        opened: OpenedLink,
+    ) {
+        let is_full = self.unauthenticated_count() >= UNAUTHENTICATED_MAX;
+        let handshake = Box::new(LinkHandshake::new(link, opened));
+        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkTask::Accepted);
+        self.open.insert(link, entry);
+        if is_full {
+            return self.close(context, link, LinkClosure::busy(BUSY_RETRY_DELAY));
+        }
+        self.restart_deadline(context, link);
+    }
+
+    /// Stores the reason why a dial will fail.
+    pub(super) fn set_failure(
+        &mut self,
+        link: LinkId,
+        rejection: Option<String>,
+        correlation: Option<CorrelationId>,
+    ) {
+        if let Some(entry) = self.open.get_mut(&link) {
+            (entry.rejection, entry.failed_correlation) = (rejection, correlation);
+        }
+    }
+
+    pub(super) fn refuse(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        code: RefusalCode,
+    ) {
+        let after = Duration::ZERO;
+        self.close(context, link, LinkClosure::Refuse { code, after });
+    }
+
+    /// Removes a connection, and tells the peer, the driver and the log. [`LinkTable::next_closed`]
+    /// returns its work. Does nothing if the connection has ended before.
+    pub(super) fn close(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        end: LinkClosure,
+    ) {
+        let Some(entry) = self.open.remove(&link) else {
+            return;
+        };
+        self.deadlines.clear(link);
+        let handshake = entry.handshake.as_deref();
+        if let Some(ours) = handshake.and_then(LinkHandshake::ours) {
+            self.own_nonces.remove(&ours.nonce);
+        }
+        if handshake.is_some() && entry.task != LinkTask::HandedOver {
+            match end {
+                LinkClosure::Bye(_) => context.send(link, Frame::Bye),
+                LinkClosure::Refuse { code, after } => {
+                    let after_ms = u32::try_from(after.as_millis()).unwrap_or(u32::MAX);
+                    context.send(link, Frame::Refused { code, after_ms });
+                }
+                LinkClosure::Lost(_) | LinkClosure::Refused { .. } => {}
+            }
+        }
+        if !matches!(end, LinkClosure::Lost(_)) {
+            context.actions.push_back(AdmissionAction::Close(link));
+        }
+        let by_us = matches!(end, LinkClosure::Refuse { .. });
+        let is_refusal = by_us || matches!(end, LinkClosure::Refused { .. });
+        // It is not a fault if a node dials itself, because its own address can be among its
+        // contact points.
+        if is_refusal && end.code() != RefusalCode::OwnAddress {
+            let refusal = entry.refusal(link, end.code(), None, by_us);
+            context.actions.push_back(AdmissionAction::Refused(refusal));
+        }
+        self.closed.push_back(ClosedLink {
+            link,
+            addr: entry.addr,
+            correlation: entry.correlation(),
+            task: entry.task,
+            end,
+            rejection: entry.rejection,
+        });
+    }
+
+    /// Removes and returns the connection that was closed first. The caller must end its work.
+    pub(super) fn next_closed(&mut self) -> Option<ClosedLink> {
+        self.closed.pop_front()
+    }
+
+    /// Returns whether the work of a closed connection must still be ended.
+    pub(super) fn has_closed(&self) -> bool {
+        !self.closed.is_empty()
+    }
+
+    /// Closes the connection with the earliest deadline, if that has passed.
+    pub(super) fn handle_timeout(&mut self, context: &mut AdmissionContext<'_>) {
+        let Some(link) = self.deadlines.pop(context.now) else {
+            return;
+        };
+        let Some(entry) = self.open.get(&link) else {
+            return;
+        };
+        let is_authenticated_dial_back = entry.handshake.as_ref().is_some_and(|handshake| {
+            handshake.authenticated().is_some()
+                && matches!(handshake.purpose(), Some(LinkPurpose::DialBack(_)))
+        });
+        let end = match (&entry.handshake, &entry.task) {
+            // The dial-back was successful, and only the goodbye of the contact point is lost. So
+            // this is not a refusal.
+            (Some(_), _) if is_authenticated_dial_back => {
+                LinkClosure::Bye(RefusalCode::HandshakeTimeout)
+            }
+            (Some(_), _) => LinkClosure::Refuse {
+                code: RefusalCode::HandshakeTimeout,
+                after: Duration::ZERO,
+            },
+            // A check does not distinguish a slow dial from a slow handshake.
+            (None, LinkTask::Check { .. }) => LinkClosure::Bye(RefusalCode::HandshakeTimeout),
+            (None, _) => LinkClosure::Bye(RefusalCode::Unreachable),
+        };
+        self.close(context, link, end);
+    }
+
+    /// Sets the deadline of a connection to one handshake time-out from now.
+    pub(super) fn restart_deadline(&mut self, context: &AdmissionContext<'_>, link: LinkId) {
+        self.set_deadline(
+            link,
+            context.now + context.local.options().handshake_timeout,
+        );
+    }
+
+    pub(super) fn set_deadline(&mut self, link: LinkId, at: Timestamp) {
+        self.deadlines.set(link, at);
+    }
+
+    /// Replaces the work of a connection, and removes its deadline. The new work has its own
+    /// deadline or none.
+    pub(super) fn set_task(&mut self, link: LinkId, task: LinkTask) {
+        self.deadlines.clear(link);
+        self.link_mut(link).task = task;
+    }
+}
+
+// The handshake.
+impl LinkTable {
+    /// Takes a frame. An error refuses the peer.
+    pub(super) fn handle_frame(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        cache: &IdentityCache,
+        link: LinkId,
+        frame: Frame,
+    ) -> Result<LinkInput, RefusalCode> {
+        let entry = self.open.get_mut(&link);
+        let Some(LinkEntry {
+            handshake: Some(handshake),
+            task,
+            ..
+        }) = entry
+        else {
+            // This node has closed the connection, but the peer does not know that yet.
+            return Ok(LinkInput::Nothing);
+        };
+        let end = match (frame, &*task) {
+            (_, LinkTask::HandedOver) => return Ok(LinkInput::Nothing),
+            (Frame::Refused { code, after_ms }, _) => LinkClosure::Refused {
+                code,
+                after: Duration::from_millis(after_ms.into()),
+            },
+            (frame, LinkTask::Authenticated) => return check_parent_frame(frame),
+            (Frame::Bye, _) => LinkClosure::Bye(RefusalCode::Unreachable),
+            (frame, _) if handshake.authenticated().is_none() => {
+                let (now, local) = (context.now, context.local);
+                let own_nonces = &self.own_nonces;
+                let step = handshake.handle_frame(now, local, cache, own_nonces, frame)?;
+                return Ok(self.advance(context, link, step));
+            }
+            (frame, LinkTask::JoinAttempt(join)) => {
+                return Ok(LinkInput::FromContact(*join, frame));
+            }
+            (frame, task)
+                if task.is_from_non_member() && handshake.purpose() == Some(LinkPurpose::Join) =>
+            {
+                return Ok(LinkInput::FromJoiner(frame));
+            }
+            _ => return Err(RefusalCode::ProtocolViolation),
+        };
+        self.close(context, link, end);
+        Ok(LinkInput::Nothing)
+    }
+
+    /// Continues a handshake after the verification of the peer's introduction. An error refuses
+    /// the peer.
+    pub(super) fn handle_verified(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        cache: &IdentityCache,
+        link: LinkId,
+        outcome: Result<(), RefusalCode>,
+    ) -> Result<LinkInput, RefusalCode> {
+        let entry = self.open.get_mut(&link);
+        let handshake = entry.and_then(|entry| entry.handshake.as_mut());
+        let handshake = handshake.filter(|handshake| handshake.awaits_verification());
+        let Some(handshake) = handshake else {
+            return Ok(LinkInput::Nothing);
+        };
+        outcome?;
+        let step = handshake.handle_verified(context.now, cache)?;
+        Ok(self.advance(context, link, step))
+    }
+
+    fn advance(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        step: HandshakeStep,
+    ) -> LinkInput {
+        match step {
+            HandshakeStep::Reply(frame) => context.send(link, frame),
+            HandshakeStep::PeerAuthenticated => return LinkInput::PeerAuthenticated,
+            HandshakeStep::Complete => {
+                match self.handshake(link).and_then(LinkHandshake::purpose) {
+                    Some(LinkPurpose::Member) => self.hand_to_parent(context, link),
+                    Some(LinkPurpose::Messages) => self.hand_over(context, link, None),
+                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join) | None => {}
+                }
+            }
+            HandshakeStep::Verify(signed_identity) => {
+                return LinkInput::Verify(self.link_mut(link).addr.ip(), signed_identity);
+            }
+        }
+        LinkInput::Nothing
+    }
+
+    /// Answers the hello of a dialer with this node's own. This tells the dialer that this node has
+    /// verified it.
+    pub(super) fn send_hello(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        echo: Option<[u8; 32]>,
+    ) {
+        let handshake = self.handshake_mut(link);
+        let purpose = handshake.purpose();
+        let purpose = purpose.expect("the dialer has sent its hello");
+        let nonce = context.secrets.nonce();
+        let channel = handshake.channel();
+        let hello = context.local.hello(channel, purpose, nonce, echo);
+        let hello = hello.expect("a node without an identity answers nobody");
+        let frame = handshake.create_hello(context.local, hello);
+        context.send(link, frame);
+    }
+
+    /// Tells the listener that this node has verified it.
+    pub(super) fn send_ready(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        let frame = self.handshake_mut(link).create_ready();
+        context.send(link, frame);
+    }
+
+    /// Completes a dial to a member, because the parent has accepted it.
+    pub(super) fn complete_dial(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        if matches!(self.link_mut(link).task, LinkTask::Messages(_)) {
+            let ready = self.handshake_mut(link).create_ready();
+            self.hand_over(context, link, Some(ready));
+        } else {
+            self.send_ready(context, link);
+            self.hand_to_parent(context, link);
+        }
+    }
+
+    /// Gives a proven connection to the parent, which exchanges frames on it.
+    pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
+        self.set_task(link, LinkTask::Authenticated);
+        let handshake = self.handshake_mut(link);
+        let (authenticated, purpose) = (handshake.authenticated(), handshake.purpose());
+        context.actions.push_back(AdmissionAction::Authenticated {
+            link: authenticated.expect("the handshake is complete"),
+            peer: handshake.peer().expect("proven by its hello"),
+            side: handshake.side(),
+            purpose: purpose.expect("the dialer has sent its hello"),
+        });
+    }
+
+    /// Gives a proven connection to the parent, which exchanges messages instead of frames on it.
+    fn hand_over(
+        &mut self,
+        context: &mut AdmissionContext<'_>,
+        link: LinkId,
+        first: Option<Frame>,
+    ) {
+        self.set_task(link, LinkTask::HandedOver);
+        let handshake = self.handshake_mut(link);
+        let authenticated = handshake.authenticated();
+        context.actions.push_back(AdmissionAction::HandOver {
+            link: authenticated.expect("the handshake is complete"),
+            peer: handshake.peer().expect("proven by its hello"),
+            side: handshake.side(),
+            first,
+        });
+    }
+
+    fn link_mut(&mut self, link: LinkId) -> &mut LinkEntry {
+        self.open.get_mut(&link).expect("the connection is open")
+    }
+
+    fn handshake_mut(&mut self, link: LinkId) -> &mut LinkHandshake {
+        let handshake = self.link_mut(link).handshake.as_mut();
+        handshake.expect("the connection is open")
+    }
+}
+
+// Views.
+impl LinkTable {
+    /// Returns the ids of all connections.
+    pub(super) fn ids(&self) -> Vec<LinkId> {
+        self.open.keys().copied().collect()
+    }
+
+    /// Returns the handshake of a connection, or `None` while this node still dials.
+    pub(super) fn handshake(&self, link: LinkId) -> Option<&LinkHandshake> {
+        self.open.get(&link)?.handshake.as_deref()
+    }
+
+    pub(super) fn task(&self, link: LinkId) -> Option<&LinkTask> {
+        Some(&self.open.get(&link)?.task)
+    }
+
+    pub(super) fn correlation(&self, link: LinkId) -> Option<CorrelationId> {
+        self.open.get(&link)?.correlation()
+    }
+
+    /// Returns facts about a connection for the log. The field `first` is always `None`.
+    pub(super) fn info(&self, link: LinkId) -> LinkInfo {
+        let Some(entry) = self.open.get(&link) else {
+            return LinkInfo::default();
+        };
+        let handshake = entry.handshake.as_deref();
+        let purpose = entry.task.purpose();
+        LinkInfo {
+            correlation: entry.correlation(),
+            purpose: purpose.or_else(|| handshake.and_then(LinkHandshake::purpose)),
+            member: entry.claimed_id(),
+            join_link: None,
+        }
+    }
+
+    /// Returns the description of a refusal for the log.
+    pub(super) fn refusal(
+        &self,
+        link: LinkId,
+        code: RefusalCode,
+        cause: Option<RefusalCode>,
+        by_us: bool,
+    ) -> Option<LinkRefusal> {
+        let entry = self.open.get(&link)?;
+        Some(entry.refusal(link, code, cause, by_us))
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.deadlines.next()
+    }
+
+    /// Returns the number of accepted connections that count for [`UNAUTHENTICATED_MAX`].
+    fn unauthenticated_count(&self) -> usize {
+        let tasks = self.open.values().map(|entry| &entry.task);
+        tasks.filter(|task| task.is_from_non_member()).count()
+    }
+
+    #[cfg(test)]
+    pub(super) const fn dialed(&self) -> u64 {
+        self.dialed
+    }
+
+    /// Returns whether all connections belong to the parent.
+    #[cfg(test)]
+    pub(super) fn are_all_handed_over(&self) -> bool {
+        let mut links = self.open.values();
+        links.all(|entry| matches!(entry.task, LinkTask::HandedOver | LinkTask::Authenticated))
+    }
+}
+
+impl LinkEntry {
+    const fn new(addr: SocketAddr, handshake: Option<Box<LinkHandshake>>, task: LinkTask) -> Self {
+        Self {
+            addr,
+            handshake,
+            task,
+            rejection: None,
+            failed_correlation: None,
+        }
+    }
+
+    fn correlation(&self) -> Option<CorrelationId> {
+        let handshake = self.handshake.as_deref();
+        handshake
+            .and_then(LinkHandshake::correlation)
+            .or(self.failed_correlation)
+    }
+
+    /// Returns the member id in the peer's hello. It is not proven.
+    fn claimed_id(&self) -> Option<MemberId> {
+        Some(self.handshake.as_ref()?.theirs()?.id.clone())
+    }
+
+    fn refusal(
+        &self,
+        link: LinkId,
+        code: RefusalCode,
+        cause: Option<RefusalCode>,
+        by_us: bool,
+    ) -> LinkRefusal {
+        LinkRefusal {
+            link,
+            peer: self.addr,
+            id: self.claimed_id(),
+            purpose: self.handshake.as_deref().and_then(LinkHandshake::purpose),
+            code,
+            cause,
+            by_us,
+            correlation: self.correlation(),
+        }
+    }
+}
+
+/// Passes a frame on a proven connection to the parent, unless it belongs to a handshake or a join.
+fn check_parent_frame(frame: Frame) -> Result<LinkInput, RefusalCode> {
+    match frame {
+        Frame::Hello { .. }
+        | Frame::Identity(_)
+        | Frame::JoinAccept { .. }
+        | Frame::JoinDone { .. }
+        | Frame::JoinRefused { .. }
+        | Frame::JoinRequest { .. }
+        | Frame::JoinRetry { .. }
+        | Frame::Ready
+        | Frame::DryRunJoin { .. }
+        | Frame::DryRunResult { .. }
+        | Frame::WantIdentity => Err(RefusalCode::ProtocolViolation),
+        frame => Ok(LinkInput::ForParent(frame)),
+    }
+}

@@ -1,0 +1,278 @@
+//! [`LocalIdentity`] creates this node's hellos and proofs, and checks those of each peer.
+
+use super::action::PeerInfo;
+use super::handshake::LinkHandshake;
+use super::identities::IdentityCache;
+use super::options::{AdmissionOptions, GossipCredentials, NodeIdentity};
+use crate::crypto::{self, JoinToken};
+use phalanx_gossip::member::{ClusterOrigin, Lifecycle, MemberRecord, ProtocolRange};
+use phalanx_gossip::wire::frame::WireKeyring;
+use phalanx_gossip::wire::hello::{
+    Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, LinkSecurity, Side, SignedIdentity,
+    proof_statement,
+};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::update::{decode_record, record_statement};
+use phalanx_time::Timestamp;
+
+/// The identity and the settings of this node.
+#[derive(Debug)]
+pub(super) struct LocalIdentity {
+    options: AdmissionOptions,
+    identity: Option<NodeIdentity>,
+    /// The credentials before the last change of the certificate in this generation. They are
+    /// needed for connections whose TLS handshake used the former certificate.
+    previous: Option<GossipCredentials>,
+    key_ids: Vec<u64>,
+    origin: Option<ClusterOrigin>,
+    is_leaving: bool,
+}
+
+impl LocalIdentity {
+    pub(super) const fn new(options: AdmissionOptions) -> Self {
+        Self {
+            options,
+            identity: None,
+            previous: None,
+            key_ids: Vec::new(),
+            origin: None,
+            is_leaving: false,
+        }
+    }
+
+    /// Sets the identity that this node shows from now on.
+    pub(super) fn set_identity(&mut self, identity: NodeIdentity) {
+        let existing = self.identity.take();
+        let is_same_generation =
+            |existing: &NodeIdentity| existing.generation == identity.generation;
+        let hash_of = |credentials: &GossipCredentials| credentials.signed_identity.hash();
+        let new_hash = identity.credentials.as_ref().map(hash_of);
+        match existing {
+            Some(existing) if is_same_generation(&existing) => {
+                let renewed = existing
+                    .credentials
+                    .filter(|existing| Some(hash_of(existing)) != new_hash);
+                self.previous = renewed.or_else(|| self.previous.take());
+            }
+            _ => self.previous = None,
+        }
+        self.identity = Some(identity);
+    }
+
+    /// Sets the ids of the gossip keys that each hello names.
+    pub(super) fn set_key_ids(&mut self, key_ids: Vec<u64>) {
+        self.key_ids = key_ids;
+    }
+
+    /// Sets the cluster that each hello names.
+    pub(super) const fn set_origin(&mut self, origin: ClusterOrigin) {
+        self.origin = Some(origin);
+    }
+
+    /// Returns the cluster that each hello names.
+    pub(super) const fn origin(&self) -> Option<ClusterOrigin> {
+        self.origin
+    }
+
+    /// Uses this join token from now on.
+    pub(super) fn set_token(&mut self, token: JoinToken) {
+        self.options.token = Some(token);
+    }
+
+    /// Refuses all hellos from now on.
+    pub(super) const fn set_leaving(&mut self) {
+        self.is_leaving = true;
+    }
+
+    pub(super) const fn options(&self) -> &AdmissionOptions {
+        &self.options
+    }
+
+    pub(super) const fn identity(&self) -> Option<&NodeIdentity> {
+        self.identity.as_ref()
+    }
+
+    /// Allows a test to change the identity in any way.
+    #[cfg(test)]
+    pub(super) const fn identity_mut(&mut self) -> &mut Option<NodeIdentity> {
+        &mut self.identity
+    }
+
+    /// Creates this node's hello. Returns `None` before there is an identity.
+    pub(super) fn hello(
+        &self,
+        channel: &LinkSecurity,
+        purpose: LinkPurpose,
+        nonce: [u8; 32],
+        echo: Option<[u8; 32]>,
+    ) -> Option<Hello> {
+        let identity = self.identity.as_ref()?;
+        Some(Hello {
+            protocols: ProtocolRange::CURRENT,
+            cluster: self.options.cluster.clone(),
+            cluster_id: self.options.cluster_id.clone(),
+            tls: self.options.tls,
+            id: self.options.id.clone(),
+            generation: identity.generation,
+            identity: self.signed_identity(channel).map(SignedIdentity::hash),
+            key_ids: self.key_ids.clone(),
+            nonce,
+            echo,
+            purpose,
+            origin: self.origin,
+        })
+    }
+
+    /// Returns the introduction for the certificate that this node uses on a connection.
+    pub(super) fn signed_identity(&self, channel: &LinkSecurity) -> Option<&SignedIdentity> {
+        Some(&self.credentials(channel)?.signed_identity)
+    }
+
+    /// Returns the credentials for a connection. If the TLS handshake used the former certificate,
+    /// these are the former credentials. Both have the same gossip key pair.
+    fn credentials(&self, channel: &LinkSecurity) -> Option<&GossipCredentials> {
+        let current = self.identity.as_ref()?.credentials.as_ref()?;
+        let LinkSecurity::Tls {
+            our_leaf: Some(leaf),
+            ..
+        } = channel
+        else {
+            return Some(current);
+        };
+        let has_leaf = |credentials: &&GossipCredentials| {
+            let fields = IdentityClaims::decode(&credentials.signed_identity.claims);
+            fields.is_ok_and(|fields| fields.leaf == *leaf)
+        };
+        let matching = self.previous.iter().find(has_leaf);
+        Some(matching.unwrap_or(current))
+    }
+
+    /// Returns the proof for this node's encoded hello. It is empty without TLS.
+    pub(super) fn sign_hello(&self, side: Side, channel: &LinkSecurity, hello: &[u8]) -> Vec<u8> {
+        match (channel, self.credentials(channel)) {
+            (LinkSecurity::Tls { exporter, .. }, Some(credentials)) => {
+                let statement = proof_statement(side, exporter, hello);
+                credentials.key_pair.sign(&statement).to_vec()
+            }
+            (LinkSecurity::Plain, _) | (_, None) => Vec::new(),
+        }
+    }
+
+    /// Checks the hello of a peer that is not proven yet. Returns the first fault. `is_same_origin` is true
+    /// if the hello is this node's own, because this node has dialled itself.
+    pub(super) fn check_hello(
+        &self,
+        channel: &LinkSecurity,
+        hello: &Hello,
+        proof: &[u8],
+        is_own: bool,
+    ) -> Result<(), RefusalCode> {
+        let is_tls = matches!(channel, LinkSecurity::Tls { .. });
+        let ids = self
+            .options
+            .cluster_id
+            .as_ref()
+            .zip(hello.cluster_id.as_ref());
+        if hello.tls != is_tls || self.options.tls != is_tls {
+            Err(RefusalCode::SecurityMismatch)
+        } else if hello.cluster != self.options.cluster {
+            Err(RefusalCode::ClusterNameMismatch)
+        } else if ids.is_some_and(|(ours, theirs)| ours != theirs) {
+            Err(RefusalCode::ClusterIdMismatch)
+        } else if hello
+            .protocols
+            .highest_common(ProtocolRange::CURRENT)
+            .is_none()
+        {
+            Err(RefusalCode::ProtocolMismatch)
+        } else if is_own {
+            Err(RefusalCode::OwnAddress)
+        } else if hello.id == self.options.id {
+            Err(RefusalCode::MemberIdInUse)
+        } else if hello.identity.is_some() != is_tls || proof.is_empty() == is_tls {
+            Err(RefusalCode::ProtocolViolation)
+        } else if self.is_leaving {
+            Err(RefusalCode::Leaving)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks the record of a joining node. The record must be the node's own and not say that it
+    /// has left. It must have a signature of the gossip key pair in the node's introduction.
+    pub(super) fn check_record(
+        &self,
+        now: Timestamp,
+        cache: &IdentityCache,
+        joiner: &PeerInfo,
+        encoded: &[u8],
+    ) -> Result<MemberRecord, RefusalCode> {
+        let record = decode_record(encoded).map_err(|_| RefusalCode::ProtocolViolation)?;
+        let is_signed = match &joiner.identity {
+            None => record.signature.is_empty(),
+            Some(hash) => cache.get(now, hash).is_some_and(|verified| {
+                let statement = record_statement(&self.options.cluster, record.body);
+                let key = &verified.claims().gossip_key;
+                crypto::verify(key, &statement, record.signature)
+            }),
+        };
+        let is_valid = record.id == joiner.id.as_str()
+            && record.generation == joiner.generation
+            && record.lifecycle != Lifecycle::Left
+            && record.identity == joiner.identity.map(|hash| hash.digest())
+            && is_signed;
+        if is_valid {
+            Ok(record.to_record())
+        } else {
+            Err(RefusalCode::ProtocolViolation)
+        }
+    }
+
+    /// Returns the proof for one connection that this node knows the join token, or `None` if it
+    /// has no token.
+    pub(super) fn prove_token(&self, handshake: &LinkHandshake) -> Option<[u8; 32]> {
+        let token = self.options.token.as_ref()?;
+        let statement = handshake.token_statement(handshake.side())?;
+        Some(token.prove(&statement))
+    }
+
+    /// Checks the proof of the join token from the other end. If this node has no token, it accepts
+    /// everything.
+    pub(super) fn check_token(
+        &self,
+        handshake: &LinkHandshake,
+        proof: Option<[u8; 32]>,
+    ) -> Result<(), RefusalCode> {
+        let Some(token) = &self.options.token else {
+            return Ok(());
+        };
+        let proof = proof.ok_or(RefusalCode::TokenRequired)?;
+        let statement = handshake.token_statement(handshake.side().other());
+        let statement = statement.expect("both ends of a proven connection have sent hellos");
+        match token.verify(&statement, &proof) {
+            true => Ok(()),
+            false => Err(RefusalCode::TokenMismatch),
+        }
+    }
+
+    /// Returns the gossip keys that a frame may contain. Without TLS there are none, because such a
+    /// connection proves nothing.
+    pub(super) fn keys_to_send(&self, ring: WireKeyring) -> WireKeyring {
+        match self.options.tls {
+            true => ring,
+            false => WireKeyring::default(),
+        }
+    }
+
+    /// Returns whether a joining node may send these gossip keys. With TLS, it may send any number
+    /// up to the limit. Without TLS, it may send none.
+    pub(super) const fn accepts_joiner_keys(&self, ring: &WireKeyring) -> bool {
+        ring.keys.len() <= KEY_IDS_MAX && (ring.keys.is_empty() || self.options.tls)
+    }
+
+    /// Returns whether a contact point may send these gossip keys. With TLS, it sends at least one.
+    /// Without TLS, it sends none.
+    pub(super) const fn accepts_contact_keys(&self, ring: &WireKeyring) -> bool {
+        ring.keys.len() <= KEY_IDS_MAX && ring.keys.is_empty() != self.options.tls
+    }
+}

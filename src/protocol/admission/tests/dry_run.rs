@@ -1,0 +1,184 @@
+//! Tests of nodes that only ask whether a join would succeed.
+
+use super::harness::{AdmissionNetwork, options};
+use crate::admission::*;
+
+fn dry_run_outcome(
+    world: &AdmissionNetwork,
+    refused: Option<(RefusalCode, Option<RefusalCode>)>,
+    at: Option<SocketAddr>,
+) -> JoinOutcome {
+    JoinOutcome::DryRun {
+        clock: world.now,
+        refused,
+        dialed_back: at,
+    }
+}
+
+#[test]
+fn dry_run_join_leaves_no_state() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.dry_run(1, 0);
+        assert_eq!(world.outcomes(1), [dry_run_outcome(&world, None, None)]);
+        let names = world.frames.iter().map(|(_, frame)| frame.name());
+        let names: Vec<_> = names.collect();
+        for absent in ["JoinRequest", "JoinAccept", "Page", "Keys"] {
+            assert!(!names.contains(&absent), "{names:?}");
+        }
+        assert!(world.committed(0).is_empty() && world.authenticated(0).is_empty());
+        let credentials = &world.nodes[1]
+            .admission
+            .state
+            .local
+            .identity()
+            .unwrap()
+            .credentials;
+        if let Some(shown) = credentials {
+            let digest = shown.signed_identity.hash().digest();
+            let cached = world.nodes[0]
+                .admission
+                .verified_identity(world.now, &digest);
+            assert!(cached.is_none(), "the contact keeps nothing of a guest");
+        }
+        (0..2).for_each(|n| world.assert_idle(n));
+    }
+}
+
+#[test]
+fn dry_run_reports_join_refusal() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[0].verdict = JoinVerdict::Refuse(RefusalCode::GenerationTooFar);
+        world.dry_run(1, 0);
+        let expected = dry_run_outcome(&world, Some((RefusalCode::GenerationTooFar, None)), None);
+        assert_eq!(world.outcomes(1), [expected]);
+        assert_eq!(
+            world.refusals(0, true),
+            [(RefusalCode::GenerationTooFar, None)]
+        );
+        (0..2).for_each(|n| world.assert_idle(n));
+    }
+}
+
+#[test]
+fn dry_run_reports_unreachable_advertised_address() {
+    for mut world in AdmissionNetwork::both(2) {
+        let advertised = world.nodes[1].addr;
+        world.nodes[1].addr.set_port(9);
+        world.dry_run(1, 0);
+        let refused = Some((RefusalCode::DialBackFailed, Some(RefusalCode::Unreachable)));
+        let expected = dry_run_outcome(&world, refused, Some(advertised));
+        assert_eq!(world.outcomes(1), [expected]);
+    }
+}
+
+#[test]
+fn dry_run_reports_minimum_generation() {
+    for mut world in AdmissionNetwork::both(2) {
+        let min = phalanx_gossip::member::Generation::new(7);
+        world.nodes[0].verdict = JoinVerdict::Retry(min);
+        world.dry_run(1, 0);
+        assert_eq!(world.outcomes(1), [JoinOutcome::Retry { min }]);
+        (0..2).for_each(|n| world.assert_idle(n));
+    }
+}
+
+#[test]
+fn dry_run_with_id_of_contact_is_refused() {
+    for tls in [false, true] {
+        let mut twin = options(1, tls);
+        twin.id = options(0, tls).id;
+        let mut world = AdmissionNetwork::new(vec![options(0, tls), twin]);
+        world.dry_run(1, 0);
+        let [JoinOutcome::Refused { code, .. }] = world.outcomes(1)[..] else {
+            panic!("{:?}", world.outcomes(1));
+        };
+        assert_eq!(code, RefusalCode::MemberIdInUse);
+    }
+}
+
+/// If a contact point treated a rehearsal as a join, a node could become a member without wanting
+/// to.
+#[test]
+fn dry_run_rejects_join_accept() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.interceptor = Some(Box::new(|_, frame| {
+            if let Frame::DryRunJoin { join, record, .. } = frame {
+                *frame = Frame::JoinRequest {
+                    join: *join,
+                    record: record.clone(),
+                    token: None,
+                };
+            }
+            true
+        }));
+        world.dry_run(1, 0);
+        assert_eq!(world.nodes[1].errors.len(), 1);
+        assert!(world.authenticated(1).is_empty() && world.committed(0).is_empty());
+    }
+}
+
+/// A check proves both ends to each other. Afterwards, neither has an additional connection or
+/// member.
+#[test]
+fn peer_check_succeeds_and_leaves_no_state() {
+    for mut world in AdmissionNetwork::both(2) {
+        check(&mut world, 1, 0);
+        assert_eq!(check_results(&world, 1), [None]);
+        assert!(world.authenticated(0).is_empty() && world.authenticated(1).is_empty());
+        assert!(world.refusals(0, true).is_empty());
+        (0..2).for_each(|n| world.assert_idle(n));
+    }
+}
+
+#[test]
+fn peer_check_reports_refusing_side() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[0].admission.set_leaving(world.now);
+        check(&mut world, 1, 0);
+        check(&mut world, 0, 1);
+        let [Some(refused)] = &check_results(&world, 1)[..] else {
+            panic!("the other is leaving");
+        };
+        assert_eq!(
+            (refused.code, refused.by_peer),
+            (RefusalCode::Leaving, true)
+        );
+    }
+}
+
+#[test]
+fn unanswered_peer_check_times_out() {
+    for mut world in AdmissionNetwork::both(2) {
+        let addr = world.nodes[0].addr;
+        world.black_holes.insert(addr);
+        check(&mut world, 1, 0);
+        world.advance(DIAL_BACK_TIMEOUT);
+        let [Some(silent)] = &check_results(&world, 1)[..] else {
+            panic!("nobody answers");
+        };
+        assert_eq!(
+            (silent.code, silent.by_peer),
+            (RefusalCode::HandshakeTimeout, false)
+        );
+    }
+}
+
+fn check(world: &mut AdmissionNetwork, from: usize, to: usize) {
+    let (id, addr) = (world.id(to), world.nodes[to].addr);
+    let admission = &mut world.nodes[from].admission;
+    admission.check_member(world.now, 1, &id, addr);
+    world.run();
+}
+
+/// Returns the first result of the node's check. Later ones do not count.
+fn check_results(
+    world: &AdmissionNetwork,
+    n: usize,
+) -> Vec<Option<phalanx_gossip::wire::frame::PeerCheckFailure>> {
+    let events = world.nodes[n].events.iter();
+    let faults = events.filter_map(|event| match event {
+        AdmissionAction::Checked { fault, .. } => Some(fault.clone()),
+        _ => None,
+    });
+    faults.take(1).collect()
+}

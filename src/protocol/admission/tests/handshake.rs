@@ -1,0 +1,624 @@
+//! Tests of handshakes. They check which peers are refused, and what both ends learn about it.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::harness::{AdmissionNetwork, another_trust, ip, options, sign};
+use crate::admission::*;
+use crate::crypto::GossipKeyPair;
+use phalanx_gossip::member::{ClusterOrigin, Generation};
+use phalanx_gossip::wire::frame::{PageEntry, WireKey, WireKeyring};
+use phalanx_gossip::wire::hello::{Hello, IdentityClaims, IdentityHash, Side, SignedIdentity};
+
+/// Checks that `by` has refused `of` with this code, and that both ends report it.
+pub(super) fn assert_refused(world: &AdmissionNetwork, by: usize, of: usize, code: RefusalCode) {
+    assert_eq!(
+        world.refusals(by, true),
+        [(code, None)],
+        "the one that refuses"
+    );
+    assert_eq!(
+        world.refusals(of, false),
+        [(code, None)],
+        "the one that is refused"
+    );
+    assert!(world.authenticated(by).is_empty() && world.authenticated(of).is_empty());
+    world.assert_idle(by);
+    world.assert_idle(of);
+}
+
+#[test]
+fn members_authenticate_and_exchange_frames() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
+        let link = world.dial_member(1, 0);
+        assert_eq!(world.authenticated(1), [(link, LinkPurpose::Member)]);
+        let (accepted, purpose) = world.authenticated(0)[0];
+        assert_eq!(purpose, LinkPurpose::Member);
+        world.inject(0, accepted, Frame::Same);
+        world.inject(1, link, Frame::Bye);
+        assert_eq!(world.nodes[0].inbox, [(accepted, Frame::Same)]);
+        assert_eq!(world.nodes[1].inbox, [(link, Frame::Bye)]);
+        (0..2).for_each(|n| world.assert_idle(n));
+    }
+}
+
+#[test]
+fn handshake_reports_peer_identity() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[1].admission.set_key_ids(vec![7, 3]);
+        world.add_member(0, 1);
+        world.dial_member(1, 0);
+        let Some(AdmissionAction::Authenticated { peer, side, .. }) = world.nodes[0].events.last()
+        else {
+            panic!("proven last");
+        };
+        let leaf = world.nodes[1]
+            .trust
+            .as_ref()
+            .map(|trust| *trust.leaf_sha256().as_bytes());
+        assert_eq!(*side, Side::Listener);
+        assert_eq!(
+            (&peer.id, peer.generation),
+            (&world.id(1), Generation::new(1))
+        );
+        assert_eq!((peer.identity, peer.leaf), (world.identity_hash(1), leaf));
+        assert_eq!(peer.key_ids, [7, 3]);
+    }
+}
+
+#[test]
+fn non_member_is_refused_with_join_first() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.dial_member(1, 0);
+        assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
+        assert_refused(&world, 0, 1, RefusalCode::JoinFirst);
+        // Another generation is not a member either.
+        world.add_member(0, 1);
+        world.set_generation(1, 2);
+        world.dial_member(1, 0);
+        assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst; 2]);
+    }
+}
+
+#[test]
+fn dialer_refuses_wrong_member_at_address() {
+    for mut world in AdmissionNetwork::both(3) {
+        world.add_member(2, 0);
+        world.diverted.insert(world.nodes[1].addr, 2);
+        world.dial_member(0, 1);
+        assert_eq!(world.dial_failures(0), [RefusalCode::WrongMember]);
+        assert_refused(&world, 0, 2, RefusalCode::WrongMember);
+    }
+}
+
+#[test]
+fn tls_terminating_proxy_is_detected() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.has_tls_proxy = true;
+    world.join(1, 0);
+    assert_refused(&world, 0, 1, RefusalCode::ConnectionNotBound);
+}
+
+#[test]
+fn identity_must_match_tls_certificate() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.leaf_override = Some([9; 32]);
+    world.join(1, 0);
+    assert_refused(&world, 1, 0, RefusalCode::ConnectionNotBound);
+}
+
+#[test]
+fn stolen_identity_without_private_key_is_refused() {
+    let mut impostor = options(2, true);
+    impostor.id = options(1, true).id;
+    let mut world = AdmissionNetwork::new(vec![options(0, true), options(1, true), impostor]);
+    let stolen = world.nodes[1]
+        .admission
+        .state
+        .local
+        .signed_identity(&LinkSecurity::Plain)
+        .cloned();
+    let identity = world.nodes[2]
+        .admission
+        .state
+        .local
+        .identity_mut()
+        .as_mut()
+        .unwrap();
+    identity.credentials = Some(GossipCredentials {
+        key_pair: GossipKeyPair::from_seed(&[0xbb; 32]),
+        signed_identity: stolen.unwrap(),
+    });
+    world.join(2, 0);
+    assert_refused(&world, 0, 2, RefusalCode::ConnectionNotBound);
+}
+
+#[test]
+fn untrusted_identity_is_reported_at_both_ends() {
+    for (distrustful, other) in [(0, 1), (1, 0)] {
+        let mut world = AdmissionNetwork::tls(2);
+        world.nodes[other].trust = Some(another_trust());
+        world.set_generation(other, 2);
+        // The other node would accept any certificate.
+        world.nodes[other].trusts_default_cert = true;
+        world.join(1, 0);
+        assert_refused(&world, distrustful, other, RefusalCode::UnknownIssuer);
+        assert!(matches!(
+            world.outcomes(1)[..],
+            [JoinOutcome::Refused {
+                code: RefusalCode::UnknownIssuer,
+                is_permanent: true,
+                ..
+            }]
+        ));
+    }
+}
+
+#[test]
+fn identity_claims_must_match_hello() {
+    type Mutation = fn(&mut IdentityClaims);
+    let cases: [(&str, Mutation, RefusalCode); 5] = [
+        (
+            "id",
+            |fields| fields.id = MemberId::new("x").unwrap(),
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "generation",
+            |fields| fields.generation = Generation::new(77),
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "cluster",
+            |fields| fields.cluster = "other".to_owned(),
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "cluster id",
+            |fields| fields.cluster_id = Some("x".to_owned()),
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "certificate",
+            |fields| fields.leaf = [0; 32],
+            RefusalCode::CertificateRejected,
+        ),
+    ];
+    for (what, mutate, code) in cases {
+        let mut world = AdmissionNetwork::tls(2);
+        let trust = world.nodes[1].trust.clone().unwrap();
+        let identity = world.nodes[1]
+            .admission
+            .state
+            .local
+            .identity_mut()
+            .as_mut()
+            .unwrap();
+        let credentials = identity.credentials.as_mut().unwrap();
+        let mut fields = IdentityClaims::decode(&credentials.signed_identity.claims).unwrap();
+        mutate(&mut fields);
+        credentials.signed_identity = sign(&trust, fields);
+        world.join(1, 0);
+        assert_eq!(world.refusals(0, true), [(code, None)], "{what}");
+        assert_eq!(world.refusals(1, false), [(code, None)], "{what}");
+    }
+}
+
+#[test]
+fn identity_must_match_announced_hash() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| {
+        if let Frame::Identity(SignedIdentity { scheme, .. }) = frame {
+            *scheme ^= 1;
+        }
+        true
+    }));
+    world.join(1, 0);
+    assert_refused(&world, 0, 1, RefusalCode::ProtocolViolation);
+}
+
+#[test]
+fn cached_identity_is_not_requested_again() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.join(1, 0);
+    let request_count = |world: &AdmissionNetwork| {
+        world
+            .frames
+            .iter()
+            .filter(|(_, frame)| *frame == Frame::WantIdentity)
+            .count()
+    };
+    assert_eq!(request_count(&world), 2);
+    world.add_member(0, 1);
+    world.dial_member(1, 0);
+    assert_eq!(request_count(&world), 2);
+    world.nodes[0].admission.clear_identities();
+    world.dial_member(1, 0);
+    assert_eq!(request_count(&world), 3);
+    assert!(world.dial_failures(1).is_empty());
+}
+
+#[test]
+fn cached_identity_expires_with_certificate() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.add_member(0, 1);
+    world.dial_member(1, 0);
+    // The certificates from rcgen are valid until the year 4096.
+    world.now = Timestamp::from_secs(70_000_000_000);
+    world.dial_member(1, 0);
+    assert_eq!(
+        world.dial_failures(1),
+        [RefusalCode::UnknownIssuer],
+        "verified again, and refused by then"
+    );
+}
+
+/// If two nodes differ in one setting, the refusal has the code for it, no matter which node dials.
+#[test]
+fn config_mismatch_is_reported_at_both_ends() {
+    type ChangeOptions = fn(&mut AdmissionOptions);
+    let cases: [(ChangeOptions, RefusalCode); 3] = [
+        (
+            |it| it.cluster = "other".to_owned(),
+            RefusalCode::ClusterNameMismatch,
+        ),
+        (
+            |it| it.cluster_id = Some("green".to_owned()),
+            RefusalCode::ClusterIdMismatch,
+        ),
+        (
+            |it| it.id = options(0, false).id,
+            RefusalCode::MemberIdInUse,
+        ),
+    ];
+    for (change, code) in cases {
+        for tls in [false, true] {
+            let mut contact = options(0, tls);
+            contact.cluster_id = Some("blue".to_owned());
+            let mut joiner = options(1, tls);
+            change(&mut joiner);
+            let mut world = AdmissionNetwork::new(vec![contact, joiner]);
+            world.join(1, 0);
+            assert_refused(&world, 0, 1, code);
+            let [here, there] = [0, 1].map(|n| world.refusal_correlations(n));
+            assert!(here[0].is_some() && here == there, "{here:?}, {there:?}");
+            let permanent = matches!(
+                world.outcomes(1)[..],
+                [JoinOutcome::Refused { code: received, is_permanent: true, .. }] if received == code
+            );
+            assert!(permanent, "{code}");
+        }
+    }
+}
+
+#[test]
+fn joiner_without_cluster_id_is_accepted() {
+    for tls in [false, true] {
+        let mut contact = options(0, tls);
+        contact.cluster_id = Some("blue".to_owned());
+        let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
+        world.join(1, 0);
+        assert!(world.joined(1));
+    }
+}
+
+/// The cases are in the order in which a node checks a hello.
+#[test]
+fn invalid_hello_gets_specific_refusal_code() {
+    type Mutation = fn(&mut Hello);
+    let cases: [(&str, Mutation, RefusalCode); 5] = [
+        (
+            "the other mode",
+            |it| it.tls = !it.tls,
+            RefusalCode::SecurityMismatch,
+        ),
+        (
+            "other protocols",
+            |it| (it.protocols.min, it.protocols.max) = (8, 9),
+            RefusalCode::ProtocolMismatch,
+        ),
+        (
+            "an introduction too many or too few",
+            |it| it.identity = it.identity.is_none().then_some(IdentityHash([1; 32])),
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "another purpose",
+            |it| it.purpose = LinkPurpose::Member,
+            RefusalCode::ProtocolViolation,
+        ),
+        (
+            "our own id",
+            |it| it.id = options(usize::from(it.id.as_str() == "0"), false).id,
+            RefusalCode::MemberIdInUse,
+        ),
+    ];
+    for (what, mutate, code) in cases {
+        for mut world in AdmissionNetwork::both(2) {
+            // The hello of the dialer arrives unchanged, and the hello of the listener is changed.
+            world.interceptor = Some(Box::new(move |from, frame| {
+                if let (0, Frame::Hello { hello, .. }) = (from, frame) {
+                    let mut decoded = Hello::decode(hello).unwrap();
+                    mutate(&mut decoded);
+                    *hello = decoded.encode();
+                }
+                true
+            }));
+            world.join(1, 0);
+            assert_eq!(world.refusals(1, true), [(code, None)], "{what}");
+            assert_eq!(world.refusals(0, false), [(code, None)], "{what}");
+        }
+    }
+    for mut world in AdmissionNetwork::both(2) {
+        world.interceptor = Some(Box::new(|_, frame| {
+            if let Frame::Hello { hello, .. } = frame {
+                hello.push(0);
+            }
+            true
+        }));
+        world.join(1, 0);
+        assert_refused(&world, 0, 1, RefusalCode::ProtocolViolation);
+    }
+}
+
+#[test]
+fn tls_and_plaintext_nodes_refuse_each_other() {
+    let mut world = AdmissionNetwork::new(vec![options(0, false), options(1, true)]);
+    world.join(1, 0);
+    world.join(0, 1);
+    for n in 0..2 {
+        assert!(matches!(
+            world.outcomes(n)[..],
+            [JoinOutcome::Refused {
+                code: RefusalCode::SecurityMismatch,
+                is_permanent: true,
+                ..
+            }]
+        ));
+        world.assert_idle(n);
+    }
+}
+
+#[test]
+fn silent_dialer_hits_handshake_timeout() {
+    for mut world in AdmissionNetwork::both(1) {
+        let link = world.open_unauthenticated(0, ip(1));
+        world.advance(Duration::from_secs(9));
+        assert!(world.frames.is_empty());
+        world.advance(Duration::from_secs(1));
+        assert_eq!(
+            world.refusals(0, true),
+            [(RefusalCode::HandshakeTimeout, None)]
+        );
+        assert_eq!(world.sent(0), ["Refused"]);
+        world.inject(0, link, Frame::Ready);
+        assert!(
+            world.nodes[0].errors.is_empty(),
+            "what comes late is ignored"
+        );
+        world.assert_idle(0);
+    }
+}
+
+/// If any frame of a join is lost, both ends still end the join exactly once, and nothing is left.
+#[test]
+fn lost_join_frame_leaks_no_state() {
+    for tls in [false, true] {
+        for lost in 0..20 {
+            let mut world = if tls {
+                AdmissionNetwork::tls(2)
+            } else {
+                AdmissionNetwork::plain(2)
+            };
+            let count = Rc::new(Cell::new(0));
+            let counted = Rc::clone(&count);
+            world.interceptor = Some(Box::new(move |_, _| {
+                counted.set(counted.get() + 1);
+                counted.get() != lost + 1
+            }));
+            world.join(1, 0);
+            world.advance(Duration::from_secs(60));
+            assert_eq!(
+                world.outcomes(1).len(),
+                1,
+                "frame {lost} of {}",
+                count.get()
+            );
+            (0..2).for_each(|n| world.assert_idle(n));
+        }
+    }
+}
+
+#[test]
+fn first_frame_must_be_hello() {
+    for mut world in AdmissionNetwork::both(2) {
+        for frame in example_frames() {
+            let link = world.open_unauthenticated(0, ip(1));
+            let name = frame.name();
+            world.inject(0, link, frame);
+            match name {
+                "Bye" | "Refused" => assert!(world.nodes[0].errors.is_empty()),
+                _ => {
+                    let error = FrameError {
+                        frame: name,
+                        code: RefusalCode::ProtocolViolation,
+                    };
+                    assert_eq!(world.nodes[0].errors.pop(), Some(error));
+                }
+            }
+            world.assert_idle(0);
+        }
+        assert!(world.nodes[0].inbox.is_empty());
+        assert!(
+            world
+                .frames
+                .iter()
+                .all(|(_, frame)| matches!(frame, Frame::Refused { .. } | Frame::Bye))
+        );
+    }
+}
+
+#[test]
+fn handshake_frames_are_rejected_after_handshake() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
+        for frame in example_frames() {
+            let link = world.dial_member(1, 0);
+            let name = frame.name();
+            let is_handshake_frame = name.starts_with("Join")
+                || matches!(
+                    name,
+                    "Hello" | "Introduction" | "Ready" | "WantIntroduction"
+                );
+            world.inject(1, link, frame);
+            assert_eq!(
+                world.nodes[1].errors.pop().is_some(),
+                is_handshake_frame,
+                "{name}"
+            );
+        }
+        let ours = world.nodes[1].inbox.iter().map(|(_, frame)| frame.name());
+        assert!(ours.eq(["Body", "Bye", "Keys", "Page", "Probe", "Same", "Want"]));
+    }
+}
+
+#[test]
+fn second_identity_request_is_refused() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| !matches!(frame, Frame::Identity(_))));
+    world.join(1, 0);
+    assert_eq!(world.sent(1), ["Hello", "Introduction"]);
+    world.inject(1, LinkId::dialed(0), Frame::WantIdentity);
+    assert_eq!(world.nodes[1].errors.len(), 1);
+    assert_eq!(world.sent(1), ["Hello", "Introduction", "Refused"]);
+}
+
+/// Nodes that start at the same time dial each other while their introductions are being signed.
+#[test]
+fn early_peer_waits_for_local_identity() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.nodes[0].admission.state.local.identity_mut().take();
+        world.join(0, 1);
+        assert!(matches!(world.outcomes(0)[..], [JoinOutcome::Busy { .. }]));
+        world.join(1, 0);
+        assert_eq!(world.outcomes(1), []);
+        world.set_generation(0, 1);
+        assert_eq!(world.outcomes(1), [JoinOutcome::Joined]);
+        for n in 0..2 {
+            assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
+            world.assert_idle(n);
+        }
+    }
+}
+
+#[test]
+fn close_sends_refusal_or_bye() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.add_member(0, 1);
+        let link = world.dial_member(1, 0);
+        let now = world.now;
+        world.nodes[1]
+            .admission
+            .close(now, link, Some(RefusalCode::Overflow));
+        world.run();
+        assert_eq!(world.refusals(0, false), [(RefusalCode::Overflow, None)]);
+        let link = world.dial_member(1, 0);
+        world.nodes[1].admission.close(now, link, None);
+        world.run();
+        assert_eq!(
+            world.nodes[0].inbox.last().map(|(_, frame)| frame.name()),
+            Some("Bye")
+        );
+        assert!(world.nodes[1].admission.links.ids().is_empty());
+    }
+}
+
+#[test]
+fn dial_timeout_closes_link() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.black_holes.insert(world.nodes[1].addr);
+        let link = world.dial_member(0, 1);
+        world.advance(Duration::from_secs(20));
+        assert_eq!(world.dial_failures(0), [RefusalCode::Unreachable]);
+        assert!(world.closed.contains(&(0, link)));
+        world.assert_idle(0);
+    }
+}
+
+fn example_frames() -> Vec<Frame> {
+    let join = JoinId([0; 16]);
+    let signed_identity = SignedIdentity {
+        claims: vec![1],
+        chain: vec![vec![2]],
+        scheme: 3,
+        signature: vec![4],
+    };
+    vec![
+        Frame::Body(vec![]),
+        Frame::Bye,
+        Frame::Hello {
+            hello: vec![],
+            proof: vec![],
+        },
+        Frame::Identity(signed_identity),
+        Frame::JoinAccept {
+            join,
+            ring: WireKeyring::default(),
+            token: None,
+            origin: ClusterOrigin([1; 16]),
+        },
+        Frame::JoinDone {
+            join,
+            ring: WireKeyring::default(),
+        },
+        Frame::JoinRefused {
+            join,
+            code: RefusalCode::Busy,
+            cause: None,
+            address: None,
+        },
+        Frame::JoinRequest {
+            join,
+            record: vec![],
+            token: None,
+        },
+        Frame::JoinRetry {
+            join,
+            generation: 1,
+        },
+        Frame::Keys(WireKeyring {
+            keys: vec![WireKey {
+                epoch: 1,
+                secret: [0; 32],
+            }],
+        }),
+        Frame::Page {
+            entries: Vec::<PageEntry>::new(),
+            last: true,
+        },
+        Frame::Probe { probe: 1, view: 2 },
+        Frame::Ready,
+        Frame::Refused {
+            code: RefusalCode::Busy,
+            after_ms: 0,
+        },
+        Frame::Same,
+        Frame::Want(vec![]),
+        Frame::WantIdentity,
+    ]
+}
+
+#[test]
+fn previous_certificate_uses_previous_identity() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.join(1, 0);
+    world.renew_before_tls(0);
+    let id = world.id(1);
+    world.nodes[0].members.insert((id, Generation::new(1)));
+    let before = world.authenticated(1).len();
+    world.dial_member(1, 0);
+    assert_eq!(world.authenticated(1).len(), before + 1);
+    assert!(world.refusals(1, true).is_empty() && world.refusals(0, true).is_empty());
+}

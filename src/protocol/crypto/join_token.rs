@@ -1,0 +1,143 @@
+//! [`JoinToken`] is a secret that the nodes of a cluster share. It is the second factor of a join.
+//!
+//! No node sends it. Instead, each end proves with HMAC-SHA-256 that it has the token. The proof
+//! covers a statement about one end of one connection (`docs/reference/protocol.md`, "The token"), so it is
+//! not valid for any other connection.
+
+use std::fmt;
+use std::sync::Arc;
+
+use aws_lc_rs::hmac;
+use zeroize::Zeroizing;
+
+/// The shortest token, in bytes, because shorter ones are easy to guess.
+pub const TOKEN_LEN_MIN: usize = 8;
+/// The longest token, in bytes.
+pub const TOKEN_LEN_MAX: usize = 1_024;
+
+/// A secret that every node of a cluster knows. It is never printed. Clones share the memory, which
+/// is overwritten with zeros when the last clone is dropped.
+///
+/// While an operator replaces the secret, there are two. This node proves that it has the first
+/// one, and accepts proofs of both from others.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JoinToken(Arc<[Zeroizing<Vec<u8>>]>);
+
+/// The reason why bytes are not a token.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TokenError {
+    /// A secret is too long.
+    #[error("it has {len} bytes, but a token has at most {TOKEN_LEN_MAX}")]
+    TooLong {
+        /// The number of bytes.
+        len: usize,
+    },
+    /// A secret is too short.
+    #[error("it has {len} bytes, but a token has at least {TOKEN_LEN_MIN}")]
+    TooShort {
+        /// The number of bytes.
+        len: usize,
+    },
+}
+
+phalanx_time::debug_as_text! { TokenError; }
+
+impl JoinToken {
+    /// Creates a token from a text. The first line is the first secret. The next line that is
+    /// neither empty nor a comment is the second one. A comment begins with `#`. White space around
+    /// a line does not count.
+    ///
+    /// # Errors
+    ///
+    /// [`TokenError`] if a secret is too short or too long. The error does not repeat the secret.
+    pub fn new(secret: &str) -> Result<Self, TokenError> {
+        let mut lines = secret.trim_start().lines().map(str::trim);
+        let first = lines.next().unwrap_or_default();
+        let second = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+        let secrets = [Some(first), second].into_iter().flatten();
+        let secrets = secrets.map(|secret| match secret.len() {
+            len if len < TOKEN_LEN_MIN => Err(TokenError::TooShort { len }),
+            len if len > TOKEN_LEN_MAX => Err(TokenError::TooLong { len }),
+            _ => Ok(Zeroizing::new(secret.into())),
+        });
+        Ok(Self(secrets.collect::<Result<_, _>>()?))
+    }
+
+    /// Returns the secrets themselves, beginning with the one that this node proves.
+    pub fn expose(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(|secret| secret.as_slice())
+    }
+
+    /// Returns the proof for one statement that this node has the token.
+    #[must_use]
+    pub fn prove(&self, statement: &[u8]) -> [u8; 32] {
+        let tag = hmac::sign(&key(&self.0[0]), statement);
+        tag.as_ref().try_into().expect("HMAC-SHA-256 has 32 bytes")
+    }
+
+    /// Checks in constant time whether a proof for this statement was made with one of the secrets.
+    #[must_use]
+    pub fn verify(&self, statement: &[u8], proof: &[u8; 32]) -> bool {
+        let mut secrets = self.0.iter();
+        secrets.any(|secret| hmac::verify(&key(secret), statement, proof).is_ok())
+    }
+}
+
+fn key(secret: &[u8]) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, secret)
+}
+
+impl fmt::Debug for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JoinToken(..)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_proof_binds_token_and_statement() {
+        let token = JoinToken::new("correct horse battery").unwrap();
+        let proof = token.prove(b"statement");
+        assert!(token.verify(b"statement", &proof));
+        assert!(!token.verify(b"another", &proof));
+        let other = JoinToken::new("correct horse batterz").unwrap();
+        assert!(!other.verify(b"statement", &proof));
+    }
+
+    #[test]
+    fn rotating_token_proves_first_and_accepts_both() {
+        let [old, new] =
+            ["the old secret", "the new secret"].map(|one| JoinToken::new(one).unwrap());
+        let both = JoinToken::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();
+        let proves = |one: &JoinToken, to: &JoinToken| to.verify(b"x", &one.prove(b"x"));
+        assert!(proves(&old, &both) && proves(&new, &both));
+        assert!(proves(&both, &new) && !proves(&both, &old));
+        assert_eq!(JoinToken::new("the old secret\n# no secret"), Ok(old));
+        let short = JoinToken::new("the old secret\nshort");
+        assert_eq!(short, Err(TokenError::TooShort { len: 5 }));
+    }
+
+    #[test]
+    fn token_is_trimmed_and_length_checked() {
+        assert_eq!(JoinToken::new(" 12345678\n"), JoinToken::new("12345678"));
+        let rows = [
+            (String::new(), TokenError::TooShort { len: 0 }),
+            ("1234567".to_owned(), TokenError::TooShort { len: 7 }),
+            ("x".repeat(1_025), TokenError::TooLong { len: 1_025 }),
+        ];
+        for (secret, expected) in rows {
+            assert_eq!(JoinToken::new(&secret), Err(expected));
+        }
+        assert!(JoinToken::new(&"x".repeat(TOKEN_LEN_MAX)).is_ok());
+    }
+
+    #[test]
+    fn token_debug_output_hides_secret() {
+        let token = JoinToken::new("correct horse battery").unwrap();
+        assert_eq!(format!("{token:?}"), "JoinToken(..)");
+    }
+}

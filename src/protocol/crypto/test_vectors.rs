@@ -1,0 +1,130 @@
+//! Test vectors for other implementations of the protocol. `docs/reference/protocol.md` has them.
+
+use std::time::Duration;
+
+use aws_lc_rs::agreement::{PrivateKey, X25519};
+
+use super::{GossipKey, GossipKeyPair, Keyring, verify};
+use crate::doc_tables::assert_doc_table;
+use phalanx_gossip::member::{
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
+    Role,
+};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header, parse};
+use phalanx_gossip::wire::frame::{Frame, WireKey};
+use phalanx_gossip::wire::hash::sha256;
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
+use phalanx_time::Timestamp;
+
+const CLUSTER: &str = "zeebe-cluster";
+const GENERATION: Generation = Generation::new(1_700_000_000_000);
+/// The length of a frame's header.
+const FRAME_HEADER_LEN: usize = 8;
+
+/// Returns the keys of a member, and its private agreement key.
+fn keys(seed: u8) -> (GossipKeyPair, [u8; 32]) {
+    let pair = GossipKeyPair::from_seed(&[seed; 32]);
+    let private = sha256(&[&b"Phalanx agreement key v1"[..], &[seed; 32]].concat());
+    let public = PrivateKey::from_private_key(&X25519, &private).unwrap();
+    let public = public.compute_public_key().unwrap();
+    assert_eq!(public.as_ref(), pair.agreement());
+    (pair, private)
+}
+
+/// Formats bytes in hexadecimal digits, in lines that fit on a page.
+fn row(name: &str, bytes: &[u8]) -> String {
+    let lines = bytes.chunks(44).map(|line| {
+        let digits = line.iter().map(|byte| format!("{byte:02x}"));
+        digits.collect::<String>()
+    });
+    format!("{name}\n  {}\n", lines.collect::<Vec<_>>().join("\n  "))
+}
+
+#[test]
+fn docs_have_test_vectors() {
+    let [(one, one_private), (two, _)] = [1, 2].map(keys);
+    let pair = one.agree(&two.agreement()).unwrap();
+
+    let claims = IdentityClaims {
+        cluster: CLUSTER.to_owned(),
+        cluster_id: None,
+        id: MemberId::new("1").unwrap(),
+        generation: GENERATION,
+        serial: 0,
+        gossip_key: one.public(),
+        agreement_key: one.agreement(),
+        advertised: "10.0.0.1:26502".to_owned(),
+        leaf: sha256(b"certificate"),
+        quic: None,
+    };
+    let signed_identity = SignedIdentity {
+        claims: claims.encode(),
+        chain: vec![b"certificate".to_vec()],
+        scheme: 0x0807,
+        signature: vec![7; 64],
+    };
+    let payload = Frame::Identity(signed_identity.clone()).encode().unwrap();
+
+    let record = MemberRecord {
+        id: claims.id.clone(),
+        generation: GENERATION,
+        incarnation: Incarnation::new(300),
+        lifecycle: Lifecycle::Active,
+        addr: "10.0.0.1:26502".parse().unwrap(),
+        udp: true,
+        role: Role::Broker,
+        protocols: ProtocolRange::CURRENT,
+        metadata: MetadataVersion::default(),
+        identity: Some(signed_identity.hash().digest()),
+    };
+    let body = record_body(&record);
+    let statement = record_statement(CLUSTER, &body);
+    let signature = one.sign(&statement);
+    assert!(verify(&one.public(), &statement, &signature));
+    let update = encode_record(&record, &signature);
+
+    let (epoch, secret) = (1, [3; 32]);
+    let key = GossipKey::from(&WireKey { epoch, secret });
+    let ring = Keyring::new(Timestamp::ZERO, key, Duration::ZERO);
+    let header = DatagramHeader {
+        scope: DatagramScope::Tagged {
+            key: ring.active(),
+            newest: ring.newest(),
+        },
+        sender: "1",
+        generation: GENERATION,
+        recipient: "2",
+        sequence: 1,
+    };
+    let ping = GossipMessage::Ping {
+        probe: 7,
+        view: 9,
+        origin: None,
+    };
+    let mut datagram = Vec::new();
+    encode_header(&header, &mut datagram);
+    encode_message(&ping, &mut datagram);
+    datagram.extend(&update);
+    datagram.extend(ring.tag(&pair, &datagram));
+    assert!(parse(&datagram).is_ok());
+
+    let rows = [
+        ("private agreement key of member 1", &one_private[..]),
+        ("public agreement key of member 2", &two.agreement()),
+        ("pair secret of members 1 and 2", pair.bytes()),
+        (
+            "payload of the introduction of member 1",
+            &payload[FRAME_HEADER_LEN..],
+        ),
+        ("h(I)", &signed_identity.hash().0),
+        ("datagram from member 1 to member 2", &datagram),
+    ];
+    let rows: String = rows.iter().map(|(name, bytes)| row(name, bytes)).collect();
+    assert_doc_table(
+        "docs/reference/protocol.md",
+        "vectors",
+        &format!("\n```text\n{rows}```\n\n"),
+    );
+}

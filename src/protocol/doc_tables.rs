@@ -1,0 +1,1 @@
+../../tests/it/support/doc_tables.rs

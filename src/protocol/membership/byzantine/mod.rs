@@ -1,0 +1,164 @@
+//! [`ByzantineNode`] is a member that breaks the rules, with its own valid keys. Tests of several nodes
+//! use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable that.
+
+mod detection;
+mod gossip_keys;
+mod sybil;
+
+use phalanx_time::Timestamp;
+
+pub use sybil::SybilMember;
+
+use super::connections::PeerJob;
+use super::identities::IdAvailability;
+use super::{KeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
+use crate::admission::PeerInfo;
+use phalanx_gossip::member::{IdentityDigest, MemberId};
+use phalanx_gossip::wire::datagram::KeyId;
+use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_trust::TlsContext;
+
+/// Borrows a node to make it do things that a correct node never does, or not at this time.
+#[derive(Debug)]
+pub struct ByzantineNode<'a>(&'a mut Membership);
+
+/// Signs an introduction with any content.
+///
+/// # Panics
+///
+/// If the key of `trust` cannot sign.
+#[must_use]
+pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdentity {
+    let claims = claims.encode();
+    let signature = trust.sign_identity(&claims).expect("the key can sign");
+    SignedIdentity {
+        claims,
+        chain: trust.chain().iter().map(|der| der.to_vec()).collect(),
+        scheme: signature.scheme,
+        signature: signature.bytes,
+    }
+}
+
+/// Returns the introduction of a node, if it is signed.
+#[must_use]
+pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
+    node.parts.local.signed_identity()
+}
+
+impl<'a> MemberCertificates<'a> {
+    /// Returns the verified introduction of a member.
+    #[must_use]
+    pub fn of(&self, id: &MemberId) -> Option<&'a VerifiedIdentity> {
+        self.identities.of(id).map(std::sync::Arc::as_ref)
+    }
+
+    /// Returns when this node last verified the certificates of all members.
+    #[must_use]
+    pub const fn verified_at(&self) -> Timestamp {
+        self.identities.verified_at()
+    }
+
+    /// Returns whether this introduction may use its id now.
+    ///
+    /// # Panics
+    ///
+    /// If this node has not verified the introduction.
+    #[must_use]
+    pub fn claim_of_identity(&self, digest: &IdentityDigest) -> IdAvailability {
+        self.claim(self.find(digest).expect("it was verified here"))
+    }
+}
+
+impl KeyManager {
+    /// Returns the key for the tags of this node's datagrams.
+    #[must_use]
+    pub const fn active(&self) -> KeyId {
+        self.keyring().active()
+    }
+}
+
+impl<'a> ByzantineNode<'a> {
+    /// Borrows a node.
+    pub const fn new(node: &'a mut Membership, now: Timestamp) -> Self {
+        node.now = now;
+        Self(node)
+    }
+
+    /// Returns a datagram with any body.
+    ///
+    /// # Panics
+    ///
+    /// If the recipient is not a member.
+    pub fn seal_datagram(&mut self, to: &MemberId, body: &[u8]) -> Vec<u8> {
+        let (context, parts) = self.0.split();
+        let sealed = parts.datagrams.seal(
+            &context,
+            &parts.local,
+            &mut parts.identities,
+            &parts.keys,
+            to,
+            body.to_vec(),
+        );
+        sealed.expect("the recipient has introduced itself")
+    }
+
+    /// Signs any statement about any member with this node's gossip key pair.
+    ///
+    /// # Panics
+    ///
+    /// If the node has no TLS.
+    #[must_use]
+    pub fn sign(&self, statement: &[u8]) -> [u8; 64] {
+        let gossip = self.0.parts.local.key_pair();
+        gossip.expect("a TLS node has a key").sign(statement)
+    }
+
+    /// Takes an entry as if it had arrived in a page from `from`.
+    pub fn receive_entry(&mut self, from: MemberId, entry: PageEntry) -> Option<Option<PageEntry>> {
+        let (mut context, parts) = self.0.split();
+        let identities = &mut parts.identities;
+        let result = identities.receive_entry(&mut context, &parts.local, from, None, entry);
+        self.0.run_to_quiescence();
+        result
+    }
+
+    /// Verifies an introduction as if it had been fetched.
+    pub fn verify(&mut self, signed_identity: SignedIdentity) {
+        self.0.admission.verify_fetched(signed_identity);
+        self.0.run_to_quiescence();
+    }
+
+    /// Starts a sync with a member.
+    pub fn sync(&mut self, with: &MemberId) {
+        self.0.with_connection(with, PeerJob::Sync);
+        self.0.run_to_quiescence();
+    }
+
+    /// Sends a gossip body to a member over a connection.
+    pub fn gossip(&mut self, to: &MemberId, body: Vec<u8>) {
+        self.0.with_connection(to, PeerJob::Body(body));
+        self.0.run_to_quiescence();
+    }
+
+    /// Joins through an address, as if it belonged to a contact point.
+    pub fn join(&mut self, addr: std::net::SocketAddr) {
+        let (mut context, parts) = self.0.split();
+        parts.joining.join_contact(&mut context, addr);
+        self.0.run_to_quiescence();
+    }
+
+    /// Returns the gossip keys.
+    pub fn export_keys(&mut self) -> WireKeyring {
+        self.0.parts.keys.export()
+    }
+
+    /// Makes a joining node a member without any check.
+    pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8], ring: &WireKeyring) {
+        let link = LinkId::accepted(u64::from(u32::MAX));
+        let (mut context, parts) = self.0.split();
+        let (joining, deps) = parts.for_joining();
+        joining.commit(&mut context, deps, link, peer, record, ring);
+        self.0.run_to_quiescence();
+    }
+}

@@ -1,0 +1,129 @@
+//! [`ConnectionWork`] is unfinished work on a connection. [`PeerJob`] is a job that waits for a connection.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::sync::SyncRound;
+use crate::admission::PeerInfo;
+use phalanx_gossip::member::ClusterOrigin;
+use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};
+use phalanx_gossip::wire::hello::JoinId;
+use phalanx_time::Timestamp;
+
+/// A job that waits for a connection to a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::membership) enum PeerJob {
+    /// A gossip body that cannot be sent as a datagram.
+    Body(Vec<u8>),
+    /// A request for introductions whose hashes are in records.
+    Identities,
+    /// A request for metadata whose hashes are in records.
+    Metadata,
+    /// A probe of a member over a connection.
+    Probe(u64),
+    /// A sync.
+    Sync,
+    /// The question with this number from this node's survey.
+    PeerCheck(u64),
+}
+
+/// The work on a connection. [`PeerConnections::next_unfinished`](super::PeerConnections::next_unfinished)
+/// returns the unfinished work of a closed connection.
+#[derive(Debug)]
+pub(in crate::membership) enum ConnectionWork {
+    /// The contact point at the other end has accepted this node, and sends its view.
+    Join(Box<JoinProgress>),
+    /// This node has started a sync.
+    Sync(SyncRound),
+    /// This node has asked the question with this number for its survey.
+    PeerCheck(u64),
+    /// This node has asked for contents whose hashes are in records.
+    Fetch(FetchRequest),
+    /// The member at the other end waits for a survey that this node does for it.
+    InboundCheck,
+}
+
+impl ConnectionWork {
+    pub(super) const fn deadline(&self) -> Option<Timestamp> {
+        match self {
+            Self::Sync(round) => Some(round.deadline()),
+            Self::Fetch(request) => Some(request.deadline),
+            // Admission and the survey have their own deadlines.
+            Self::Join(_) | Self::PeerCheck(_) | Self::InboundCheck => None,
+        }
+    }
+}
+
+/// The contents that a member can be asked for by their hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::membership) enum ContentKind {
+    Identities,
+    Metadata,
+}
+
+/// The first 16 bytes of the hash of an introduction or of metadata. Records contain it.
+pub(in crate::membership) type ContentDigest = [u8; 16];
+
+/// A request for contents that the other end has not answered completely.
+#[derive(Debug)]
+pub(in crate::membership) struct FetchRequest {
+    pub(in crate::membership) kind: ContentKind,
+    /// The contents that have not arrived yet.
+    pub(in crate::membership) digests: BTreeSet<ContentDigest>,
+    pub(in crate::membership) deadline: Timestamp,
+}
+
+/// The last steps of a join on the joining node.
+#[derive(Debug)]
+pub(in crate::membership) struct JoinProgress {
+    pub(in crate::membership) id: JoinId,
+    pub(in crate::membership) contact: PeerInfo,
+    /// The cluster of the contact point.
+    pub(in crate::membership) origin: ClusterOrigin,
+    /// This node's gossip keys, if other nodes have them too.
+    pub(in crate::membership) ring: WireKeyring,
+    /// Newer records than those in the pages of the contact point. They are sent after this node's
+    /// own view.
+    pub(in crate::membership) corrections: PageCorrections,
+    pub(in crate::membership) stage: JoinStage,
+    /// True if this node knows others only from this contact point.
+    pub(in crate::membership) is_only_source: bool,
+}
+
+/// Entries that supersede those in the pages of a peer. There is only the latest one for each
+/// member, because a peer can repeat an outdated record any number of times.
+#[derive(Debug, Default)]
+pub(in crate::membership) struct PageCorrections {
+    entries: Vec<PageEntry>,
+    /// The index in `entries` for each member id.
+    indexes: BTreeMap<String, usize>,
+}
+
+impl PageCorrections {
+    pub(super) fn extend(&mut self, entries: Vec<PageEntry>) {
+        for entry in entries {
+            let Ok(id) = entry.record().map(|record| record.id.to_owned()) else {
+                continue;
+            };
+            let index = *self.indexes.entry(id).or_insert(self.entries.len());
+            match self.entries.get_mut(index) {
+                Some(previous) => *previous = entry,
+                None => self.entries.push(entry),
+            }
+        }
+    }
+
+    pub(in crate::membership) fn into_entries(self) -> Vec<PageEntry> {
+        self.entries
+    }
+}
+
+/// The progress of a join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::membership) enum JoinStage {
+    /// More pages from the contact point will follow.
+    Receiving,
+    /// The last page has arrived. Some records may still wait for their introductions.
+    Received,
+    /// This node has told the contact point that it has joined.
+    Done,
+}

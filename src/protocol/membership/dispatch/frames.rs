@@ -1,0 +1,166 @@
+//! Passes each frame between members to the right part.
+
+use crate::admission::{FrameError, LinkId};
+use crate::crypto::AdvertisedKeys;
+use crate::membership::Membership;
+use crate::membership::connections::{ConnectionWork, DigestStep, reply_to_sync, send_pages};
+use phalanx_gossip::swim::{BodyError, FallbackOutcome, SyncOutcome};
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::message::GossipBody;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+impl Membership {
+    /// Takes a frame from a proven peer that is not for admission.
+    pub(in crate::membership) fn dispatch_frame(
+        &mut self,
+        link: LinkId,
+        frame: Frame,
+    ) -> Result<(), FrameError> {
+        let name = frame.name();
+        let (mut context, parts) = self.split();
+        let (context, connections) = (&mut context, &mut parts.connections);
+        if frame == Frame::Bye {
+            connections.close(context, link, None);
+            return Ok(());
+        }
+        if let (Frame::WantIdentities(digests), true) = (&frame, context.is_tls()) {
+            // Every proven peer may ask for them, including a joining node that this one has
+            // accepted.
+            parts
+                .identities
+                .handle_request(context, &parts.local, link, digests);
+            return Ok(());
+        }
+        let Some((peer, generation)) = connections.peer(link) else {
+            return Ok(());
+        };
+        let peer = peer.clone();
+        let from = (link, &peer);
+        let is_joining = connections.join(link).is_some();
+        let identities = &mut parts.identities;
+        let is_valid = match frame {
+            Frame::Identities { entries, last } => identities
+                .pending
+                .receive(context, connections, link, entries, last)
+                .is_some(),
+            Frame::Page { entries, last } => {
+                let local = &parts.local;
+                let corrections = identities.receive_page(context, local, &peer, link, entries);
+                let is_valid = corrections.is_some();
+                connections.reply_to_page(context, link, corrections.unwrap_or_default());
+                if connections.receive_page(link, last, context.deadline()) {
+                    connections.finish_sync(context, link, SyncOutcome::Done);
+                }
+                is_valid
+            }
+            // A contact point sends nothing else before this node has joined.
+            _ if is_joining => false,
+            Frame::Body(body) => match GossipBody::decode(&body) {
+                Ok(body) => {
+                    let (local, from) = (&parts.local, peer.as_str());
+                    let result = identities.receive_body(context, local, from, generation, &body);
+                    // If the sender is no longer a member, it breaks no rule. It will hear of that.
+                    !matches!(result, Err(BodyError::Malformed(_)))
+                }
+                Err(_) => false,
+            },
+            Frame::Digest { entries, last } => {
+                match connections.receive_digest(link, entries, last, context.deadline()) {
+                    DigestStep::Complete(theirs) => {
+                        let diff = context.swim.view().compare(&theirs);
+                        context.send(link, Frame::Want(diff.want));
+                        send_pages(context, link, diff.give);
+                        true
+                    }
+                    DigestStep::More => true,
+                    DigestStep::Unexpected => false,
+                }
+            }
+            Frame::CheckPeers { request } => {
+                parts
+                    .connectivity
+                    .handle_check_peers(context, connections, from, request);
+                true
+            }
+            Frame::PeerCheckReport {
+                request,
+                failure,
+                checks,
+            } => {
+                connections.finish(link, |work| matches!(work, ConnectionWork::PeerCheck(_)));
+                let reply = failure.map_or(Ok(checks), Err);
+                parts.connectivity.receive(&peer, request, reply);
+                true
+            }
+            Frame::VerifyChain { request, chain } => {
+                let others = (&*connections, &*identities);
+                let question = (request, chain);
+                parts
+                    .connectivity
+                    .handle_verify_chain(context, others, from, question);
+                true
+            }
+            Frame::Metadata { entries, last } => parts
+                .metadata
+                .receive(context, connections, link, &peer, entries, last)
+                .is_some(),
+            Frame::Keys(ring) => {
+                let keys = &mut parts.keys;
+                keys.receive(context, connections, identities, link, &peer, &ring);
+                true
+            }
+            Frame::Probe { probe, .. } => {
+                context
+                    .swim
+                    .handle_contact(context.now, peer.as_str(), generation);
+                let view = context.swim.view().hash();
+                context.send(link, Frame::ProbeAck { probe, view });
+                true
+            }
+            Frame::ProbeAck { probe, view } => {
+                let key_group = context.swim.key_group(peer.as_str());
+                parts.quorum.handle_ack(&peer, key_group, probe);
+                let outcome = FallbackOutcome::Acked { view };
+                context.swim.handle_fallback(context.now, probe, outcome);
+                true
+            }
+            Frame::Same => {
+                connections.finish_sync(context, link, SyncOutcome::Done);
+                true
+            }
+            Frame::Sync {
+                key_ids,
+                view,
+                origin,
+            } => {
+                parts.joining.cluster.observe_cluster(context, origin, None);
+                context
+                    .swim
+                    .handle_contact(context.now, peer.as_str(), generation);
+                if let Some(advertised) = AdvertisedKeys::from_ids(&key_ids) {
+                    let keys = &mut parts.keys;
+                    keys.handle_advertised(context, connections, peer.as_str(), advertised);
+                }
+                parts.keys.offer(context, identities, link, &peer, &key_ids);
+                reply_to_sync(context, link, view);
+                true
+            }
+            Frame::WantMetadata(digests) => {
+                parts.metadata.handle_request(context, link, &digests);
+                true
+            }
+            Frame::Want(ids) => {
+                let entries = context.swim.view().pages_for(&ids);
+                send_pages(context, link, entries);
+                true
+            }
+            _ => false,
+        };
+        if is_valid {
+            return Ok(());
+        }
+        let code = RefusalCode::ProtocolViolation;
+        parts.connections.close(context, link, Some(code));
+        Err(FrameError { frame: name, code })
+    }
+}

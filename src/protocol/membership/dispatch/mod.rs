@@ -1,0 +1,609 @@
+//! The internal steps of [`Membership`]. They pass each action of admission and failure detection
+//! to the right part. No part calls `Membership`, so this file shows every path through the parts.
+
+mod frames;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::connections::{
+    ConnectionWork, ContentKind, FailedDial, FailedHandshake, FetchRequest, PeerJob, UnfinishedWork,
+};
+use super::context::MembershipContext;
+use super::identities::{RenewalStep, refuses_certificate};
+use super::joining::{authorize_joiner, authorize_listener, authorize_member};
+use super::{Event, Membership, Output, Parts, TransportChoice};
+use crate::admission::{AdmissionAction, JoinVerdict, LinkId, PeerInfo};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::{self, FallbackOutcome, Member, PortState, SyncOutcome};
+use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::wire::hello::{LinkPurpose, Side};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::update::decode_record;
+
+/// The pause for a joining node if this node only tests joins for `phalanx doctor`.
+const DRY_RUN_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl Membership {
+    /// Divides the node into the [`MembershipContext`] for one call, and the parts.
+    pub(super) fn split(&mut self) -> (MembershipContext<'_>, &mut Parts) {
+        let context = MembershipContext {
+            now: self.now,
+            options: &self.options,
+            secrets: &mut self.secrets,
+            rng: &mut self.rng,
+            swim: &mut self.swim,
+            admission: &mut self.admission,
+            outbox: &mut self.outbox,
+        };
+        (context, &mut self.parts)
+    }
+
+    /// Does everything that follows from the last input or command.
+    pub(super) fn run_to_quiescence(&mut self) {
+        self.report_late_wakeup();
+        loop {
+            let (mut context, parts) = self.split();
+            parts.fail_unfinished_work(&mut context);
+            if parts.local.try_start(&mut context, parts.metadata.own()) {
+                context.admission.set_key_ids(parts.keys.key_ids());
+                parts.joining.retry(&mut context);
+            }
+            let (joining, deps) = parts.for_joining();
+            joining.finish(&mut context, deps);
+            parts.joining.advance(&mut context, &mut parts.local);
+            if let Some(action) = context.admission.poll() {
+                self.dispatch_admission(action);
+            } else if let Some(action) = context.swim.poll() {
+                self.dispatch_swim(action);
+            } else {
+                let (mut context, parts) = self.split();
+                parts
+                    .connectivity
+                    .advance(&mut context, &mut parts.connections);
+                self.send_requests();
+                let (mut context, parts) = self.split();
+                // A join may have waited only for a record that has just been accepted.
+                let (joining, deps) = parts.for_joining();
+                joining.finish(&mut context, deps);
+                joining.report_ready(&mut context);
+                let is_quiescent = context.admission.is_quiescent() && context.swim.is_idle();
+                if is_quiescent && !parts.connections.has_unfinished() {
+                    break;
+                }
+            }
+            let (mut context, parts) = self.split();
+            parts.local.publish_record(&mut context);
+        }
+    }
+
+    /// Reports to failure detection if the driver has called later than requested. Only the first
+    /// call after a wakeup can be late.
+    pub(super) fn report_late_wakeup(&mut self) {
+        let now = self.now;
+        if let Some(wakeup) = self.wakeup.take_if(|wakeup| wakeup.at < now) {
+            let late_by = now.saturating_since(wakeup.at);
+            self.swim.handle_late_wake(now, late_by);
+        }
+    }
+
+    /// Asks members for missing introductions and metadata, and whether they would trust the next
+    /// certificate of this node.
+    fn send_requests(&mut self) {
+        let (mut context, parts) = self.split();
+        if !parts.local.is_leaving_or_stopped() {
+            let verdicts = parts.connectivity.take_verdicts(context.now);
+            match parts.identities.renew(&mut context, verdicts) {
+                RenewalStep::Poll(chain, members) => {
+                    let request = parts
+                        .connectivity
+                        .start_chain_poll(&context, chain, &members);
+                    for id in members {
+                        self.with_connection(&id, PeerJob::PeerCheck(request));
+                    }
+                }
+                RenewalStep::Present(certificate) => {
+                    self.options.certificate = Some(certificate);
+                    let (mut context, parts) = self.split();
+                    parts.identities.set_keys(&mut context);
+                    parts.local.renew(&mut context);
+                }
+                RenewalStep::Wait => {}
+            }
+        }
+        let (mut context, parts) = self.split();
+        let identities = &mut parts.identities;
+        identities.fetch(&mut context, &parts.local, &mut parts.connections);
+        while let (mut context, parts) = self.split()
+            && let Some(peer) = parts
+                .identities
+                .pending
+                .next_peer(&mut context, &parts.connections)
+        {
+            self.with_connection(&peer, PeerJob::Identities);
+        }
+        while let (mut context, parts) = self.split()
+            && let Some(peer) = parts.metadata.next_peer(&mut context, &parts.connections)
+        {
+            self.with_connection(&peer, PeerJob::Metadata);
+        }
+    }
+
+    /// Does a job on a connection to a member. If there is no connection, it opens one.
+    pub(super) fn with_connection(&mut self, id: &MemberId, job: PeerJob) {
+        let (mut context, parts) = self.split();
+        let (context, connections) = (&mut context, &mut parts.connections);
+        let Some((link, job)) = connections.with_connection(context, id, job) else {
+            return;
+        };
+        match job {
+            PeerJob::Body(body) => context.send(link, Frame::Body(body)),
+            PeerJob::Identities => parts.identities.pending.request(context, connections, link),
+            PeerJob::Metadata => parts.metadata.request(context, connections, link),
+            PeerJob::Probe(probe) => {
+                let view = context.swim.view().hash();
+                context.send(link, Frame::Probe { probe, view });
+            }
+            PeerJob::Sync => parts.keys.start_sync(context, connections, link),
+            PeerJob::PeerCheck(request) => {
+                parts
+                    .connectivity
+                    .send_request(context, connections, link, request)
+            }
+        }
+    }
+}
+
+// Actions of admission.
+impl Membership {
+    fn dispatch_admission(&mut self, action: AdmissionAction) {
+        let (mut context, parts) = self.split();
+        let (now, context) = (context.now, &mut context);
+        match action {
+            AdmissionAction::Accept { join, peer, .. } => {
+                let (joining, deps) = parts.for_joining();
+                joining.accept(context, deps, join, &peer);
+            }
+            AdmissionAction::Accepted(accepted) => {
+                let (joining, deps) = parts.for_joining();
+                joining.handle_accepted(context, deps, accepted);
+            }
+            AdmissionAction::Checked { check, fault } => {
+                parts.connectivity.handle_checked(check, fault)
+            }
+            AdmissionAction::Close(link) => {
+                parts.connections.remove(link, None);
+                context.emit(Output::Close(link));
+            }
+            AdmissionAction::Committed {
+                link,
+                peer,
+                record,
+                ring,
+                ..
+            } => {
+                let (joining, deps) = parts.for_joining();
+                joining.commit(context, deps, link.id(), &peer, &record, &ring);
+            }
+            AdmissionAction::DialFailed {
+                link,
+                id,
+                addr,
+                code,
+            } => parts.handle_dial_failed(context, link, &id, addr, code),
+            AdmissionAction::HandOver {
+                link,
+                peer,
+                side,
+                first,
+            } => parts.hand_over(context, link.id(), peer, side, first),
+            AdmissionAction::JoinEnded {
+                addr,
+                outcome,
+                correlation,
+            } => {
+                let local = &mut parts.local;
+                parts
+                    .joining
+                    .handle_join_ended(context, local, addr, correlation, outcome);
+            }
+            AdmissionAction::IdentityVerified {
+                digest,
+                outcome,
+                fields: claims,
+            } => {
+                let (local, connections) = (&parts.local, &mut parts.connections);
+                parts.identities.handle_verified(
+                    context,
+                    local,
+                    connections,
+                    digest,
+                    outcome,
+                    claims,
+                );
+            }
+            AdmissionAction::AuthorizeJoin { join, peer, record } => {
+                let verdict = match parts.joining.is_dry_run() {
+                    true => JoinVerdict::Postpone(RefusalCode::Busy, DRY_RUN_RETRY_DELAY),
+                    false => authorize_joiner(context, &parts.identities, &peer, &record),
+                };
+                context.admission.handle_join_verdict(now, join, verdict);
+            }
+            AdmissionAction::AuthorizeListener {
+                link,
+                peer,
+                purpose,
+            } => parts.authorize_listener(context, link, peer, purpose),
+            AdmissionAction::AuthorizeMember {
+                link,
+                peer,
+                purpose,
+            } => {
+                let verdict = parts.authorize_member(context, &peer, purpose);
+                context.admission.handle_member_verdict(now, link, verdict);
+            }
+            AdmissionAction::Open { link, addr, .. } => {
+                // A member that was never reached may have named the port of a third party for
+                // QUIC.
+                let to = parts.connections.dials.for_messages(link);
+                let transport = match to.filter(|id| is_validated(context, id)) {
+                    Some(id) => TransportChoice::QuicOrTcp(parts.identities.quic_port(context, id)),
+                    None => TransportChoice::Tcp,
+                };
+                context.emit(Output::Open {
+                    link,
+                    addr,
+                    transport,
+                });
+            }
+            AdmissionAction::Authenticated { link, peer, .. } => {
+                self.handle_authenticated(link.id(), &peer)
+            }
+            AdmissionAction::Refused(refusal) => {
+                let refused = FailedHandshake {
+                    peer: refusal.peer,
+                    code: refusal.code,
+                    by_us: refusal.by_us,
+                    correlation: refusal.correlation,
+                };
+                let to_output = parts.joining.refusal_output(context, &refused);
+                let connections = &mut parts.connections;
+                connections.record_refusal(context, refused, refusal.id, to_output);
+            }
+            AdmissionAction::Send(link, frame) => context.send(link, frame),
+            AdmissionAction::Verify {
+                id,
+                signed_identity,
+            } => {
+                context.emit(Output::VerifyIdentity {
+                    id,
+                    signed_identity,
+                });
+            }
+        }
+    }
+
+    /// Starts to use a connection between members, first for the jobs that have waited for it.
+    fn handle_authenticated(&mut self, link: LinkId, peer: &PeerInfo) {
+        let (mut context, parts) = self.split();
+        let (now, id) = (context.now, &peer.id);
+        record_address_validated(&mut context, link, peer);
+        let connections = &mut parts.connections;
+        let jobs = connections.open_member(now, link, id, peer.generation);
+        if parts.identities.certificates(&context).is_member(peer) {
+            let keys = &mut parts.keys;
+            keys.offer(&mut context, &parts.identities, link, id, &peer.key_ids);
+        }
+        for job in jobs {
+            self.with_connection(id, job);
+        }
+        let (mut context, parts) = self.split();
+        let connections = &mut parts.connections;
+        if let Some(surplus) = connections.eviction_candidate(context.swim) {
+            connections.close(&mut context, surplus, None);
+        }
+        parts.joining.send_view(&mut context, connections, link);
+    }
+}
+
+// Actions of failure detection.
+impl Membership {
+    fn dispatch_swim(&mut self, action: swim::SwimAction) {
+        use swim::SwimAction;
+        let (mut context, parts) = self.split();
+        let context = &mut context;
+        match action {
+            SwimAction::CheckPort {
+                to,
+                check,
+                is_remote_accusation,
+            } => {
+                if is_remote_accusation && parts.connections.is_connected(&to) {
+                    context
+                        .swim
+                        .handle_port(context.now, check, PortState::Open);
+                } else if let Some(addr) = parts.connections.dials.reserve_dial(context, &to) {
+                    context.emit(Output::CheckPort { check, addr });
+                } else {
+                    context
+                        .swim
+                        .handle_port(context.now, check, PortState::NoResponse);
+                }
+            }
+            SwimAction::Connect { to } => parts.connections.ensure_monitored(context, &to),
+            SwimAction::Event(event) => parts.handle_event(context, event, false),
+            SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
+            SwimAction::FallbackProbe { to, probe } => {
+                self.with_connection(&to, PeerJob::Probe(probe))
+            }
+            SwimAction::TombstoneRemoved(ref id) | SwimAction::TombstoneExpired(ref id) => {
+                if matches!(action, SwimAction::TombstoneRemoved(_)) {
+                    parts.joining.forget(id);
+                }
+                parts.identities.forget(id);
+                parts.connections.dials.forget(id);
+                parts.datagrams.forget(id);
+                parts.metadata.forget(id);
+                parts.flap_damper.forget(context, id);
+            }
+            SwimAction::LeaveFinished { acks } => parts.local.finish_leave(context, acks),
+            SwimAction::NeedsGeneration { above } => {
+                // Another process has this node's id in a later generation. The two must not raise
+                // their generations in turn, so the one with the lower generation stops.
+                if above > parts.local.generation() {
+                    parts
+                        .local
+                        .stop(context, RefusalCode::MemberIdInUse, None, None);
+                }
+            }
+            SwimAction::StartSync { with } => self.with_connection(&with, PeerJob::Sync),
+            SwimAction::Validated(id) => {
+                if let Some(member) = context.swim.member(id.as_str()) {
+                    parts.joining.handle_found(member.record());
+                }
+            }
+            SwimAction::Send { to, body } => {
+                let (identities, keys) = (&mut parts.identities, &parts.keys);
+                let datagrams = &mut parts.datagrams;
+                let unsent = datagrams.send(context, &parts.local, identities, keys, &to, body);
+                if let Some(body) = unsent {
+                    parts.connections.validate_address(context, &to);
+                    self.with_connection(&to, PeerJob::Body(body));
+                }
+            }
+            SwimAction::SendFrame { to, body } => self.with_connection(&to, PeerJob::Body(body)),
+        }
+    }
+}
+
+// Steps that need several parts.
+impl Parts {
+    /// Gives unfinished work of closed connections, and jobs that got no connection, back to their
+    /// parts.
+    fn fail_unfinished_work(&mut self, context: &mut MembershipContext<'_>) {
+        while let Some(unfinished) = self.connections.next_unfinished() {
+            let UnfinishedWork {
+                peer,
+                code,
+                lost,
+                work,
+                jobs,
+            } = unfinished;
+            for work in work {
+                match work {
+                    // Admission reports the end of the attempt.
+                    ConnectionWork::Join(_) => {}
+                    ConnectionWork::Sync(_) => {
+                        let outcome = SyncOutcome::Failed;
+                        self.connections.record_sync(context, &peer, outcome);
+                    }
+                    ConnectionWork::PeerCheck(request) => {
+                        let fault =
+                            PeerCheckFailure::new(code, "the connection ended before it answered");
+                        self.connectivity.handle_no_reply(&peer, request, fault);
+                    }
+                    ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {
+                        ContentKind::Identities => self.identities.pending.retry(context, digests),
+                        ContentKind::Metadata => {
+                            self.metadata.retry(context, Some(&peer), digests);
+                        }
+                    },
+                    ConnectionWork::InboundCheck => self.connectivity.abandon(&peer),
+                }
+            }
+            for job in jobs {
+                match job {
+                    // Gossip sends it again.
+                    PeerJob::Body(_) => {}
+                    PeerJob::Identities => {
+                        self.identities.pending.handle_unreachable(context, &peer);
+                    }
+                    PeerJob::Metadata => self.metadata.handle_unreachable(context, &peer),
+                    PeerJob::Probe(probe) => {
+                        // A member that refuses is up, unless another node is known to have its
+                        // address.
+                        let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
+                            && !self.connections.dials.is_address_reused(&peer);
+                        let outcome = match is_up {
+                            true => FallbackOutcome::Refused,
+                            false => FallbackOutcome::Failed,
+                        };
+                        context.swim.handle_fallback(context.now, probe, outcome);
+                    }
+                    PeerJob::Sync => {
+                        let outcome = SyncOutcome::Failed;
+                        self.connections.record_sync(context, &peer, outcome);
+                    }
+                    PeerJob::PeerCheck(request) => {
+                        let fault = PeerCheckFailure::new(code, "it could not be asked");
+                        self.connectivity.handle_no_reply(&peer, request, fault);
+                    }
+                }
+            }
+            if let Some((generation, end)) = lost {
+                let member = (peer.as_str(), generation);
+                context.swim.handle_link_lost(context.now, member, end);
+            }
+        }
+    }
+
+    /// Gives up the jobs that waited for a dial. If the member does not know this node, joins
+    /// through the member's address.
+    fn handle_dial_failed(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        id: &MemberId,
+        addr: SocketAddr,
+        code: RefusalCode,
+    ) {
+        let Some(failed) = self.connections.fail_dial(link, code) else {
+            return;
+        };
+        if refuses_certificate(code) {
+            self.identities.renewal.poll_soon(context.now);
+        }
+        if failed == FailedDial::Messages {
+            context.emit(Output::ConnectFailed { link, code });
+        }
+        if code == RefusalCode::JoinFirst && self.local.is_running() {
+            let identities = &self.identities;
+            self.joining.rejoin(context, identities, id, addr);
+        }
+    }
+
+    /// Gives a connection for messages to the driver, unless this node has stopped accepting the
+    /// peer since the handshake.
+    fn hand_over(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        peer: PeerInfo,
+        side: Side,
+        first: Option<Frame>,
+    ) {
+        let is_dialed = self.connections.dials.finish_for_messages(link);
+        match self.authorize_member(context, &peer, LinkPurpose::Messages) {
+            Ok(()) => {
+                record_address_validated(context, link, &peer);
+                self.connections.hand_over(context, link, peer, side, first);
+            }
+            Err(code) => {
+                if is_dialed {
+                    context.emit(Output::ConnectFailed { link, code });
+                }
+                context.admission.close(context.now, link, None);
+            }
+        }
+    }
+
+    /// Decides whether to accept a peer that this node has dialled.
+    fn authorize_listener(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        peer: PeerInfo,
+        purpose: LinkPurpose,
+    ) {
+        let (now, identities) = (context.now, &self.identities);
+        let connections = &mut self.connections;
+        let joining = &mut self.joining;
+        if purpose == LinkPurpose::Join
+            && !joining.should_join(context, connections, identities, &peer)
+        {
+            return context.admission.close(now, link, None);
+        }
+        let verdict = authorize_listener(context, identities, &peer, purpose);
+        let member = context.swim.member(peer.id.as_str());
+        let is_at_address = member.is_some_and(|member| member.record().addr == peer.addr);
+        if verdict == Err(RefusalCode::MemberIdInUse) && is_at_address {
+            connections.dials.mark_address_reused(peer.id);
+        }
+        context
+            .admission
+            .handle_listener_verdict(now, link, verdict);
+    }
+
+    fn authorize_member(
+        &self,
+        context: &MembershipContext<'_>,
+        peer: &PeerInfo,
+        purpose: LinkPurpose,
+    ) -> Result<(), RefusalCode> {
+        authorize_member(context, &self.connections, &self.identities, peer, purpose)
+    }
+
+    /// Updates the parts after a change of a member, and tells the application. `has_ended` is true
+    /// if the member is dead and its process is known to have ended.
+    fn handle_event(&mut self, context: &mut MembershipContext<'_>, event: Event, has_ended: bool) {
+        match &event {
+            Event::MemberJoined(record) | Event::MemberUpdated(record) => {
+                let (id, generation) = (&record.id, record.generation);
+                if is_validated(context, id) {
+                    self.joining.handle_found(record);
+                }
+                self.connections
+                    .close_outdated_message_links(context, id, generation);
+                // Another node may have answered at its address before. Now the member may be there
+                // again.
+                self.connections.dials.forget(id);
+                if matches!(event, Event::MemberJoined(_)) {
+                    self.joining.handle_peer_joined();
+                }
+                let is_broadcast = context.options.params.broadcast_updates;
+                let source = self.identities.source();
+                self.metadata
+                    .update_from(context, source, record, is_broadcast);
+            }
+            Event::MemberRefuted(record) => {
+                let is_broadcast = context.options.params.broadcast_disputes;
+                let source = self.identities.source();
+                self.metadata
+                    .update_from(context, source, record, is_broadcast);
+            }
+            Event::MemberDied { record, .. } | Event::MemberLeft(record) => {
+                match event {
+                    // This node does not look for a member that it never reached, because the
+                    // member may be invented.
+                    _ if !is_validated(context, &record.id) => {}
+                    Event::MemberLeft(_) => self.joining.handle_found(record),
+                    _ => {
+                        let identities = &self.identities;
+                        self.joining.handle_dead(context, identities, record);
+                    }
+                }
+                self.connections
+                    .close_all(context, &record.id, record.generation);
+                self.joining.resume_if_alone(context, &self.local);
+                self.keys.forget(&record.id);
+                self.metadata.stop_fetching(&record.id);
+            }
+            _ => {}
+        }
+        self.flap_damper.handle_event(context, event, has_ended);
+    }
+}
+
+/// Reports to failure detection that a member is reached, if this node has dialled it at its
+/// address.
+fn record_address_validated(context: &mut MembershipContext<'_>, link: LinkId, peer: &PeerInfo) {
+    let is_at_address = |member: &&Member| {
+        let record = member.record();
+        link.is_dialed() && (record.generation, record.addr) == (peer.generation, peer.addr)
+    };
+    let member = context.swim.member(peer.id.as_str());
+    if let Some(member) = member
+        .filter(is_at_address)
+        .filter(|member| !member.is_validated())
+    {
+        let encoded = Arc::clone(member.encoded());
+        let record = decode_record(&encoded).expect("it was decoded before");
+        context.swim.admit(context.now, &record);
+    }
+}
+
+fn is_validated(context: &MembershipContext<'_>, id: &MemberId) -> bool {
+    let member = context.swim.member(id.as_str());
+    member.is_some_and(Member::is_validated)
+}

@@ -1,0 +1,538 @@
+//! [`Identities`] checks each received record before failure detection gets it. A record must
+//! have a signature of its owner, whose certificate this node trusts (`docs/reference/protocol.md`,
+//! "Records").
+//!
+//! | module | owns |
+//! |---|---|
+//! | `verified` | the introductions of the members, and those that this node does not trust |
+//! | `pending_records` | records that wait for their introductions, and the requests for these |
+//! | `pair_keys` | the proof that the target of a probe has answered a relay |
+//! | `renewal` | the change to another certificate of this node |
+//! | `revalidation` | members whose certificates expire, are refused, or are verified again |
+//! | `certificates` | questions about certificates, such as which key may use an id |
+//!
+//! With TLS, each member signs its records with its gossip key pair. A verified introduction says
+//! to which member the key pair belongs:
+//!
+//! ```text
+//! record of id, generation ── names ──> introduction ── signed by ──> certificate
+//!            └──── signed by ────────── its gossip key pair         the id is reserved for its key
+//! ```
+//!
+//! This node checks only records that would be news, so it verifies none twice. When the
+//! certificate of a member expires, this node closes the connections with the member.
+//! [`CertExpiryPolicy`](super::CertExpiryPolicy) decides whether it stays a member. When the trusted
+//! certificates change, this node verifies all introductions again. It also does so regularly if
+//! [`Options::trust_age_max`](super::Options::trust_age_max) is set.
+//!
+//! Without TLS, this node accepts all records.
+
+mod certificates;
+mod pair_keys;
+mod pending_records;
+mod renewal;
+mod revalidation;
+mod verified;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::connections::{PeerConnections, paginate};
+use super::context::MembershipContext;
+use super::local_member::LocalNode;
+use crate::admission::{LinkId, VerifiedIdentity};
+use crate::crypto;
+use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
+use phalanx_gossip::swim::BodyError;
+use phalanx_gossip::wire::frame::{Frame, PageEntry};
+use phalanx_gossip::wire::hello::SignedIdentity;
+use phalanx_gossip::wire::message::GossipBody;
+use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_statement};
+use phalanx_time::Timestamp;
+use phalanx_trust::SignatureCache;
+
+#[cfg(not(any(test, feature = "fault-injection")))]
+pub(super) use certificates::IdAvailability;
+#[cfg(any(test, feature = "fault-injection"))]
+pub use certificates::IdAvailability;
+pub use certificates::{
+    MemberCertificates, SoonestExpiry, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
+};
+pub use pending_records::{
+    FETCH_ATTEMPTS_MAX, PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX,
+};
+pub use renewal::{CertificateOffer, PendingCertificate};
+pub(super) use renewal::{ChainVerdict, RenewalStep, refuses_certificate};
+
+use pending_records::{PendingRecord, PendingRecords};
+use renewal::CertRenewal;
+use verified::{RejectedIdentities, VerifiedIdentities};
+
+/// Counters of signed records, since the start. Each record that would be news is counted once for
+/// its result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordStats {
+    /// Verified signatures.
+    pub verified: u64,
+    /// Records that were dropped because they did not come from their owner.
+    pub forged: u64,
+    /// Records that were dropped because their id belongs to another key.
+    pub other_key: u64,
+    /// Records of new members that were dropped because their key has too many members that this
+    /// node has never reached.
+    pub sybil_limited: u64,
+    /// Records that had to wait for their introduction.
+    pub deferred: u64,
+    /// Introductions that were fetched for waiting records.
+    pub fetched: u64,
+    /// Records that are waiting now.
+    pub waiting: usize,
+}
+
+/// Checks records and introductions. See the [module documentation](self).
+#[derive(Debug)]
+pub(super) struct Identities {
+    verified: VerifiedIdentities,
+    rejected: RejectedIdentities,
+    pub(super) pending: PendingRecords,
+    pub(super) renewal: CertRenewal,
+    /// Signatures that other nodes of this process have verified.
+    signatures: Option<SignatureCache>,
+    source: RecordSource,
+    stats: RecordStats,
+}
+
+/// The source of the latest records.
+#[derive(Debug, Default)]
+pub(super) struct RecordSource {
+    pub(super) sender: String,
+    /// True if the source was gossip, which others may receive at the same time. False if it was a
+    /// page of the member's view.
+    pub(super) is_gossip: bool,
+}
+
+impl RecordSource {
+    fn set(&mut self, sender: &str, is_gossip: bool) {
+        self.is_gossip = is_gossip;
+        self.sender.clear();
+        self.sender.push_str(sender);
+    }
+}
+
+/// The result of the check of a record.
+#[derive(Debug)]
+enum RecordVerdict {
+    /// It comes from its owner. But the key of its certificate has too many members that this node
+    /// has never reached.
+    SybilLimited,
+    /// It does not come from its owner. It names the introduction of another generation or member,
+    /// or its signature is wrong.
+    Forged,
+    /// It comes from its owner, but the id belongs to another key.
+    OtherKey,
+    /// It comes from its owner. This node's own introduction is not in the roster.
+    Authentic(Option<Arc<VerifiedIdentity>>),
+    /// It names an introduction that this node does not know.
+    UnknownIdentity(IdentityDigest),
+    /// It comes from its owner, but this node does not trust the owner's certificate.
+    Untrusted,
+}
+
+impl Identities {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            verified: VerifiedIdentities::new(now),
+            rejected: RejectedIdentities::default(),
+            pending: PendingRecords::default(),
+            renewal: CertRenewal::default(),
+            signatures: None,
+            source: RecordSource::default(),
+            stats: RecordStats::default(),
+        }
+    }
+
+    /// Shares the verified signatures with other nodes of this process.
+    pub(super) fn share(&mut self, signatures: SignatureCache) {
+        self.signatures = Some(signatures);
+    }
+
+    /// Borrows the state that is necessary to answer questions about certificates.
+    pub(super) fn certificates<'a>(
+        &'a self,
+        context: &'a MembershipContext<'_>,
+    ) -> MemberCertificates<'a> {
+        MemberCertificates {
+            now: context.now,
+            options: context.options,
+            swim: context.swim,
+            admission: context.admission,
+            identities: self,
+        }
+    }
+
+    /// Records that the next record comes from this member itself, over a proven connection.
+    pub(super) fn set_source(&mut self, member: &MemberId) {
+        self.source.set(member.as_str(), false);
+    }
+
+    pub(super) const fn source(&self) -> &RecordSource {
+        &self.source
+    }
+
+    pub(super) fn stats(&self) -> RecordStats {
+        let mut stats = self.stats;
+        self.pending.count(&mut stats);
+        stats
+    }
+
+    /// Returns when all introductions were last verified.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(super) const fn verified_at(&self) -> Timestamp {
+        self.verified.verified_at()
+    }
+
+    /// Returns the introduction of a member.
+    pub(super) fn of(&self, id: &MemberId) -> Option<&Arc<VerifiedIdentity>> {
+        self.verified.get(id.as_str())
+    }
+
+    /// Returns the UDP port of a member for QUIC connections with messages, if its introduction has
+    /// one.
+    pub(super) fn quic_port(&self, context: &MembershipContext<'_>, id: &MemberId) -> Option<u16> {
+        let member = context.swim.member(id.as_str())?;
+        let verified = self.verified.find(&member.record().identity?)?;
+        verified.claims().quic
+    }
+
+    /// Returns whether a certificate of a member has expired.
+    pub(super) fn has_expired(&self, now: Timestamp, id: &MemberId) -> bool {
+        let verified = self.verified.get(id.as_str());
+        verified.is_some_and(|verified| self.verified.has_expired(now, verified))
+    }
+
+    /// Drops the introduction of a forgotten member.
+    pub(super) fn forget(&mut self, id: &MemberId) {
+        self.verified.remove(id);
+    }
+}
+
+// Received records.
+impl Identities {
+    /// Passes a gossip body to failure detection, but without records that fail the check.
+    pub(super) fn receive_body(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        from: &str,
+        generation: Generation,
+        body: &GossipBody<'_>,
+    ) -> Result<(), BodyError> {
+        let now = context.now;
+        self.source.set(from, true);
+        if !context.is_tls() {
+            return context.swim.handle_body(now, from, generation, body);
+        }
+        let sender = context.swim.open_body(from, generation)?;
+        let mut updates = body.updates();
+        let mut outcome = Ok(());
+        while let Some(update) = context.swim.next_new_update(&mut updates) {
+            match update {
+                Ok(UpdateRef::Record(record)) => self.receive_record(context, local, from, &record),
+                Ok(update) => context.swim.handle_update(now, &update),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        let (message, proof) = self.check_ack_mac(context, local, body.message);
+        context.swim.close_body(now, sender, &message, proof);
+        outcome
+    }
+
+    fn receive_record(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        from: &str,
+        record: &RecordRef<'_>,
+    ) {
+        match self.verify_and_count(context, local, record) {
+            RecordVerdict::Authentic(verified) => {
+                let update = UpdateRef::Record(record.clone());
+                context.swim.handle_update(context.now, &update);
+                self.store(context, verified);
+            }
+            RecordVerdict::UnknownIdentity(digest) => {
+                let entry = PageEntry {
+                    record: record.encoded.to_vec(),
+                    accusation: None,
+                };
+                let from = MemberId::new(from).expect("the sender is a member");
+                self.pending.insert(context.now, digest, from, None, entry);
+            }
+            RecordVerdict::Untrusted => context.swim.update_untrusted(Some(record.to_record())),
+            RecordVerdict::SybilLimited | RecordVerdict::Forged | RecordVerdict::OtherKey => {}
+        }
+    }
+
+    /// Merges a page of a member's view. Returns this node's entries that supersede those in the
+    /// page. Returns `None` if an entry is invalid. The entries before it stay merged.
+    pub(super) fn receive_page(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        from: &MemberId,
+        link: LinkId,
+        entries: Vec<PageEntry>,
+    ) -> Option<Vec<PageEntry>> {
+        let mut corrections = Vec::new();
+        for entry in entries {
+            let correction = self.receive_entry(context, local, from.clone(), Some(link), entry)?;
+            corrections.extend(correction);
+        }
+        Some(corrections)
+    }
+
+    /// Merges one entry of a page. Returns this node's entry that supersedes it, if there is one.
+    /// The outer `None` means that the entry is invalid.
+    pub(super) fn receive_entry(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        from: MemberId,
+        via: Option<LinkId>,
+        entry: PageEntry,
+    ) -> Option<Option<PageEntry>> {
+        let now = context.now;
+        self.source.set(from.as_str(), false);
+        if !context.is_tls() {
+            return context.swim.merge(now, &from, &entry).ok();
+        }
+        let record = decode_record(&entry.record).ok()?;
+        let is_gone = entry.accusation.is_some() && context.swim.member(record.id).is_none();
+        let is_own = record.id == context.options.local.id.as_str();
+        let is_newer = context.swim.view().is_newer(record.id, &record.version());
+        if !is_newer || is_gone && !is_own {
+            return context.swim.merge(now, &from, &entry).ok();
+        }
+        match self.verify_and_count(context, local, &record) {
+            RecordVerdict::Authentic(verified) => {
+                let correction = context.swim.merge(now, &from, &entry).ok();
+                self.store(context, verified);
+                correction
+            }
+            RecordVerdict::UnknownIdentity(digest) => {
+                self.pending.insert(now, digest, from, via, entry);
+                Some(None)
+            }
+            RecordVerdict::Untrusted => {
+                context.swim.update_untrusted(Some(record.to_record()));
+                Some(None)
+            }
+            RecordVerdict::SybilLimited | RecordVerdict::OtherKey => Some(None),
+            RecordVerdict::Forged => None,
+        }
+    }
+
+    /// Stores an introduction if the known record of its member names it.
+    pub(super) fn store(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        verified: Option<Arc<VerifiedIdentity>>,
+    ) {
+        let Some(verified) = verified else {
+            return;
+        };
+        let member = context.swim.member(verified.claims().id.as_str());
+        let referenced = member.and_then(|member| member.record().identity);
+        if referenced == Some(verified.hash().digest()) {
+            if self.verified.find(&verified.hash().digest()).is_none() {
+                self.renewal.poll_soon(context.now);
+            }
+            set_key(context, &verified);
+            self.verified.insert(verified);
+        }
+    }
+
+    /// Tells failure detection which members have another key than this node. Call this after a
+    /// change of this node's key.
+    pub(super) fn set_keys(&self, context: &mut MembershipContext<'_>) {
+        self.verified
+            .iter()
+            .for_each(|verified| set_key(context, verified));
+    }
+}
+
+// Checks of records.
+impl Identities {
+    /// Checks a record that would be news, and counts the result.
+    fn verify_and_count(
+        &mut self,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        record: &RecordRef<'_>,
+    ) -> RecordVerdict {
+        let verdict = self.verify_record(context, local, record);
+        match verdict {
+            RecordVerdict::Forged => self.stats.forged += 1,
+            RecordVerdict::OtherKey => self.stats.other_key += 1,
+            RecordVerdict::SybilLimited => self.stats.sybil_limited += 1,
+            RecordVerdict::Authentic(_)
+            | RecordVerdict::UnknownIdentity(_)
+            | RecordVerdict::Untrusted => {}
+        }
+        verdict
+    }
+
+    fn verify_record(
+        &mut self,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        record: &RecordRef<'_>,
+    ) -> RecordVerdict {
+        let Some(digest) = record.identity else {
+            return RecordVerdict::Forged;
+        };
+        let is_own = record.id == context.options.local.id.as_str();
+        if is_own && record.generation == local.generation() {
+            let is_current = *record.encoded == **context.swim.local().encoded();
+            let key = local.key_pair().map(crypto::GossipKeyPair::public);
+            return match is_current || key.is_some_and(|key| self.is_signed(context, &key, record))
+            {
+                true => RecordVerdict::Authentic(None),
+                false => RecordVerdict::Forged,
+            };
+        }
+        let certificates = self.certificates(context);
+        // If this node stops trusting a member, it keeps the introduction, because the id stays
+        // reserved for the key.
+        let known = certificates
+            .find(&digest)
+            .filter(|_| self.rejected.get(&digest).is_none());
+        let Some(verified) = known.cloned() else {
+            return self.verify_without_trusted_identity(context, digest, record);
+        };
+        let claims = verified.claims();
+        if claims.id.as_str() != record.id || claims.generation != record.generation {
+            return RecordVerdict::Forged;
+        }
+        if certificates.claim(&verified) != IdAvailability::Granted {
+            return RecordVerdict::OtherKey;
+        }
+        if context.swim.member(record.id).is_none() && certificates.exceeds_sybil_limit(&verified) {
+            return RecordVerdict::SybilLimited;
+        }
+        match self.is_signed(context, &claims.gossip_key, record) {
+            true => RecordVerdict::Authentic(Some(verified)),
+            false => RecordVerdict::Forged,
+        }
+    }
+
+    /// Checks a record whose introduction this node does not know or does not trust.
+    fn verify_without_trusted_identity(
+        &mut self,
+        context: &MembershipContext<'_>,
+        digest: IdentityDigest,
+        record: &RecordRef<'_>,
+    ) -> RecordVerdict {
+        let Some((_, claims)) = self.rejected.get(&digest) else {
+            return RecordVerdict::UnknownIdentity(digest);
+        };
+        let is_match = claims.id.as_str() == record.id && claims.generation == record.generation;
+        let key = claims.gossip_key;
+        match is_match && self.is_signed(context, &key, record) {
+            true => RecordVerdict::Untrusted,
+            false => RecordVerdict::Forged,
+        }
+    }
+
+    fn is_signed(
+        &mut self,
+        context: &MembershipContext<'_>,
+        key: &[u8; 32],
+        record: &RecordRef<'_>,
+    ) -> bool {
+        self.stats.verified += 1;
+        let statement = record_statement(&context.options.cluster, record.body);
+        let verify = || crypto::verify(key, &statement, record.signature);
+        let Some(signatures) = &self.signatures else {
+            return verify();
+        };
+        let parts = [&key[..], &statement, record.signature];
+        let verify = || verify().then_some(()).ok_or(());
+        signatures.verify_once(&parts, verify).is_ok()
+    }
+}
+
+// Waiting records.
+impl Identities {
+    /// Accepts the waiting records whose introductions are known now, and asks for missing
+    /// introductions on the connections on which their records arrived.
+    pub(super) fn fetch(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        connections: &mut PeerConnections,
+    ) {
+        if self.pending.is_empty() {
+            return;
+        }
+        self.pending.expire(context.now);
+        let certificates = self.certificates(context);
+        let idle = self.pending.idle();
+        let known: Vec<_> = idle
+            .filter(|digest| certificates.find(digest).is_some())
+            .collect();
+        for digest in known {
+            self.release(context, local, connections, &digest);
+        }
+        self.pending.request_all(context, connections);
+    }
+
+    /// Accepts the records that have waited for this introduction.
+    fn release(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        connections: &mut PeerConnections,
+        digest: &IdentityDigest,
+    ) {
+        for PendingRecord {
+            entry, from, via, ..
+        } in self.pending.release(digest)
+        {
+            let correction = self.receive_entry(context, local, from, via, entry);
+            if let (Some(link), Some(Some(correction))) = (via, correction) {
+                connections.reply_to_page(context, link, vec![correction]);
+            }
+        }
+    }
+
+    /// Sends the requested introductions that this node knows, each once.
+    pub(super) fn handle_request(
+        &self,
+        context: &mut MembershipContext<'_>,
+        local: &LocalNode,
+        link: LinkId,
+        digests: &[IdentityDigest],
+    ) {
+        let own = local.signed_identity();
+        let own = own.map(|own| (own.hash().digest(), own));
+        let find = |digest: &IdentityDigest| match own {
+            Some((own, signed_identity)) if own == *digest => Some(signed_identity.clone()),
+            _ => Some(self.verified.find(digest)?.signed().clone()),
+        };
+        let mut seen = BTreeSet::new();
+        let digests = digests.iter().filter(|digest| seen.insert(**digest));
+        let found = digests.filter_map(find).collect();
+        let frame = |entries, last| Frame::Identities { entries, last };
+        for frame in paginate(found, SignedIdentity::encoded_len, frame) {
+            context.send(link, frame);
+        }
+    }
+}
+
+fn set_key(context: &mut MembershipContext<'_>, verified: &VerifiedIdentity) {
+    let own = context.options.certificate.map(|own| own.key);
+    let key = Some(*verified.key()).filter(|key| Some(*key) != own);
+    context.swim.set_key(verified.claims().id.as_str(), key);
+}

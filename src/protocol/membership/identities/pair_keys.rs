@@ -1,0 +1,61 @@
+//! The pair secrets that this node shares with the other members. They prove which member has sent
+//! a datagram, and that the target of a probe has answered a relay.
+
+use super::Identities;
+use crate::crypto::PairSecret;
+use crate::membership::context::MembershipContext;
+use crate::membership::local_member::LocalNode;
+use phalanx_gossip::member::Generation;
+use phalanx_gossip::wire::message::{AckMac, GossipMessage, ProbeOrigin};
+
+impl Identities {
+    /// Returns the secret that this node shares with a member, and the generation of the member.
+    /// Without TLS, there is none.
+    pub(in crate::membership) fn pair_secret(
+        &mut self,
+        local: &LocalNode,
+        id: &str,
+    ) -> Option<(Generation, &PairSecret)> {
+        self.verified.pair_secret(local.key_pair()?, id)
+    }
+
+    /// Prevents relays from inventing answers. If the message is a ping that a third member has
+    /// asked for, this returns the proof for the answer. If it is an answer from a relay to this
+    /// node's own probe, this checks the proof of the target. Without a valid proof, the answer
+    /// does not count.
+    pub(super) fn check_ack_mac<'a>(
+        &mut self,
+        context: &MembershipContext<'_>,
+        local: &LocalNode,
+        message: GossipMessage<'a>,
+    ) -> (GossipMessage<'a>, Option<AckMac>) {
+        match message {
+            GossipMessage::Ping {
+                origin: Some(ProbeOrigin { requester, probe }),
+                ..
+            } => {
+                let secret = self.pair_secret(local, requester);
+                let own = context.options.local.id.as_str();
+                (
+                    message,
+                    secret.map(|(_, secret)| secret.ack_mac(own, probe)),
+                )
+            }
+            GossipMessage::Ack { probe, mac, .. } => {
+                let Some(target) = context.swim.prober().relayed_target(probe) else {
+                    return (message, mac);
+                };
+                let target = target.as_str();
+                let secret = self.pair_secret(local, target);
+                let is_valid = secret
+                    .zip(mac)
+                    .is_some_and(|((_, secret), mac)| secret.verify_ack_mac(target, probe, &mac));
+                match is_valid {
+                    true => (message, None),
+                    false => (GossipMessage::Gossip, None),
+                }
+            }
+            _ => (message, None),
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! [`VerifiedIdentities`] has the introductions of all members, including tombstones, and the times at which
+//! they must be verified again. [`RejectedIdentities`] has the introductions that this node does not trust.
+//! An introduction stays as long as its member is known, and so does the pair secret that this node
+//! shares with the member.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::admission::VerifiedIdentity;
+use crate::crypto::{GossipKeyPair, PairSecret};
+use crate::membership::context::MembershipContext;
+use crate::membership::options::MembershipOptions;
+use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
+use phalanx_gossip::swim::UNTRUSTED_MAX;
+use phalanx_gossip::wire::hello::IdentityClaims;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::{Timestamp, WallClock};
+
+/// Verified introductions of other members.
+#[derive(Debug)]
+pub(super) struct VerifiedIdentities {
+    by_id: BTreeMap<MemberId, Arc<VerifiedIdentity>>,
+    by_digest: BTreeMap<IdentityDigest, MemberId>,
+    /// The member ids by the public key of their certificates.
+    by_key: BTreeMap<[u8; 32], BTreeSet<MemberId>>,
+    /// The member ids by the time at which their certificates expire, until that is handled.
+    by_expiry: BTreeSet<(Timestamp, MemberId)>,
+    /// The time at which all were last verified.
+    verified_at: Timestamp,
+    wall_clock: WallClock,
+    /// The pair secrets that were needed so far, each with the member's generation and this node's
+    /// own public key. This map is never iterated, because its order must not affect outputs.
+    secrets: HashMap<MemberId, (Generation, [u8; 32], PairSecret)>,
+}
+
+impl VerifiedIdentities {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            by_id: BTreeMap::new(),
+            by_digest: BTreeMap::new(),
+            by_key: BTreeMap::new(),
+            by_expiry: BTreeSet::new(),
+            verified_at: now,
+            wall_clock: WallClock::new(now, now),
+            secrets: HashMap::new(),
+        }
+    }
+
+    /// Compares certificate dates with this clock from now on.
+    pub(super) const fn set_wall_clock(&mut self, wall_clock: WallClock) {
+        self.wall_clock = wall_clock;
+    }
+
+    pub(super) const fn wall_clock(&self) -> WallClock {
+        self.wall_clock
+    }
+
+    /// Returns whether a certificate of an introduction has expired.
+    pub(super) fn has_expired(&self, now: Timestamp, verified: &VerifiedIdentity) -> bool {
+        verified.not_after() < self.wall_clock.to_wall_time(now)
+    }
+
+    /// Stores the introduction that a member's record names. It replaces the earlier one.
+    pub(super) fn insert(&mut self, verified: Arc<VerifiedIdentity>) {
+        let id = verified.claims().id.clone();
+        let digest = verified.hash().digest();
+        self.remove(&id);
+        self.by_expiry.insert((verified.not_after(), id.clone()));
+        let members = self.by_key.entry(*verified.key()).or_default();
+        members.insert(id.clone());
+        self.by_id.insert(id.clone(), verified);
+        self.by_digest.insert(digest, id);
+    }
+
+    pub(super) fn remove(&mut self, id: &MemberId) {
+        self.secrets.remove(id);
+        if let Some(verified) = self.by_id.remove(id) {
+            self.by_digest.remove(&verified.hash().digest());
+            self.by_expiry.remove(&(verified.not_after(), id.clone()));
+            if let Some(members) = self.by_key.get_mut(verified.key()) {
+                members.remove(id);
+                if members.is_empty() {
+                    self.by_key.remove(verified.key());
+                }
+            }
+        }
+    }
+
+    /// Returns the pair secret that the owner of `own` shares with a member, and the generation of
+    /// the member. The secret is calculated only once.
+    pub(super) fn pair_secret(
+        &mut self,
+        own: &GossipKeyPair,
+        id: &str,
+    ) -> Option<(Generation, &PairSecret)> {
+        let cached = self.secrets.get(id);
+        if cached.is_none_or(|(_, ours, _)| *ours != own.agreement()) {
+            let (id, verified) = self.by_id.get_key_value(id)?;
+            let claims = verified.claims();
+            let secret = own.agree(&claims.agreement_key)?;
+            let secret = (claims.generation, own.agreement(), secret);
+            self.secrets.insert(id.clone(), secret);
+        }
+        let (generation, _, secret) = self.secrets.get(id)?;
+        Some((*generation, secret))
+    }
+
+    /// Returns an introduction whose certificates have expired since the last call.
+    pub(super) fn next_expired(&mut self, now: Timestamp) -> Option<Arc<VerifiedIdentity>> {
+        let date = self.wall_clock.to_wall_time(now);
+        while self.by_expiry.first().is_some_and(|(at, _)| *at < date)
+            && let Some((_, id)) = self.by_expiry.pop_first()
+        {
+            if let Some(expired) = self.by_id.get(&id) {
+                return Some(Arc::clone(expired));
+            }
+        }
+        None
+    }
+
+    /// Starts to verify all introductions again.
+    pub(super) fn reverify_all(&mut self, context: &mut MembershipContext<'_>) {
+        self.verified_at = context.now;
+        for verified in self.by_id.values() {
+            let signed_identity = verified.signed().clone();
+            context.admission.verify_fetched(signed_identity);
+        }
+    }
+
+    /// Returns when all were last verified.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(super) const fn verified_at(&self) -> Timestamp {
+        self.verified_at
+    }
+
+    /// Returns when all must be verified again.
+    pub(super) fn next_reverification(&self, options: &MembershipOptions) -> Option<Timestamp> {
+        let is_tls = options.certificate.is_some();
+        let age = options.trust_age_max.filter(|_| is_tls)?;
+        Some(self.verified_at + age)
+    }
+
+    /// Returns when the next certificate expires, or all must be verified again.
+    pub(super) fn next_timeout(&self, options: &MembershipOptions) -> Option<Timestamp> {
+        let expiry = self.by_expiry.first();
+        let expiry =
+            expiry.map(|(at, _)| self.wall_clock.to_node_time(*at) + Duration::from_millis(1));
+        expiry
+            .into_iter()
+            .chain(self.next_reverification(options))
+            .min()
+    }
+
+    /// Returns all introductions in the order of the member ids.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<VerifiedIdentity>> {
+        self.by_id.values()
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<&Arc<VerifiedIdentity>> {
+        self.by_id.get(id)
+    }
+
+    /// Returns the members whose certificates have this public key.
+    pub(super) fn members_with_key(&self, key: &[u8; 32]) -> &BTreeSet<MemberId> {
+        const NONE: &BTreeSet<MemberId> = &BTreeSet::new();
+        self.by_key.get(key).unwrap_or(NONE)
+    }
+
+    /// Returns the introduction with this tag.
+    pub(super) fn find(&self, digest: &IdentityDigest) -> Option<&Arc<VerifiedIdentity>> {
+        self.by_id.get(self.by_digest.get(digest)?)
+    }
+}
+
+/// The introductions that this node does not trust. They are forgotten when the trusted
+/// certificates change.
+#[derive(Debug, Default)]
+pub(super) struct RejectedIdentities {
+    by_digest: BTreeMap<IdentityDigest, (RefusalCode, IdentityClaims)>,
+    oldest_first: VecDeque<IdentityDigest>,
+}
+
+impl RejectedIdentities {
+    pub(super) fn get(&self, digest: &IdentityDigest) -> Option<&(RefusalCode, IdentityClaims)> {
+        self.by_digest.get(digest)
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        digest: IdentityDigest,
+        code: RefusalCode,
+        claims: IdentityClaims,
+    ) {
+        if self.by_digest.insert(digest, (code, claims)).is_none() {
+            self.oldest_first.push_back(digest);
+        }
+        if self.by_digest.len() > UNTRUSTED_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.by_digest.remove(&oldest);
+        }
+    }
+}

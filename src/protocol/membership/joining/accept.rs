@@ -1,0 +1,143 @@
+//! Joins of other nodes through this one (`docs/reference/protocol.md`, "The id").
+
+use std::time::Duration;
+
+use super::{JoinCoordinator, tombstone};
+use crate::admission::{
+    DialBackPolicy, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, LinkId, OLD_ADDRESS_TIMEOUT,
+    OldAddressCheck, PeerInfo,
+};
+use crate::membership::JoinDeps;
+use crate::membership::connections::pages;
+use crate::membership::context::MembershipContext;
+use crate::membership::identities::{IdAvailability, Identities};
+use phalanx_gossip::member::{MemberRecord, MemberState};
+use phalanx_gossip::wire::frame::WireKeyring;
+use phalanx_gossip::wire::hello::JoinId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::update::{UpdateRef, decode_record};
+
+/// The pause for a joining node whose id belongs to another key, if the member with that key may
+/// still be alive.
+const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Decides whether the id of a joining node is free.
+pub(in crate::membership) fn authorize_joiner(
+    context: &MembershipContext<'_>,
+    identities: &Identities,
+    peer: &PeerInfo,
+    record: &MemberRecord,
+) -> JoinVerdict {
+    if record.id == context.options.local.id {
+        return JoinVerdict::Refuse(RefusalCode::MemberIdInUse);
+    }
+    if record.generation.is_max() {
+        return JoinVerdict::Refuse(RefusalCode::GenerationTooFar);
+    }
+    let Some(existing) = context.swim.member(record.id.as_str()) else {
+        return JoinVerdict::Proceed;
+    };
+    let certificates = identities.certificates(context);
+    if certificates.is_member(peer) && existing.record().addr == record.addr {
+        return JoinVerdict::Proceed;
+    }
+    if existing.record().generation >= record.generation {
+        return JoinVerdict::Retry(existing.record().generation.next());
+    }
+    let at = existing.record().addr;
+    let is_same_address = at == record.addr || existing.state() == MemberState::Left;
+    let old = OldAddressCheck {
+        addr: at,
+        timeout: match existing.state() {
+            MemberState::Alive => LIVE_OLD_ADDRESS_TIMEOUT,
+            _ => OLD_ADDRESS_TIMEOUT,
+        },
+        retry_delay: None,
+    };
+    match certificates.claim_of(peer) {
+        IdAvailability::Granted if is_same_address => JoinVerdict::Proceed,
+        IdAvailability::Granted => JoinVerdict::CheckOldAddress(old),
+        IdAvailability::Later(after) => JoinVerdict::Postpone(RefusalCode::IdNotFreeYet, after),
+        IdAvailability::Refused if is_same_address => {
+            JoinVerdict::Postpone(RefusalCode::IdNotFreeYet, ID_IN_USE_RETRY_DELAY)
+        }
+        IdAvailability::Refused => JoinVerdict::CheckOldAddress(OldAddressCheck {
+            retry_delay: Some(ID_IN_USE_RETRY_DELAY),
+            ..old
+        }),
+    }
+}
+
+impl JoinCoordinator {
+    /// Sends keys and view to a joining node after a successful dial-back.
+    pub(in crate::membership) fn accept(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        deps: JoinDeps<'_>,
+        join: JoinId,
+        peer: &PeerInfo,
+    ) {
+        let certificates = deps.identities.certificates(context);
+        if !certificates.may_use_id(peer) {
+            let now = context.now;
+            return context.admission.decline(now, join, ID_IN_USE_RETRY_DELAY);
+        }
+        let mut entries = context.swim.view().all_entries();
+        entries.extend(tombstone(context, &peer.id));
+        let now = context.now;
+        let cluster = (
+            deps.keys.export(),
+            self.cluster.origin_for_join(now, peer.origin),
+        );
+        context.admission.accept(now, join, cluster, pages(entries));
+    }
+
+    /// Makes a joining node a member, because it has merged this node's view.
+    pub(in crate::membership) fn commit(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        deps: JoinDeps<'_>,
+        link: LinkId,
+        peer: &PeerInfo,
+        record: &[u8],
+        ring: &WireKeyring,
+    ) {
+        let JoinDeps {
+            connections,
+            identities,
+            keys,
+        } = deps;
+        if !identities.certificates(context).may_use_id(peer) {
+            return connections.close(context, link, Some(RefusalCode::MemberIdInUse));
+        }
+        if context.is_tls() && !ring.keys.is_empty() {
+            keys.install(context, connections, &peer.id, ring);
+        }
+        connections
+            .joins()
+            .for_each(|join| join.is_only_source = false);
+        let origin = peer.origin;
+        let origin = origin.unwrap_or_else(|| self.cluster.origin_for_join(context.now, None));
+        let contact = context.options.local.advertised;
+        self.cluster.observe_cluster(context, origin, Some(contact));
+        // Its signature was checked when it asked to join.
+        if let Ok(record) = decode_record(record) {
+            identities.set_source(&peer.id);
+            match context.options.dial_back {
+                // This node has not dialled its advertised address, so it does not count as
+                // reached.
+                DialBackPolicy::Off => {
+                    let update = UpdateRef::Record(record.clone());
+                    context.swim.handle_update(context.now, &update);
+                }
+                _ => context.swim.admit(context.now, &record),
+            }
+            let verified = record.identity.and_then(|digest| {
+                let certificates = identities.certificates(context);
+                certificates.find(&digest).cloned()
+            });
+            identities.store(context, verified);
+        }
+        self.handle_peer_joined();
+    }
+}

@@ -1,0 +1,545 @@
+//! [`Bootstrap`] does the rounds in which a node that is alone dials its contact points. It also
+//! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`, "Refusals").
+//!
+//! A round resolves every contact point again, and tries each address once. It ends when each
+//! address has a result. Between rounds the node waits, each time twice as long as before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use rand::RngExt;
+use rand_pcg::Pcg64;
+
+use phalanx_gossip::member::ContactPoint;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+/// The pause after the first round.
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+/// The longest pause between rounds.
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The most addresses that are tried at the same time.
+const DIALS_MAX: usize = 3;
+
+/// The result of an attempt at one address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ContactOutcome {
+    /// The node joined through it, or found a member that it knows already.
+    Done,
+    /// The node itself answered, at another address than the advertised one.
+    OwnAddress,
+    /// The contact point refused this node.
+    Refused {
+        /// The reason.
+        code: RefusalCode,
+        /// True if another attempt is useless without a change of the configuration.
+        is_permanent: bool,
+        /// The id of the connection in the logs of both nodes.
+        correlation: Option<CorrelationId>,
+    },
+    /// It is busy until this time.
+    Busy(Timestamp),
+    /// No node answered.
+    Unreachable,
+}
+
+/// The result of a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BootstrapResult {
+    /// An address accepted the node, or there was only its own address.
+    Joined,
+    /// No address answered.
+    Unreachable,
+    /// All nodes that answered have the other security mode. This node may continue without them.
+    TlsModeMismatch,
+    /// A node refused this one, but another round may succeed.
+    Refused,
+    /// Every address of every contact point refused this node permanently.
+    RefusedPermanently {
+        /// The refusal to report.
+        code: RefusalCode,
+        /// The address of the node that refused.
+        addr: SocketAddr,
+        /// The number of addresses that refused.
+        by: usize,
+        /// The id of the connection in the logs of both nodes.
+        correlation: Option<CorrelationId>,
+    },
+}
+
+/// The contact points and the running round.
+#[derive(Debug)]
+pub(super) struct Bootstrap {
+    own: SocketAddr,
+    /// See [`Options::ready_on_tls_mismatch`](crate::membership::Options::ready_on_tls_mismatch).
+    ready_on_tls_mismatch: bool,
+    points: Vec<ContactPoint>,
+    is_in_round: bool,
+    resolving: BTreeSet<ContactPoint>,
+    unresolved: bool,
+    addrs: BTreeMap<SocketAddr, AddressState>,
+    next_round: Option<Timestamp>,
+    backoff: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AddressState {
+    Waiting,
+    Dialing,
+    Ended(ContactOutcome),
+}
+
+impl Bootstrap {
+    pub(super) fn new(own: SocketAddr, ready_on_tls_mismatch: bool) -> Self {
+        Self {
+            own,
+            ready_on_tls_mismatch,
+            points: Vec::new(),
+            is_in_round: false,
+            resolving: BTreeSet::new(),
+            unresolved: false,
+            addrs: BTreeMap::new(),
+            next_round: None,
+            backoff: BACKOFF_MIN,
+        }
+    }
+
+    /// Takes the contact points and starts the first round at `now`.
+    pub(super) fn set(&mut self, now: Timestamp, points: &[ContactPoint]) {
+        self.points = points.to_vec();
+        self.points.dedup();
+        self.backoff = BACKOFF_MIN;
+        self.next_round = Some(now);
+    }
+
+    /// Starts a round if one is due. Returns the contact points to resolve.
+    pub(super) fn start_round(&mut self, now: Timestamp) -> Vec<ContactPoint> {
+        if self.next_round.is_none_or(|at| at > now) {
+            return Vec::new();
+        }
+        self.next_round = None;
+        self.is_in_round = true;
+        self.addrs.clear();
+        self.unresolved = false;
+        self.resolving = self.points.iter().cloned().collect();
+        self.resolving.iter().cloned().collect()
+    }
+
+    /// Takes the addresses of a contact point. There are none if its name could not be resolved.
+    pub(super) fn handle_resolved(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
+        if !self.resolving.remove(point) {
+            return;
+        }
+        self.unresolved |= addrs.is_empty();
+        for addr in addrs.iter().map(canonical).filter(|addr| *addr != self.own) {
+            self.addrs.entry(addr).or_insert(AddressState::Waiting);
+        }
+    }
+
+    /// Returns the next addresses to dial in random order, up to [`DIALS_MAX`] at the same time.
+    pub(super) fn next_dials(&mut self, rng: &mut Pcg64) -> Vec<SocketAddr> {
+        let busy = self
+            .addrs
+            .values()
+            .filter(|state| **state == AddressState::Dialing)
+            .count();
+        let mut waiting: Vec<_> = self.waiting().collect();
+        let mut dial = Vec::new();
+        while busy + dial.len() < DIALS_MAX && !waiting.is_empty() {
+            let addr = waiting.swap_remove(rng.random_range(0..waiting.len()));
+            self.addrs.insert(addr, AddressState::Dialing);
+            dial.push(addr);
+        }
+        dial
+    }
+
+    /// Stores the result of an address. It is ignored if it is not part of the round.
+    pub(super) fn record_outcome(&mut self, addr: SocketAddr, outcome: ContactOutcome) {
+        if let Some(state) = self.addrs.get_mut(&addr) {
+            *state = AddressState::Ended(outcome);
+        }
+    }
+
+    /// Ends the round if all addresses have a result. If one address has accepted the node,
+    /// addresses that were not dialled yet do not matter.
+    pub(super) fn finish_round(
+        &mut self,
+        now: Timestamp,
+        rng: &mut Pcg64,
+    ) -> Option<BootstrapResult> {
+        let joined = self
+            .outcomes()
+            .any(|(_, outcome)| outcome == ContactOutcome::Done);
+        let open = !self.resolving.is_empty()
+            || self
+                .addrs
+                .values()
+                .any(|state| !self.is_finished(*state, joined));
+        if !self.is_in_round || open {
+            return None;
+        }
+        self.is_in_round = false;
+        let end = self.round_result(joined);
+        self.schedule(now, rng);
+        self.addrs.clear();
+        Some(end)
+    }
+
+    /// Stops the rounds, because the node knows other members or leaves.
+    pub(super) fn stop(&mut self) {
+        self.next_round = None;
+        self.is_in_round = false;
+        self.resolving.clear();
+        self.addrs.clear();
+    }
+
+    /// Starts the rounds again at `now`, because the node is alone again.
+    pub(super) fn resume(&mut self, now: Timestamp) {
+        if !self.is_running() && !self.points.is_empty() {
+            self.backoff = BACKOFF_MIN;
+            self.next_round = Some(now);
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.next_round.is_some() || self.is_in_round
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.next_round
+    }
+
+    pub(super) fn points(&self) -> &[ContactPoint] {
+        &self.points
+    }
+
+    fn waiting(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        self.addrs
+            .iter()
+            .filter(|(_, state)| **state == AddressState::Waiting)
+            .map(|(addr, _)| *addr)
+    }
+
+    fn outcomes(&self) -> impl Iterator<Item = (SocketAddr, ContactOutcome)> + '_ {
+        self.addrs.iter().filter_map(|(addr, state)| match state {
+            AddressState::Ended(outcome) => Some((*addr, *outcome)),
+            AddressState::Waiting | AddressState::Dialing => None,
+        })
+    }
+
+    fn is_finished(&self, state: AddressState, joined: bool) -> bool {
+        match state {
+            AddressState::Waiting => joined,
+            AddressState::Dialing => false,
+            AddressState::Ended(_) => true,
+        }
+    }
+
+    /// Returns the result of the round. The node itself does not count.
+    fn round_result(&self, joined: bool) -> BootstrapResult {
+        let itself = self
+            .outcomes()
+            .filter(|(_, end)| *end == ContactOutcome::OwnAddress);
+        let others = self.addrs.len() - itself.count();
+        if joined || (others == 0 && !self.unresolved) {
+            return BootstrapResult::Joined;
+        }
+        let refusals: Vec<_> = self
+            .outcomes()
+            .filter_map(|(addr, outcome)| match outcome {
+                ContactOutcome::Refused {
+                    code,
+                    is_permanent,
+                    correlation,
+                } => Some((addr, code, is_permanent, correlation)),
+                ContactOutcome::Done
+                | ContactOutcome::OwnAddress
+                | ContactOutcome::Busy(_)
+                | ContactOutcome::Unreachable => None,
+            })
+            .collect();
+        let is_busy = |(_, outcome)| matches!(outcome, ContactOutcome::Busy(_));
+        let is_busy = self.outcomes().any(is_busy);
+        let mut codes = refusals.iter().map(|(_, code, ..)| *code);
+        let is_tls_mismatch = codes.all(|code| code == RefusalCode::SecurityMismatch);
+        if self.ready_on_tls_mismatch && !refusals.is_empty() && is_tls_mismatch && !is_busy {
+            return BootstrapResult::TlsModeMismatch;
+        }
+        let is_permanent = refusals.len() == others
+            && refusals.iter().all(|(_, _, is_permanent, _)| *is_permanent);
+        match refusals.last() {
+            Some(&(addr, code, _, correlation)) if is_permanent && !self.unresolved => {
+                BootstrapResult::RefusedPermanently {
+                    code,
+                    addr,
+                    by: others,
+                    correlation,
+                }
+            }
+            Some(_) => BootstrapResult::Refused,
+            None if is_busy => BootstrapResult::Refused,
+            None => BootstrapResult::Unreachable,
+        }
+    }
+
+    fn schedule(&mut self, now: Timestamp, rng: &mut Pcg64) {
+        let busy_until = self.outcomes().filter_map(|(_, outcome)| match outcome {
+            ContactOutcome::Busy(until) => Some(until),
+            _ => None,
+        });
+        let jitter = rng.random_range(75..=125);
+        self.next_round = Some(
+            busy_until
+                .min()
+                .unwrap_or(now + self.backoff * jitter / 100),
+        );
+        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// Converts an IPv4-mapped IPv6 address into the IPv4 address.
+pub(super) fn canonical(addr: &SocketAddr) -> SocketAddr {
+    SocketAddr::new(IpAddr::to_canonical(&addr.ip()), addr.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::from_secs(100);
+
+    struct BootstrapRound {
+        contacts: Bootstrap,
+        rng: Pcg64,
+    }
+
+    impl BootstrapRound {
+        /// Starts a round over one contact point for each list of ports. Port 1 is the node itself.
+        fn start(points: &[&[u16]]) -> Self {
+            let mut round = Self {
+                contacts: Bootstrap::new(addr(1), false),
+                rng: Pcg64::seed_from_u64(3),
+            };
+            let names: Vec<_> = (0..points.len())
+                .map(|n| ContactPoint {
+                    host: format!("host-{n}"),
+                    port: 9,
+                })
+                .collect();
+            round.contacts.set(NOW, &names);
+            assert_eq!(round.contacts.start_round(NOW), names);
+            for (name, ports) in names.iter().zip(points) {
+                let addrs: Vec<_> = ports.iter().map(|port| addr(*port)).collect();
+                round.contacts.handle_resolved(name, &addrs);
+            }
+            round
+        }
+
+        fn end(mut self, outcomes: &[(u16, ContactOutcome)]) -> Option<BootstrapResult> {
+            let mut dialed = Vec::new();
+            loop {
+                let dial = self.contacts.next_dials(&mut self.rng);
+                if dial.is_empty() {
+                    break;
+                }
+                for addr in dial {
+                    dialed.push(addr.port());
+                    if let Some((_, outcome)) =
+                        outcomes.iter().find(|(port, _)| *port == addr.port())
+                    {
+                        self.contacts.record_outcome(addr, *outcome);
+                    }
+                }
+            }
+            dialed.sort_unstable();
+            assert_eq!(
+                dialed,
+                outcomes.iter().map(|(port, _)| *port).collect::<Vec<_>>()
+            );
+            self.contacts.finish_round(NOW, &mut self.rng)
+        }
+    }
+
+    fn addr(port: u16) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, 1], port))
+    }
+
+    #[test]
+    fn bootstrap_fails_only_if_all_refuse_permanently() {
+        use ContactOutcome::{Busy, Done, OwnAddress, Refused, Unreachable};
+        let mismatch = Refused {
+            code: RefusalCode::SecurityMismatch,
+            is_permanent: true,
+            correlation: Some(CorrelationId::from_random(b"its connection")),
+        };
+        let leaving = Refused {
+            code: RefusalCode::Leaving,
+            is_permanent: false,
+            correlation: None,
+        };
+        let refused_permanently = |port, by| {
+            Some(BootstrapResult::RefusedPermanently {
+                code: RefusalCode::SecurityMismatch,
+                addr: addr(port),
+                by,
+                correlation: Some(CorrelationId::from_random(b"its connection")),
+            })
+        };
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, mismatch)]),
+            refused_permanently(3, 2)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[1], &[3]]).end(&[(3, mismatch)]),
+            refused_permanently(3, 1),
+            "itself does not count"
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, mismatch)]),
+            refused_permanently(3, 1),
+            "nor under an address that it does not advertise"
+        );
+        let refused = Some(BootstrapResult::Refused);
+        assert_eq!(
+            BootstrapRound::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
+            refused
+        );
+        assert_eq!(BootstrapRound::start(&[&[2]]).end(&[(2, leaving)]), refused);
+        assert_eq!(
+            BootstrapRound::start(&[&[2]]).end(&[(2, Busy(NOW))]),
+            refused
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[]]).end(&[(2, mismatch)]),
+            refused,
+            "a name that is not resolved"
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, Done)]),
+            Some(BootstrapResult::Joined)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2]]).end(&[(2, Unreachable)]),
+            Some(BootstrapResult::Unreachable)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, leaving)]),
+            refused,
+            "to find itself is not to be let in"
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, Unreachable)]),
+            Some(BootstrapResult::Unreachable)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[2]]).end(&[(2, OwnAddress)]),
+            Some(BootstrapResult::Joined)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[]]).end(&[]),
+            Some(BootstrapResult::Unreachable)
+        );
+        assert_eq!(
+            BootstrapRound::start(&[&[1]]).end(&[]),
+            Some(BootstrapResult::Joined),
+            "no contact point but itself"
+        );
+    }
+
+    #[test]
+    fn bootstrap_detects_unanimous_tls_mode_mismatch() {
+        use ContactOutcome::{Busy, Done, OwnAddress, Refused, Unreachable};
+        let refused = |code| Refused {
+            code,
+            is_permanent: true,
+            correlation: None,
+        };
+        let mismatch = refused(RefusalCode::SecurityMismatch);
+        let in_use = refused(RefusalCode::MemberIdInUse);
+        for (points, outcomes, expected) in [
+            (
+                &[&[2][..], &[3]][..],
+                &[(2, mismatch), (3, mismatch)][..],
+                true,
+            ),
+            (&[&[2], &[3]], &[(2, mismatch), (3, Unreachable)], true),
+            (&[&[2], &[3]], &[(2, mismatch), (3, OwnAddress)], true),
+            (&[&[1], &[2], &[]], &[(2, mismatch)], true),
+            (&[&[2], &[3]], &[(2, mismatch), (3, in_use)], false),
+            (&[&[2], &[3]], &[(2, mismatch), (3, Busy(NOW))], false),
+            (&[&[2], &[3]], &[(2, mismatch), (3, Done)], false),
+            (&[&[2]], &[(2, Unreachable)], false),
+            (&[&[2]], &[(2, in_use)], false),
+        ] {
+            let mut round = BootstrapRound::start(points);
+            round.contacts.ready_on_tls_mismatch = true;
+            let end = round.end(outcomes);
+            assert_eq!(
+                end == Some(BootstrapResult::TlsModeMismatch),
+                expected,
+                "{outcomes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn bootstrap_without_other_contacts_finishes_once() {
+        for points in [&[][..], &[&[1][..]]] {
+            let mut round = BootstrapRound::start(points);
+            let mut finish = || round.contacts.finish_round(NOW, &mut round.rng);
+            assert_eq!(finish(), Some(BootstrapResult::Joined));
+            assert_eq!(finish(), None);
+        }
+    }
+
+    #[test]
+    fn bootstrap_dials_three_and_stops_on_success() {
+        let mut round = BootstrapRound::start(&[&[2, 3, 4, 5, 6]]);
+        let dialed = round.contacts.next_dials(&mut round.rng);
+        assert_eq!(dialed.len(), DIALS_MAX);
+        assert_eq!(round.contacts.next_dials(&mut round.rng), []);
+        for addr in dialed {
+            assert_eq!(round.contacts.finish_round(NOW, &mut round.rng), None);
+            round.contacts.record_outcome(addr, ContactOutcome::Done);
+        }
+        assert_eq!(
+            round.contacts.finish_round(NOW, &mut round.rng),
+            Some(BootstrapResult::Joined)
+        );
+    }
+
+    #[test]
+    fn bootstrap_backoff_doubles_up_to_limit() {
+        let mut bootstrap = Bootstrap::new(addr(1), false);
+        let mut rng = Pcg64::seed_from_u64(3);
+        bootstrap.set(
+            NOW,
+            &[ContactPoint {
+                host: "a".to_owned(),
+                port: 2,
+            }],
+        );
+        let mut now = NOW;
+        for millis in [500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
+            let points = bootstrap.start_round(now);
+            bootstrap.handle_resolved(&points[0], &[addr(2)]);
+            bootstrap.next_dials(&mut rng);
+            bootstrap.record_outcome(addr(2), ContactOutcome::Unreachable);
+            assert_eq!(
+                bootstrap.finish_round(now, &mut rng),
+                Some(BootstrapResult::Unreachable)
+            );
+            let next = bootstrap.next_timeout().unwrap();
+            let wait = next.saturating_since(now).as_millis();
+            assert!(
+                (millis * 3 / 4..=millis * 5 / 4).contains(&wait),
+                "{wait} ms"
+            );
+            now = next;
+        }
+    }
+}

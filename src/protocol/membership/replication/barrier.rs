@@ -1,0 +1,134 @@
+//! [`PropagationBarrier`] is news about this node that all live members must know before this node continues.
+//! Members ask each other over connections for messages, with the subject [`BARRIER_SUBJECT`]. The
+//! driver sends the questions and answers.
+//!
+//! ```text
+//! A                                                        B
+//!  |--- generation, metadata version, whether A retires --->|  does B know that?
+//!  |<-- nothing --------------------------------------------|  not yet, so A asks again
+//!  |<-- the live members that B knows ----------------------|  yes
+//! ```
+//!
+//! Gossip spreads the news. The question itself changes nothing at B.
+//!
+//! The news must also reach nodes that are joining. Such a node may have got B's view just before B
+//! heard the news. For this reason, B does not say yes while a joining node has its view but is not
+//! a member yet. A accepts a yes only if A knows all members that B knows, and A asks those too.
+//! After its yes, B sends only views that contain the news.
+
+use crate::membership::Membership;
+use phalanx_gossip::member::{Generation, Lifecycle, MEMBER_ID_LEN_MAX, MemberId};
+use phalanx_gossip::swim::Member;
+
+/// The subject of the questions between members.
+pub const BARRIER_SUBJECT: &str = "phalanx/notice";
+
+/// The length of a question in bytes.
+const REQUEST_LEN: usize = 17;
+
+/// News about this node that other members must know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PropagationBarrier {
+    /// Its metadata has at least this version.
+    Metadata(u64),
+    /// It is retiring.
+    Draining,
+}
+
+impl PropagationBarrier {
+    /// Returns the question for another member.
+    #[must_use]
+    pub fn request(self, membership: &Membership) -> Vec<u8> {
+        let generation = membership.local().record().generation.get();
+        let (metadata, is_draining) = match self {
+            Self::Metadata(version) => (version, 0),
+            Self::Draining => (0, 1),
+        };
+        let numbers = [generation, metadata].map(u64::to_be_bytes);
+        [numbers.as_flattened(), &[is_draining]].concat()
+    }
+
+    /// Returns this node's answer to a question of another member. It is empty if this node does
+    /// not know the news yet.
+    #[must_use]
+    pub fn reply(membership: &Membership, from: &MemberId, request: &[u8]) -> Vec<u8> {
+        let mut reply = Vec::new();
+        if has_update(membership, from, request) && !membership.admission.has_pending_join() {
+            for member in live(membership) {
+                let id = member.id().as_str();
+                reply.extend(member.record().generation.get().to_be_bytes());
+                reply.push(u8::try_from(id.len()).expect("an id is short"));
+                reply.extend(id.as_bytes());
+            }
+        }
+        reply
+    }
+
+    /// Returns whether the answer says that another member knows the news, and this node knows all
+    /// members that the other one knows.
+    #[must_use]
+    pub fn is_confirmed(membership: &Membership, mut reply: &[u8]) -> bool {
+        let is_acknowledged = !reply.is_empty();
+        while !reply.is_empty() {
+            let Some((id, generation, rest)) = split_member(reply) else {
+                return false;
+            };
+            let existing = find_member(membership, &id).map(Member::record);
+            let mut untrusted = membership.swim.view().untrusted();
+            let is_known = existing.is_some_and(|existing| existing.generation >= generation)
+                || untrusted.any(|record| record.id == id);
+            if !is_known {
+                return false;
+            }
+            reply = rest;
+        }
+        is_acknowledged
+    }
+
+    /// Returns the members to ask. These are all other live members, each with its generation,
+    /// because a process forgets the news when it restarts.
+    pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
+        let others = live(membership).skip(1);
+        others.map(|member| (member.id().clone(), member.record().generation))
+    }
+}
+
+/// Returns the live members, beginning with this node.
+fn live(membership: &Membership) -> impl Iterator<Item = &Member> {
+    let others = membership.swim.members();
+    let others = others.filter(|member| member.state().is_live());
+    std::iter::once(membership.swim.local()).chain(others)
+}
+
+/// Returns a member with this id. It can be this node.
+fn find_member<'a>(membership: &'a Membership, id: &MemberId) -> Option<&'a Member> {
+    let local = Some(membership.local()).filter(|local| local.id() == id);
+    local.or_else(|| membership.swim.member(id.as_str()))
+}
+
+fn has_update(membership: &Membership, from: &MemberId, request: &[u8]) -> bool {
+    let Ok(request) = <&[u8; REQUEST_LEN]>::try_from(request) else {
+        return false;
+    };
+    let (numbers, is_draining) = request.split_at(REQUEST_LEN - 1);
+    let (numbers, _) = numbers.as_chunks();
+    let [generation, metadata] = [numbers[0], numbers[1]].map(u64::from_be_bytes);
+    let Some(existing) = find_member(membership, from).map(Member::record) else {
+        return false;
+    };
+    let known = membership.metadata(from).map_or(0, |known| known.version);
+    existing.generation.get() == generation
+        && known >= metadata
+        && (is_draining == [0] || existing.lifecycle != Lifecycle::Active)
+}
+
+/// Splits the first member from an answer.
+fn split_member(reply: &[u8]) -> Option<(MemberId, Generation, &[u8])> {
+    const { assert!(MEMBER_ID_LEN_MAX <= u8::MAX as usize) };
+    let (generation, rest) = reply.split_first_chunk()?;
+    let (len, rest) = rest.split_first()?;
+    let (id, rest) = rest.split_at_checked(usize::from(*len))?;
+    let id = MemberId::new(str::from_utf8(id).ok()?).ok()?;
+    let generation = Generation::new(u64::from_be_bytes(*generation));
+    Some((id, generation, rest))
+}

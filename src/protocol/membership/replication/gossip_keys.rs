@@ -1,0 +1,420 @@
+//! [`KeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on request
+//! (`docs/reference/protocol.md`, "Keys"). Without TLS, there are no gossip keys.
+//!
+//! Keys spread through syncs. When there is a new key, this node syncs with a few members at once.
+//! It also syncs with a member that has a key that this node lacks. [`Keyring`] decides when a key
+//! becomes active.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::admission::LinkId;
+use crate::crypto::{AdvertisedKeys, GossipKey, Keyring};
+use crate::membership::connections::{PeerConnections, PeerJob};
+use crate::membership::context::MembershipContext;
+use crate::membership::identities::Identities;
+use crate::membership::options::MembershipOptions;
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::frame::{Frame, WireKeyring};
+use phalanx_time::Timestamp;
+
+/// The number of members that get a new key at once.
+const NEW_KEY_FANOUT: usize = 3;
+/// The pause between two such spreads. A new key within this pause spreads more slowly, because
+/// only members that notice it ask for it.
+const SPREAD_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The shortest time between two requests to the same member for a key that this node lacks.
+const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The gossip keys of this node.
+#[derive(Debug)]
+pub struct KeyManager {
+    keyring: Keyring,
+    is_tls: bool,
+    /// The epoch of the new key that was requested here, until the cluster uses it.
+    requested_epoch: Option<u64>,
+    /// When a new key may be spread at once again.
+    spread_at: Timestamp,
+    /// The members that were asked for an unknown key, and the time of the request.
+    requested_at: BTreeMap<MemberId, Timestamp>,
+    /// When to check the schedule of rotations again. Until then, another member should make the
+    /// new key.
+    postponed_to: Timestamp,
+}
+
+/// The state of the gossip keys on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyStatus {
+    /// The epoch of the key for the tags of datagrams.
+    pub active_epoch: u64,
+    /// The epoch of the newest key.
+    pub newest_epoch: u64,
+    /// The number of keys.
+    pub key_count: usize,
+}
+
+/// The reason why there is no new gossip key. Nothing has changed.
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RotateError {
+    /// The node does not take part yet, is leaving, or has ended.
+    #[error("the node does not take part in a cluster")]
+    NotRunning,
+    /// Without TLS there are no gossip keys.
+    #[error("without TLS there are no gossip keys")]
+    Plaintext,
+}
+
+phalanx_time::debug_as_text! { RotateError; }
+
+// Views.
+impl KeyManager {
+    /// Returns the state of the gossip keys, or `None` without TLS.
+    #[must_use]
+    pub fn status(&self) -> Option<KeyStatus> {
+        let (active_epoch, newest_epoch) = self.keyring.epochs();
+        self.is_tls.then(|| KeyStatus {
+            active_epoch,
+            newest_epoch,
+            key_count: self.keyring.key_ids().count(),
+        })
+    }
+
+    /// Returns the ids of the gossip keys in ascending order. Without TLS, there are none.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        let keys = self.keyring.key_ids().filter(|_| self.is_tls);
+        let mut ids: Vec<_> = keys.map(|id| id.0).collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Returns the ids of the keys that this node shows to other members.
+    pub(in crate::membership) fn key_ids(&self) -> Vec<u64> {
+        self.keyring.advertised_ids()
+    }
+
+    pub(in crate::membership) const fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    pub(in crate::membership) const fn next_timeout(&self) -> Option<Timestamp> {
+        self.keyring.next_timeout()
+    }
+
+    /// Returns when to check whether the schedule requires a new key.
+    pub(in crate::membership) fn next_rotation(
+        &self,
+        options: &MembershipOptions,
+    ) -> Option<Timestamp> {
+        let interval = options.key_rotation.filter(|_| self.is_tls)?;
+        let due = self.keyring.newest_since() + interval;
+        Some(due.max(self.postponed_to))
+    }
+}
+
+// The rotation of keys.
+impl KeyManager {
+    pub(in crate::membership) fn new(
+        now: Timestamp,
+        options: &MembershipOptions,
+        key: GossipKey,
+    ) -> Self {
+        let spread = options.params.sync_interval * 3;
+        Self {
+            keyring: Keyring::new(now, key, spread),
+            is_tls: options.certificate.is_some(),
+            requested_epoch: None,
+            spread_at: Timestamp::default(),
+            requested_at: BTreeMap::new(),
+            postponed_to: Timestamp::default(),
+        }
+    }
+
+    /// Makes a new gossip key and spreads it. If the newest key is not active yet and too far
+    /// ahead, this happens after it has become active.
+    pub(in crate::membership) fn rotate(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+    ) {
+        let (_, newest) = self.keyring.epochs();
+        self.requested_epoch = Some(newest.wrapping_add(1));
+        let fresh = context.secrets.gossip_key();
+        if self.keyring.rotate(context.now, &fresh) {
+            self.advance(context, connections);
+            self.spread(context, connections);
+        }
+    }
+
+    /// Makes another key active if that is due. If an operator has requested a new key, and an even
+    /// newer one becomes active instead, this node makes another one. Otherwise, a hostile member
+    /// could replace each new key with one that it knows.
+    fn advance(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
+        let has_changed = self
+            .keyring
+            .advance(context.now, context.swim.view().live_len());
+        context.admission.set_key_ids(self.key_ids());
+        let (active, newest) = self.keyring.epochs();
+        match self.requested_epoch.filter(|_| has_changed) {
+            Some(wanted) if wanted == active => self.requested_epoch = None,
+            Some(wanted) if wanted != newest => self.rotate(context, connections),
+            _ => {}
+        }
+    }
+
+    /// Removes a member that is no longer live.
+    pub(in crate::membership) fn forget(&mut self, member: &MemberId) {
+        self.keyring.forget(member);
+    }
+
+    /// Makes a key active or drops old ones if that is due, and makes a new key if the schedule
+    /// requires it.
+    pub(in crate::membership) fn handle_timeout(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        is_running: bool,
+    ) {
+        if self
+            .keyring
+            .next_timeout()
+            .is_some_and(|at| at <= context.now)
+        {
+            self.keyring.handle_timeout(context.now);
+            self.advance(context, connections);
+        }
+        let next = self.next_rotation(context.options);
+        if next.is_none_or(|at| at > context.now) {
+            return;
+        }
+        // All members have the same schedule. The member with the lowest id makes the new key. If
+        // it does not, the next one does so after some time, and so on.
+        let own = &context.options.local.id;
+        // This counts voices, because the holder of one certificate could invent any number of
+        // members with lower ids.
+        let before = context.live().filter(|member| member.id() < own);
+        let before = before.map(|member| context.swim.key_group(member.id().as_str()));
+        let before = before.collect::<BTreeSet<_>>().len();
+        let before = u32::try_from(before).unwrap_or(u32::MAX);
+        let delay = (context.options.params.sync_interval * 3).saturating_mul(before);
+        let due = context.options.key_rotation.unwrap_or_default() + delay;
+        let is_our_turn = self.keyring.newest_since() + due <= context.now;
+        if is_our_turn && context.swim.view().live_len() > 1 {
+            if is_running {
+                self.rotate(context, connections);
+            }
+        } else {
+            self.postponed_to = context.now + context.options.params.sync_interval;
+        }
+    }
+}
+
+// The exchange of keys.
+impl KeyManager {
+    /// Starts a sync with a member as soon as there is a connection.
+    fn sync_with(
+        &self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        with: &MemberId,
+    ) {
+        if let Some((link, _)) = connections.with_connection(context, with, PeerJob::Sync) {
+            self.start_sync(context, connections, link);
+        }
+    }
+
+    /// Starts a sync on a connection, unless one with the member already runs. The first frame
+    /// names this node's keys.
+    pub(in crate::membership) fn start_sync(
+        &self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        link: LinkId,
+    ) {
+        // Every node that has met another member has a lineage.
+        if let Some(origin) = context.admission.origin()
+            && connections.start_sync(link, context.deadline())
+        {
+            let sync = Frame::Sync {
+                key_ids: self.key_ids(),
+                view: context.swim.view().hash(),
+                origin,
+            };
+            context.send(link, sync);
+        }
+    }
+
+    /// Returns the keys for a member or a joining node. Call this only if the other node gets them.
+    pub(in crate::membership) fn export(&mut self) -> WireKeyring {
+        match self.is_tls {
+            true => self.keyring.export(),
+            false => WireKeyring::default(),
+        }
+    }
+
+    /// Returns the keys for a contact point. There are none if no other node has them.
+    pub(in crate::membership) fn export_if_shared(&mut self) -> WireKeyring {
+        match self.keyring.is_shared() {
+            true => self.export(),
+            false => WireKeyring::default(),
+        }
+    }
+
+    /// Sends this node's keys to a member that shows other ones.
+    pub(in crate::membership) fn offer(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        identities: &Identities,
+        link: LinkId,
+        to: &MemberId,
+        theirs: &[u64],
+    ) {
+        if self.is_tls && theirs != self.key_ids() {
+            self.send(context, identities, link, to);
+        }
+    }
+
+    /// Sends this node's keys to a member if its certificate is still valid.
+    fn send(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        identities: &Identities,
+        link: LinkId,
+        to: &MemberId,
+    ) {
+        if !identities.has_expired(context.now, to) {
+            context.send(link, Frame::Keys(self.keyring.export()));
+        }
+    }
+
+    /// Takes the keys of a member. If this node has started the sync and the member lacks some
+    /// keys, this node sends its own. The member does not answer that, so the exchange ends even if
+    /// one of the two does not accept a key.
+    pub(in crate::membership) fn receive(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        identities: &Identities,
+        link: LinkId,
+        from: &MemberId,
+        ring: &WireKeyring,
+    ) {
+        if self.is_tls {
+            let has_started = connections.sync_round(link).is_some();
+            self.install(context, connections, from, ring);
+            if has_started && self.keyring.has_more_than(ring) {
+                self.send(context, identities, link, from);
+            }
+        }
+    }
+
+    /// Takes the keys of another member.
+    pub(in crate::membership) fn install(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        from: &MemberId,
+        ring: &WireKeyring,
+    ) {
+        let reporter = (from, context.swim.key_group(from.as_str()));
+        let is_newer = self.keyring.install(context.now, reporter, ring);
+        self.advance(context, connections);
+        if is_newer {
+            self.spread(context, connections);
+        }
+    }
+
+    /// Takes the keys of the cluster that this node joins.
+    pub(in crate::membership) fn adopt(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        from: &MemberId,
+        ring: &WireKeyring,
+    ) {
+        if self.is_tls {
+            let reporter = (from, context.swim.key_group(from.as_str()));
+            let is_newer = self.keyring.adopt(context.now, reporter, ring);
+            context.admission.set_key_ids(self.key_ids());
+            if is_newer {
+                self.spread(context, connections);
+            }
+        }
+    }
+
+    /// Syncs with some members at once, so that they get a new key.
+    fn spread(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
+        if context.now < self.spread_at {
+            return;
+        }
+        self.spread_at = context.now + SPREAD_INTERVAL_MIN;
+        for id in context.random_live(NEW_KEY_FANOUT) {
+            self.sync_with(context, connections, &id);
+        }
+    }
+
+    /// Handles a datagram with an unknown key. If it came from the address of a member, this node
+    /// asks that member for its keys.
+    pub(in crate::membership) fn handle_unknown(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        from: SocketAddr,
+        sender: &str,
+    ) {
+        let member = context.swim.member(sender);
+        if member.is_some_and(|member| member.record().addr == from) {
+            self.request_keys(context, connections, sender);
+        }
+    }
+
+    /// Records the keys that a member has shown in its own datagram or frame. If this node lacks
+    /// one, it asks the member for it.
+    pub(in crate::membership) fn handle_advertised(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        sender: &str,
+        advertised: AdvertisedKeys,
+    ) {
+        if !self.is_tls {
+            return;
+        }
+        if !self.keyring.contains(advertised.newest) {
+            self.request_keys(context, connections, sender);
+        }
+        let member = context.swim.member(sender);
+        let member = member.filter(|member| member.state().is_live());
+        let key_group = context.swim.key_group(sender);
+        if member.is_some_and(|member| {
+            self.keyring
+                .record_advertised((member.id(), key_group), advertised)
+        }) && self.keyring.is_undecided(advertised)
+        {
+            self.advance(context, connections);
+        }
+    }
+
+    /// Asks a live member for a key that this node lacks, but not too often.
+    fn request_keys(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        connections: &mut PeerConnections,
+        of: &str,
+    ) {
+        let member = context.swim.member(of);
+        let Some(member) = member.filter(|member| member.state().is_live()) else {
+            return;
+        };
+        let (now, id) = (context.now, member.id().clone());
+        self.requested_at
+            .retain(|_, at| now.saturating_since(*at) < UNKNOWN_KEY_INTERVAL);
+        if !self.requested_at.contains_key(&id) {
+            self.sync_with(context, connections, &id);
+            self.requested_at.insert(id, now);
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Data that members replicate over connections, such as gossip keys and metadata, and the barrier
+//! that waits until an update has reached all live members.
+
+pub(super) mod barrier;
+pub(super) mod fetcher;
+pub(super) mod gossip_keys;
+pub(super) mod metadata;

@@ -1,0 +1,474 @@
+//! [`LiveView`] has the members that an application can give work to now, and tells which of them
+//! owns a key.
+
+use std::cmp::Reverse;
+use std::net::SocketAddr;
+use std::slice;
+use std::sync::Arc;
+
+use crate::membership::Membership;
+use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::hash::short_hash;
+
+/// The members that an application can give work to now, in the order of their ids.
+///
+/// A member is in the view if all of this is true:
+///
+/// * It is alive or suspect. A suspect member usually answers soon. If it were not in the view, its
+///   work would move twice.
+/// * It is not retiring, and has not said goodbye.
+/// * Its metadata has arrived, if it has any. Otherwise, filters would miss it. After a restart,
+///   the new metadata must arrive too, because the member may have another role now. After a
+///   change, the old metadata counts until the new metadata has arrived.
+///
+/// This node is a member like any other, so it is in its own view too.
+///
+/// Soon after a fault, the views of all members are equal again. For this reason, a view also
+/// contains an unstable member whenever it is alive. See [`LiveMember::is_flapping`].
+///
+/// A view never changes. Take a new one for each decision, and use one view for all parts of a
+/// decision.
+///
+/// # Which member owns a key
+///
+/// [`LiveView::owner`] uses rendezvous hashing (D. G. Thaler and C. V. Ravishankar, *Using
+/// Name-Based Mappings to Increase Hit Rates*, IEEE/ACM Transactions on Networking 6(1), 1998).
+/// Each member has a weight for each key, and the heaviest member owns the key. If a member joins,
+/// it takes over keys equally from all others. If a member leaves or dies, only its own keys move.
+///
+/// The result depends only on the ids of the members and the bytes of the key. No release changes
+/// it, and a program in another language can calculate it. All numbers are unsigned and have 64
+/// bits, multiplication wraps around, and `>>` fills with zeros:
+///
+/// ```text
+/// h(bytes) = the first 8 bytes of SHA-256(bytes), as a big-endian number
+///
+/// weight(id, key):
+///     x = h(id) xor h(key)
+///     x = (x xor (x >> 30)) * 0xbf58476d1ce4e5b9
+///     x = (x xor (x >> 27)) * 0x94d049bb133111eb
+///     return x xor (x >> 31)
+/// ```
+///
+/// The last three steps are those of SplitMix64 (Steele, Lea and Flood, *Fast Splittable
+/// Pseudorandom Number Generators*, OOPSLA 2014). If two weights are equal, the member whose id
+/// comes first in the order of bytes wins. For example, the key `apple` has the weight
+/// `0x5dc1008d6feda772` at member `1`, `0xcce01b30551c214d` at member `2`, and `0x0c11767b944c8b29`
+/// at member `3`. So `2` owns it, and `1` would be the next owner.
+#[doc(alias = "hash ring")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LiveView {
+    members: Vec<LiveMember>,
+}
+
+/// One member of a [`LiveView`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LiveMember {
+    id: MemberId,
+    id_hash: u64,
+    generation: Generation,
+    addr: SocketAddr,
+    is_flapping: bool,
+    metadata: Arc<Metadata>,
+}
+
+impl LiveView {
+    /// Returns the current view of a node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(membership: &Membership) -> Self {
+        let none = Arc::default();
+        let live = membership.members();
+        let live = live.filter_map(|member| LiveMember::new(membership, member, &none));
+        let mut members: Vec<_> = live.collect();
+        members.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+        Self { members }
+    }
+
+    /// Returns all members in the order of their ids.
+    pub fn iter(&self) -> slice::Iter<'_, LiveMember> {
+        self.members.iter()
+    }
+
+    /// Returns the number of members, including this node.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Returns whether there is no member, not even this node. This happens if the node is retiring
+    /// and alone, or has ended.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Returns the member with this id.
+    #[must_use]
+    pub fn get(&self, id: &MemberId) -> Option<&LiveMember> {
+        let at = self.members.binary_search_by(|member| member.id.cmp(id));
+        at.ok().map(|at| &self.members[at])
+    }
+
+    /// Returns the members whose metadata has this value for this key, in the order of their ids.
+    /// Use it for roles, zones and versions.
+    #[doc(alias = "tags")]
+    #[doc(alias = "labels")]
+    #[doc(alias = "role")]
+    #[doc(alias = "zone")]
+    #[doc(alias = "discover")]
+    pub fn with<'a>(
+        &'a self,
+        key: &'a str,
+        value: &'a str,
+    ) -> impl Iterator<Item = &'a LiveMember> {
+        self.iter()
+            .filter(move |member| member.metadata.get(key) == Some(value.as_bytes()))
+    }
+
+    /// Returns a view with only the members for which `keep` returns true. For example, this finds
+    /// the owner of a key among the members of one role: `live.filter(|member| member.get("role")
+    /// == Some("store")).owner(key)`.
+    #[must_use]
+    pub fn filter(&self, mut keep: impl FnMut(&LiveMember) -> bool) -> Self {
+        let kept = self.iter().filter(|member| keep(member));
+        Self {
+            members: kept.cloned().collect(),
+        }
+    }
+
+    /// Returns the member that owns a key, or `None` if the view is empty. Nodes with the same
+    /// members get the same owner. See [the algorithm](LiveView#which-member-owns-a-key).
+    #[doc(alias = "leader")]
+    #[doc(alias = "consistent hashing")]
+    #[doc(alias = "rendezvous")]
+    #[doc(alias = "shard")]
+    #[must_use]
+    pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&LiveMember> {
+        let key = short_hash(key.as_ref());
+        self.iter().max_by_key(|member| member.rank(key))
+    }
+
+    /// Returns the `count` members that should store copies of a key, or all if there are fewer.
+    /// The owner is the first. If it leaves or dies, the second one becomes the owner.
+    #[doc(alias = "replicas")]
+    #[must_use]
+    pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&LiveMember> {
+        let key = short_hash(key.as_ref());
+        let mut owners: Vec<_> = self.iter().collect();
+        owners.sort_by_cached_key(|member| Reverse(member.rank(key)));
+        owners.truncate(count);
+        owners
+    }
+}
+
+impl<'a> IntoIterator for &'a LiveView {
+    type Item = &'a LiveMember;
+    type IntoIter = slice::Iter<'a, LiveMember>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl LiveMember {
+    fn new(membership: &Membership, member: &Member, none: &Arc<Metadata>) -> Option<Self> {
+        let record = member.record();
+        if !member.state().is_live() || record.lifecycle != Lifecycle::Active {
+            return None;
+        }
+        let metadata = match membership.metadata(&record.id) {
+            Some(metadata) => &metadata.entries,
+            None if record.metadata.digest.is_none() => none,
+            None => return None,
+        };
+        Some(Self {
+            id: record.id.clone(),
+            id_hash: member.id_hash(),
+            generation: record.generation,
+            addr: record.addr,
+            is_flapping: member.is_flapping(),
+            metadata: Arc::clone(metadata),
+        })
+    }
+
+    /// Returns its id. Use it to send messages to the member.
+    #[must_use]
+    pub const fn id(&self) -> &MemberId {
+        &self.id
+    }
+
+    /// Returns its generation. A member that has restarted has a higher one, and has lost
+    /// everything that it had in memory.
+    #[must_use]
+    pub const fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// Returns the address at which Phalanx reaches it. Its own services have other ports. Put
+    /// those into its metadata.
+    #[must_use]
+    pub const fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Returns whether the member is unstable, because it has died repeatedly within ten minutes
+    /// although its process continues. If work is expensive to move, leave out such members with
+    /// `live.filter(|member| !member.is_unstable())`. Each node decides this by itself, so do not
+    /// choose the owners of keys from the remaining members.
+    #[must_use]
+    pub const fn is_flapping(&self) -> bool {
+        self.is_flapping
+    }
+
+    /// Returns a value of its metadata, or `None` if there is none or it is not a text.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&str> {
+        str::from_utf8(self.metadata.get(key)?).ok()
+    }
+
+    /// Returns all its metadata, including values that are not a text.
+    #[must_use]
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    /// Returns the rank of the member for a key with this hash. The member with the highest rank is
+    /// the owner.
+    fn rank(&self, key: u64) -> (u64, Reverse<&MemberId>) {
+        (mix(self.id_hash ^ key), Reverse(&self.id))
+    }
+}
+
+/// This allows functions to take members instead of ids.
+impl AsRef<MemberId> for LiveMember {
+    fn as_ref(&self) -> &MemberId {
+        &self.id
+    }
+}
+
+/// Returns the output of SplitMix64 for `x`.
+const fn mix(mut x: u64) -> u64 {
+    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    x ^ (x >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::membership::tests::{NOW, add_member, node, record};
+    use phalanx_gossip::member::{MemberRecord, MetadataDigest, MetadataVersion};
+
+    fn view(ids: impl IntoIterator<Item = String>) -> LiveView {
+        let mut node = node(None);
+        for id in ids {
+            add_member(&mut node, &record(&id, 2, 1));
+        }
+        LiveView::new(&node)
+    }
+
+    fn ids<'a>(members: impl IntoIterator<Item = &'a LiveMember>) -> Vec<&'a str> {
+        let ids = members.into_iter().map(|member| member.id.as_str());
+        ids.collect()
+    }
+
+    /// Programs in other languages must get the same results. The rows come from such a program in
+    /// Python.
+    #[test]
+    fn rendezvous_hashing_matches_test_vectors() {
+        let view = view(["2", "3"].map(String::from));
+        let rows: [(&[u8], [u64; 3], [&str; 3]); 6] = [
+            (
+                b"apple",
+                [
+                    0x5dc1_008d_6fed_a772,
+                    0xcce0_1b30_551c_214d,
+                    0x0c11_767b_944c_8b29,
+                ],
+                ["2", "1", "3"],
+            ),
+            (
+                b"banana",
+                [
+                    0xbf36_d50e_d3cb_6303,
+                    0x842c_074f_fb03_c4dd,
+                    0xb6bc_b265_7580_6893,
+                ],
+                ["1", "3", "2"],
+            ),
+            (
+                b"cherry",
+                [
+                    0xcf1a_5ae2_79e1_4345,
+                    0x87d4_eeb2_9b41_c9b4,
+                    0x8282_575b_2bf0_84c7,
+                ],
+                ["1", "2", "3"],
+            ),
+            (
+                b"",
+                [
+                    0x56f4_d563_56c2_7c3c,
+                    0xd43a_bb75_29b6_91c6,
+                    0xd201_c966_60cc_0d70,
+                ],
+                ["2", "3", "1"],
+            ),
+            (
+                &[0, 255],
+                [
+                    0xc737_c849_ed2b_7d6c,
+                    0x5b64_7a2d_676a_ba50,
+                    0x2d75_20a0_acfb_2b37,
+                ],
+                ["1", "2", "3"],
+            ),
+            (
+                "Käse".as_bytes(),
+                [
+                    0x63bf_dd47_de09_7a6b,
+                    0x3085_e5af_5a72_c009,
+                    0xbace_f885_b032_99ac,
+                ],
+                ["3", "1", "2"],
+            ),
+        ];
+        for (key, weights, owners) in rows {
+            let found = view.iter().map(|member| member.rank(short_hash(key)).0);
+            assert!(found.eq(weights), "the weights of {key:?}");
+            assert_eq!(ids(view.owners(key, 3)), owners, "the owners of {key:?}");
+            assert_eq!(ids(view.owners(key, 2)), owners[..2]);
+            assert_eq!(
+                view.owner(key).map(LiveMember::id),
+                Some(view.owners(key, 9)[0].id())
+            );
+        }
+        assert!(view.owners("apple", 0).is_empty());
+        assert_eq!(LiveView::default().owner("apple"), None);
+    }
+
+    #[test]
+    fn rendezvous_tie_goes_to_lowest_id() {
+        let mut view = view(["2", "3"].map(String::from));
+        for member in &mut view.members {
+            member.id_hash = 7;
+        }
+        assert_eq!(ids(view.owners("apple", 3)), ["1", "2", "3"]);
+        assert_eq!(view.owner("apple").unwrap().id.as_str(), "1");
+    }
+
+    #[test]
+    fn rendezvous_hashing_is_balanced_and_stable() {
+        const KEYS: u32 = 20_000;
+        let name = |n| format!("node-{n}");
+        // Member 1 is this node.
+        let nine = view((2..10).map(name));
+        let ten = view((2..11).map(name));
+        let newcomer = name(10);
+        let mut owned: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut seconds: BTreeMap<&str, u32> = BTreeMap::new();
+        for key in 0..KEYS {
+            let key = key.to_string();
+            let [owner, second] = ten.owners(&key, 2)[..] else {
+                panic!("there are ten members");
+            };
+            *owned.entry(owner.id.as_str()).or_default() += 1;
+            let before = nine.owner(&key).unwrap();
+            if owner.id.as_str() == newcomer {
+                *seconds.entry(second.id.as_str()).or_default() += 1;
+                assert_eq!(before.id, second.id, "the second owner takes over {key}");
+            } else {
+                assert_eq!(before.id, owner.id, "{key} stays");
+            }
+        }
+        // The limit is six standard deviations of a fair distribution.
+        let is_fair = |count: u32, keys: u32, members: u32| {
+            let mean = keys / members;
+            count.abs_diff(mean).pow(2) <= 36 * mean
+        };
+        assert_eq!((owned.len(), seconds.len()), (10, 9));
+        assert!(
+            owned.values().all(|count| is_fair(*count, KEYS, 10)),
+            "{owned:?}"
+        );
+        let moved = owned[newcomer.as_str()];
+        assert!(
+            seconds.values().all(|count| is_fair(*count, moved, 9)),
+            "{seconds:?}"
+        );
+    }
+
+    #[test]
+    fn live_view_excludes_unavailable_members() {
+        let with_digest = MetadataVersion {
+            version: 1,
+            digest: Some(MetadataDigest([1; 16])),
+        };
+        type Change = fn(&mut MemberRecord);
+        let rows: [(&str, Change, bool); 4] = [
+            ("it takes part", |_| {}, true),
+            (
+                "it retires",
+                |record| record.lifecycle = Lifecycle::Draining,
+                false,
+            ),
+            ("its metadata is not here", |_| {}, false),
+            (
+                "it has left",
+                |record| record.lifecycle = Lifecycle::Left,
+                false,
+            ),
+        ];
+        for (what, change, is_live) in rows {
+            let mut node = node(None);
+            let mut record = record("2", 2, 1);
+            add_member(&mut node, &record);
+            change(&mut record);
+            if what == "its metadata is not here" {
+                record.metadata = with_digest;
+            }
+            record.incarnation = record.incarnation.next().unwrap();
+            add_member(&mut node, &record);
+            let view = LiveView::new(&node);
+            assert_eq!(view.get(&record.id).is_some(), is_live, "{what}");
+            assert_eq!(view.len(), 1 + usize::from(is_live), "{what}");
+        }
+    }
+
+    #[test]
+    fn live_view_finds_members_by_id_and_metadata() {
+        let mut node = node(None);
+        add_member(&mut node, &record("2", 2, 1));
+        for (key, value) in [("role", &b"api"[..]), ("raw", &[255])] {
+            node.set_metadata(NOW, key, Some(value.to_vec())).unwrap();
+        }
+        let view = LiveView::new(&node);
+        assert_eq!(ids(view.with("role", "api")), ["1"]);
+        assert_eq!(ids(view.with("role", "")), [""; 0]);
+        let others = view.filter(|member| member.get("role").is_none());
+        assert_eq!(ids(&others), ["2"]);
+        assert_eq!(
+            others.owner("any").map(LiveMember::id),
+            Some(&others.members[0].id)
+        );
+        let own = view.get(node.local().id()).unwrap();
+        assert_eq!((own.get("role"), own.get("raw")), (Some("api"), None));
+        assert_eq!(own.metadata().get("raw"), Some(&[255][..]));
+        assert_eq!(own.addr(), node.local().record().addr);
+    }
+
+    #[test]
+    fn draining_persists_across_record_updates() {
+        let mut node = node(None);
+        node.drain(NOW);
+        node.drain(NOW);
+        assert_eq!(LiveView::new(&node), LiveView::default());
+        node.set_metadata(NOW, "role", Some(b"api".to_vec()))
+            .unwrap();
+        assert_eq!(node.local().record().lifecycle, Lifecycle::Draining);
+    }
+}

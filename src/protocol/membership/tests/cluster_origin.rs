@@ -1,0 +1,341 @@
+//! Tests of joins at the address of a member, and of the merger of two clusters.
+
+use super::{NOW, add_member, addr, node, outputs, record};
+use crate::membership::*;
+use phalanx_gossip::member::{ClusterOrigin, ProtocolRange};
+use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
+
+const OURS: ClusterOrigin = ClusterOrigin([1; 16]);
+const OTHER: ClusterOrigin = ClusterOrigin([2; 16]);
+
+/// Returns a node of the cluster `OURS`.
+fn member() -> Membership {
+    let mut node = node(None);
+    let (mut context, parts) = node.split();
+    parts
+        .joining
+        .cluster
+        .observe_cluster(&mut context, OURS, None);
+    outputs(&mut node);
+    node
+}
+
+/// Returns the same node, after member 2 has died.
+fn survivor() -> Membership {
+    let mut node = member();
+    let (mut context, parts) = node.split();
+    let dead = record("2", 2, 5);
+    let identities = &parts.identities;
+    parts.joining.handle_dead(&mut context, identities, &dead);
+    node
+}
+
+/// Lets time pass until the node dials the address of member 2, for at most twenty
+/// minutes.
+fn next_dial(node: &mut Membership) -> Option<LinkId> {
+    let to_member = |output: &Output| match output {
+        Output::Open { link, addr: to, .. } if *to == addr(2) => Some(*link),
+        _ => None,
+    };
+    let end = node.now + std::time::Duration::from_secs(1_200);
+    outputs(node);
+    while let Output::Wait(Some(wakeup)) = node.poll_output()
+        && wakeup.at < end
+    {
+        node.handle_timeout(wakeup.at);
+        if let Some(link) = outputs(node).iter().find_map(to_member) {
+            return Some(link);
+        }
+    }
+    None
+}
+
+/// Answers a dial as a node with this id, generation and cluster. Returns the reaction of the
+/// dialer.
+fn accept_dial(
+    node: &mut Membership,
+    link: LinkId,
+    (id, generation, origin): (&str, u64, Option<ClusterOrigin>),
+) -> Vec<Output> {
+    let now = node.now;
+    let opened = OpenedLink {
+        side: Side::Dialer,
+        peer: addr(2),
+        channel: LinkSecurity::Plain,
+        correlation: None,
+    };
+    node.handle_link(now, link, LinkChange::Opened(opened));
+    let sent = outputs(node);
+    let hello = sent.iter().find_map(|output| match output {
+        Output::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
+        _ => None,
+    });
+    let hello = hello.expect("the dialer speaks first");
+    let ours = Hello::decode(hello).unwrap();
+    assert_eq!((ours.purpose, ours.origin), (LinkPurpose::Join, Some(OURS)));
+    let theirs = Hello {
+        protocols: ProtocolRange::CURRENT,
+        id: MemberId::new(id).unwrap(),
+        generation: Generation::new(generation),
+        nonce: [1; 32],
+        origin,
+        ..ours
+    };
+    let frame = Frame::Hello {
+        hello: theirs.encode(),
+        proof: Vec::new(),
+    };
+    node.handle_frame(now, link, frame).unwrap();
+    outputs(node)
+}
+
+fn has_join_request(outputs: &[Output]) -> bool {
+    let is_request = |output: &Output| matches!(output, Output::Send(_, Frame::JoinRequest { .. }));
+    outputs.iter().any(is_request)
+}
+
+fn events(outputs: Vec<Output>) -> Vec<Event> {
+    let events = outputs.into_iter().filter_map(|output| match output {
+        Output::Event(event) => Some(event),
+        _ => None,
+    });
+    events.collect()
+}
+
+#[test]
+fn rejoin_at_dead_address_requires_same_cluster() {
+    for (what, peer, is_joined, is_reused) in [
+        ("another cluster", ("10", 9, Some(OTHER)), false, true),
+        (
+            "another one with the same ids",
+            ("2", 9, Some(OTHER)),
+            false,
+            true,
+        ),
+        ("a node that has met nobody", ("10", 9, None), false, false),
+        ("the same with the default id", ("2", 9, None), false, false),
+        (
+            "a member that was started again",
+            ("2", 9, Some(OURS)),
+            true,
+            false,
+        ),
+        (
+            "another member that is there now",
+            ("3", 9, Some(OURS)),
+            true,
+            false,
+        ),
+    ] {
+        let mut node = survivor();
+        let link = next_dial(&mut node).unwrap();
+        let outputs_after = accept_dial(&mut node, link, peer);
+        assert_eq!(
+            has_join_request(&outputs_after),
+            is_joined,
+            "{what}: {outputs_after:?}"
+        );
+        let is_refused = |output: &Output| matches!(output, Output::Send(_, Frame::Refused { .. }));
+        assert!(
+            !outputs_after.iter().any(is_refused),
+            "{what}: the listener is not concerned"
+        );
+        let reused = Event::AddressTaken {
+            addr: addr(2),
+            member: MemberId::new("2").unwrap(),
+            by: Some(OTHER),
+        };
+        let reported = if is_reused { vec![reused] } else { Vec::new() };
+        assert_eq!(events(outputs_after), reported, "{what}");
+        if !is_joined {
+            let is_forgotten = next_dial(&mut node).is_none();
+            assert_eq!(is_forgotten, is_reused, "{what}");
+        }
+    }
+}
+
+#[test]
+fn known_member_is_joined_despite_other_origin() {
+    let mut node = survivor();
+    add_member(&mut node, &record("3", 3, 9));
+    let link = next_dial(&mut node).unwrap();
+    let outputs_after = accept_dial(&mut node, link, ("3", 9, Some(OTHER)));
+    assert!(has_join_request(&outputs_after), "{outputs_after:?}");
+}
+
+#[test]
+fn only_current_contact_address_merges_clusters() {
+    let contact = ContactPoint {
+        host: "two".to_owned(),
+        port: 26_502,
+    };
+    for (what, resolutions, is_joined) in [
+        ("it leads there", [vec![addr(2)], vec![addr(2)]], true),
+        ("it has moved on", [vec![addr(2)], vec![addr(3)]], false),
+        ("it cannot be resolved now", [vec![addr(2)], vec![]], false),
+    ] {
+        let mut node = survivor();
+        // The node knows another member, so it does no rounds over its contact points.
+        add_member(&mut node, &record("4", 4, 5));
+        let now = node.now;
+        node.handle_resolved(now, &contact, &resolutions[0]);
+        let link = next_dial(&mut node).unwrap();
+        node.handle_resolved(node.now, &contact, &resolutions[1]);
+        let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+        assert_eq!(
+            has_join_request(&outputs_after),
+            is_joined,
+            "{what}: {outputs_after:?}"
+        );
+    }
+}
+
+/// Here, the member is alive in the view, but the node at its address does not know this one.
+#[test]
+fn reused_address_of_live_member_is_not_rejoined() {
+    let mut node = member();
+    add_member(&mut node, &record("2", 2, 5));
+    let dial = |node: &mut Membership| {
+        let id = MemberId::new("2").unwrap();
+        let link = node.connect(node.now, &id).unwrap();
+        outputs(node);
+        node.handle_link(node.now, link, LinkChange::Failed(RefusalCode::JoinFirst));
+        let is_open = |output: &Output| match output {
+            Output::Open { link, .. } => Some(*link),
+            _ => None,
+        };
+        outputs(node).iter().find_map(is_open)
+    };
+    let link = dial(&mut node).expect("it may have been started again");
+    let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+    assert!(!has_join_request(&outputs_after));
+    assert!(matches!(
+        events(outputs_after)[..],
+        [Event::AddressTaken { .. }]
+    ));
+    assert!(
+        node.parts
+            .connections
+            .dials
+            .is_address_reused(&MemberId::new("2").unwrap())
+    );
+    assert_eq!(dial(&mut node), None, "that is known now");
+    add_member(&mut node, &record("2", 2, 6));
+    assert!(dial(&mut node).is_some(), "it is back");
+}
+
+#[test]
+fn cluster_name_mismatch_removes_dead_address() {
+    let mut node = survivor();
+    let link = next_dial(&mut node).unwrap();
+    let opened = OpenedLink {
+        side: Side::Dialer,
+        peer: addr(2),
+        channel: LinkSecurity::Plain,
+        correlation: None,
+    };
+    node.handle_link(node.now, link, LinkChange::Opened(opened));
+    let refused = Frame::Refused {
+        code: RefusalCode::ClusterNameMismatch,
+        after_ms: 0,
+    };
+    node.handle_frame(node.now, link, refused).unwrap();
+    let events = events(outputs(&mut node));
+    assert!(
+        matches!(events[..], [Event::AddressTaken { by: None, .. }]),
+        "{events:?}"
+    );
+    assert_eq!(next_dial(&mut node), None);
+}
+
+#[test]
+fn permanent_refusal_backs_off_and_reports_once() {
+    let mut node = survivor();
+    let mut reported = Vec::new();
+    let started_at = node.now;
+    for _ in 0..12 {
+        let link = next_dial(&mut node).expect("the other side of a partition may be mended");
+        let refused = FailedHandshake {
+            peer: addr(2),
+            code: RefusalCode::UnknownIssuer,
+            by_us: true,
+            correlation: None,
+        };
+        node.handle_refused(node.now, refused);
+        node.handle_link(
+            node.now,
+            link,
+            LinkChange::Failed(RefusalCode::UnknownIssuer),
+        );
+        reported.extend(events(outputs(&mut node)));
+    }
+    let names: Vec<_> = reported.iter().map(Event::name).collect();
+    assert_eq!(names, ["Refused"], "it is no contact point");
+    assert!(node.now.saturating_since(started_at).as_secs() >= 300);
+}
+
+#[test]
+fn cluster_merge_keeps_older_origin() {
+    for (ours, theirs) in [(OURS, OTHER), (OTHER, OURS)] {
+        let mut node = node(None);
+        let mut observe = |origin, contact| {
+            let (mut context, parts) = node.split();
+            parts
+                .joining
+                .cluster
+                .observe_cluster(&mut context, origin, contact);
+            let stays = parts.joining.cluster().origin;
+            (stays, events(outputs(&mut node)).len())
+        };
+        observe(ours, None);
+        assert_eq!(observe(theirs, Some(addr(3))), (Some(OURS), 1));
+        // A hostile member may name another lineage each time.
+        assert_eq!(
+            observe(ClusterOrigin([0; 16]), None),
+            (Some(ClusterOrigin([0; 16])), 0)
+        );
+    }
+}
+
+#[test]
+fn first_contact_point_sets_cluster_origin() {
+    let mut node = node(None);
+    let (mut context, parts) = node.split();
+    let cluster = &mut parts.joining.cluster;
+    let later = NOW + std::time::Duration::from_secs(60);
+    let founded = cluster.origin_for_join(NOW, None);
+    assert_eq!((founded.formed_at(), cluster.info().origin), (NOW, None));
+    assert_eq!(
+        cluster.origin_for_join(later, None),
+        founded,
+        "all that come are told the same"
+    );
+    assert_eq!(
+        cluster.origin_for_join(later, Some(OTHER)),
+        OTHER,
+        "a member brings its cluster"
+    );
+    cluster.observe_cluster(&mut context, founded, Some(addr(1)));
+    assert_eq!(cluster.origin_for_join(later, None), founded);
+    assert_eq!(cluster.info().origin, Some(founded));
+    outputs(&mut node);
+}
+
+/// While a cluster forms, its first nodes may accept each other at the same time.
+#[test]
+fn concurrent_cluster_formation_reports_no_merge() {
+    let mut node = node(None);
+    let (mut context, parts) = node.split();
+    for random in [3, 1, 2] {
+        let origin = ClusterOrigin::new(NOW, [random; 8]);
+        parts
+            .joining
+            .cluster
+            .observe_cluster(&mut context, origin, Some(addr(2)));
+    }
+    assert_eq!(
+        parts.joining.cluster().origin,
+        Some(ClusterOrigin::new(NOW, [1; 8]))
+    );
+    assert_eq!(events(outputs(&mut node)), []);
+}

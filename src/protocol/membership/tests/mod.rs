@@ -1,0 +1,486 @@
+//! Tests of datagrams, joins and keys with a single node. The simulation has the tests with several
+//! nodes.
+
+mod attack;
+mod cluster_origin;
+mod messages;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::*;
+use crate::admission::{
+    JoinOutcome, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, OldAddressCheck, PeerInfo,
+};
+use crate::crypto::Seed;
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberRecord, Metadata, Role};
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
+use phalanx_gossip::wire::hello::IdentityHash;
+use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_gossip::wire::update::{decode_record, encode_record};
+
+/// Returns the counter for a datagram.
+type Counter = fn(&DatagramStats) -> u64;
+
+pub(super) const NOW: Timestamp = Timestamp::from_secs(1_700_000_000);
+
+fn addr(host: u8) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, host], 26_502))
+}
+
+/// Returns a certificate that never expires.
+const fn non_expiring(leaf: [u8; 32]) -> LocalCertificate {
+    LocalCertificate {
+        leaf,
+        key: leaf,
+        not_after: Timestamp::MAX,
+    }
+}
+
+pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
+    let options = MembershipOptions {
+        local: LocalMember {
+            id: MemberId::new("1").unwrap(),
+            role: Role::Broker,
+            advertised: addr(1),
+            host: None,
+            udp: true,
+            quic: None,
+            metadata: Metadata::default(),
+        },
+        cluster: "blue".to_owned(),
+        cluster_id: None,
+        certificate: certificate.map(non_expiring),
+        params: SwimConfig {
+            tagged: certificate.is_some(),
+            ..SwimConfig::lan()
+        },
+        handshake_timeout: Duration::from_secs(15),
+        dial_back: DialBackPolicy::Any,
+        key_rotation: None,
+        join_retry_refused: false,
+        ready_on_tls_mismatch: false,
+        ready_members: 1,
+        token: None,
+        expired_member: CertExpiryPolicy::Keep,
+        trust_age_max: None,
+        voters: Vec::new(),
+    };
+    Membership::new(NOW, options, Seed::new([7; 32]))
+}
+
+/// Returns a node with TLS whose introduction is signed.
+fn tls_node() -> Membership {
+    let mut node = node(Some([9; 32]));
+    let Output::SignIdentity(claims) = node.poll_output() else {
+        panic!("a TLS node first has its introduction signed");
+    };
+    let signed_identity = SignedIdentity {
+        claims,
+        chain: vec![vec![1]],
+        scheme: 0x0807,
+        signature: vec![2],
+    };
+    node.handle_signed(NOW, signed_identity);
+    node
+}
+
+pub(super) fn record(id: &str, host: u8, generation: u64) -> MemberRecord {
+    let mut record = node(None).local().record().clone();
+    record.id = MemberId::new(id).unwrap();
+    record.addr = addr(host);
+    record.generation = Generation::new(generation);
+    record
+}
+
+/// Adds a member to the view of `node`.
+pub(super) fn add_member(node: &mut Membership, record: &MemberRecord) {
+    let bytes = encode_record(record, &[]);
+    node.swim.admit(NOW, &decode_record(&bytes).unwrap());
+    node.run_to_quiescence();
+}
+
+/// Returns a datagram from member 2 to member 1 of the cluster "blue". `mutate` can change its
+/// header.
+fn datagram(scope: DatagramScope, mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
+    let mut header = DatagramHeader {
+        scope,
+        sender: "2",
+        generation: Generation::new(5),
+        recipient: "1",
+        sequence: 1,
+    };
+    mutate(&mut header);
+    let mut bytes = Vec::new();
+    encode_header(&header, &mut bytes);
+    encode_message(
+        &GossipMessage::Ping {
+            probe: 3,
+            view: 4,
+            origin: None,
+        },
+        &mut bytes,
+    );
+    bytes
+}
+
+fn outputs(node: &mut Membership) -> Vec<Output> {
+    std::iter::from_fn(|| match node.poll_output() {
+        Output::Wait(_) => None,
+        output => Some(output),
+    })
+    .collect()
+}
+
+#[test]
+fn invalid_datagrams_are_counted_and_dropped() {
+    let blue = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("blue"));
+    let other = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("red"));
+    let tagged = DatagramScope::Tagged {
+        key: phalanx_gossip::wire::datagram::KeyId(1),
+        newest: phalanx_gossip::wire::datagram::KeyId(1),
+    };
+    let mut with_tag = datagram(tagged, |_| {});
+    with_tag.extend([0; 16]);
+    let mut node = node(None);
+    add_member(&mut node, &record("2", 2, 5));
+    outputs(&mut node);
+    let rows: [(Vec<u8>, Counter); 6] = [
+        (vec![1, 0, 0], |stats| stats.malformed),
+        (b"GET / HTTP/1.1\r\n\r\n".to_vec(), |stats| stats.malformed),
+        (with_tag, |stats| stats.other_mode),
+        (datagram(other, |_| {}), |stats| stats.other_cluster),
+        (datagram(blue, |header| header.recipient = "9"), |stats| {
+            stats.other_recipient
+        }),
+        (datagram(blue, |header| header.sender = "9"), |stats| {
+            stats.unknown_sender
+        }),
+    ];
+    for (bytes, counter) in rows {
+        let before = counter(&node.stats().datagrams);
+        let error = node.handle_datagram(NOW, addr(2), &bytes).unwrap_err();
+        assert_eq!(counter(&node.stats().datagrams), before + 1, "{error}");
+        assert!(
+            outputs(&mut node).is_empty(),
+            "{error}: nothing is answered"
+        );
+    }
+    node.handle_datagram(NOW, addr(2), &datagram(blue, |_| {}))
+        .unwrap();
+    assert!(matches!(
+        outputs(&mut node)[..],
+        [Output::Transmit { to, .. }] if to == addr(2)
+    ));
+}
+
+#[test]
+fn unknown_gossip_key_triggers_rate_limited_sync() {
+    let mut node = tls_node();
+    add_member(&mut node, &record("2", 2, 5));
+    outputs(&mut node);
+    let key = phalanx_gossip::wire::datagram::KeyId(42);
+    let mut bytes = datagram(DatagramScope::Tagged { key, newest: key }, |_| {});
+    bytes.extend([0; 16]);
+    let dials = |node: &mut Membership, now: Timestamp, from: SocketAddr| {
+        node.handle_datagram(now, from, &bytes).unwrap_err();
+        let opens =
+            |output: &Output| matches!(output, Output::Open { addr: to, .. } if *to == addr(2));
+        outputs(node).iter().filter(|output| opens(output)).count()
+    };
+    assert_eq!(
+        dials(&mut node, NOW, addr(9)),
+        0,
+        "not from the member's address"
+    );
+    assert_eq!(dials(&mut node, NOW, addr(2)), 1);
+    assert_eq!(dials(&mut node, NOW, addr(2)), 0);
+    assert_eq!(node.stats().datagrams.unknown_key, 3);
+}
+
+/// Returns the decision of a node about a joining node.
+fn authorize(node: &mut Membership, peer: &PeerInfo, record: &MemberRecord) -> JoinVerdict {
+    let (context, parts) = node.split();
+    joining::authorize_joiner(&context, &parts.identities, peer, record)
+}
+
+#[test]
+fn join_verdict_depends_on_existing_record() {
+    use JoinVerdict::{CheckOldAddress, Proceed, Refuse, Retry};
+    let joiner = record("2", 2, 100);
+    let peer = PeerInfo {
+        addr: addr(2),
+        id: joiner.id.clone(),
+        generation: joiner.generation,
+        identity: None,
+        leaf: None,
+        key_ids: Vec::new(),
+        origin: None,
+    };
+    let rows: [(&str, Option<MemberRecord>, JoinVerdict); 6] = [
+        ("nothing is held", None, Proceed),
+        ("the same life heals", Some(record("2", 2, 100)), Proceed),
+        (
+            "an older life at the same address restarted",
+            Some(record("2", 2, 99)),
+            Proceed,
+        ),
+        (
+            "an older life elsewhere is asked first",
+            Some(record("2", 3, 99)),
+            CheckOldAddress(OldAddressCheck {
+                addr: addr(3),
+                timeout: LIVE_OLD_ADDRESS_TIMEOUT,
+                retry_delay: None,
+            }),
+        ),
+        (
+            "a later life is held: come back with a higher generation",
+            Some(record("2", 2, 101)),
+            Retry(Generation::new(102)),
+        ),
+        (
+            "the same generation elsewhere is another life",
+            Some(record("2", 3, 100)),
+            Retry(Generation::new(101)),
+        ),
+    ];
+    for (what, existing, verdict) in rows {
+        let mut node = node(None);
+        existing
+            .iter()
+            .for_each(|existing| add_member(&mut node, existing));
+        assert_eq!(authorize(&mut node, &peer, &joiner), verdict, "{what}");
+    }
+    let ahead = record("2", 2, NOW.as_millis() + 2 * 86_400_000);
+    assert_eq!(authorize(&mut node(None), &peer, &ahead), Proceed);
+    let last = record("2", 2, Generation::MAX.get());
+    let refusal = Refuse(RefusalCode::GenerationTooFar);
+    assert_eq!(authorize(&mut node(None), &peer, &last), refusal);
+    let own = record("1", 2, 100);
+    assert_eq!(
+        authorize(&mut node(None), &peer, &own),
+        Refuse(RefusalCode::MemberIdInUse)
+    );
+}
+
+#[test]
+fn rejoin_after_leave_needs_new_generation() {
+    let mut node = node(None);
+    add_member(&mut node, &record("2", 2, 100));
+    let mut left = record("2", 2, 100);
+    left.lifecycle = Lifecycle::Left;
+    left.incarnation = Incarnation::new(1);
+    add_member(&mut node, &left);
+    let peer = |generation| PeerInfo {
+        addr: addr(2),
+        id: left.id.clone(),
+        generation: Generation::new(generation),
+        identity: None,
+        leaf: None,
+        key_ids: Vec::new(),
+        origin: None,
+    };
+    let verdict = authorize(&mut node, &peer(100), &record("2", 2, 100));
+    assert_eq!(verdict, JoinVerdict::Retry(Generation::new(101)));
+    let verdict = authorize(&mut node, &peer(101), &record("2", 9, 101));
+    assert_eq!(verdict, JoinVerdict::Proceed);
+    assert!(
+        !node.certificates().is_member(&peer(100)),
+        "who has left joins first"
+    );
+}
+
+#[test]
+fn member_connection_requires_identity_from_record() {
+    let mut node = tls_node();
+    let hash = IdentityHash([3; 32]);
+    let mut existing = record("2", 2, 100);
+    existing.identity = Some(hash.digest());
+    add_member(&mut node, &existing);
+    let peer = |generation, signed_identity| PeerInfo {
+        addr: addr(2),
+        id: existing.id.clone(),
+        generation: Generation::new(generation),
+        identity: signed_identity,
+        leaf: None,
+        key_ids: Vec::new(),
+        origin: None,
+    };
+    assert!(node.certificates().is_member(&peer(100, Some(hash))));
+    assert!(!node.certificates().is_member(&peer(101, Some(hash))));
+    assert!(
+        !node
+            .certificates()
+            .is_member(&peer(100, Some(IdentityHash([4; 32]))))
+    );
+    assert!(!node.certificates().is_member(&peer(100, None)));
+}
+
+#[test]
+fn node_stops_when_id_has_higher_generation() {
+    let mut node = node(None);
+    add_member(&mut node, &record("2", 2, 5));
+    outputs(&mut node);
+    let mut other = node.local().record().clone();
+    other.generation = other.generation.next();
+    other.addr = addr(9);
+    add_member(&mut node, &other);
+    let stopped = outputs(&mut node)
+        .into_iter()
+        .find_map(|output| match output {
+            Output::Event(Event::Stopped { code, .. }) => Some(code),
+            _ => None,
+        });
+    assert_eq!(stopped, Some(RefusalCode::MemberIdInUse));
+    let Output::Wait(wakeup) = node.poll_output() else {
+        panic!("drained");
+    };
+    assert_eq!(wakeup, None);
+}
+
+#[test]
+fn membership_outputs_are_deterministic() {
+    let run = || {
+        let mut node = tls_node();
+        add_member(&mut node, &record("2", 2, 5));
+        let mut transcript = String::new();
+        let mut now = NOW;
+        for _ in 0..50 {
+            for output in outputs(&mut node) {
+                transcript.push_str(&format!("{now} {output:?}\n"));
+            }
+            let Output::Wait(Some(wakeup)) = node.poll_output() else {
+                panic!("a node always has something to do");
+            };
+            now = wakeup.at.max(now);
+            node.handle_timeout(now);
+        }
+        transcript
+    };
+    assert_eq!(run(), run());
+}
+
+#[test]
+fn key_rotation_requires_running_tls_node() {
+    let mut plain = node(None);
+    assert_eq!(plain.rotate_keys(NOW), Err(RotateError::Plaintext));
+    assert_eq!(plain.keys().status(), None);
+    let mut unsigned = node(Some([9; 32]));
+    assert_eq!(unsigned.rotate_keys(NOW), Err(RotateError::NotRunning));
+}
+
+#[test]
+fn unrequested_signed_identity_is_ignored() {
+    let mut node = tls_node();
+    let before = node.local().record().clone();
+    let offer = CertificateOffer {
+        certificate: non_expiring([8; 32]),
+        chain: vec![vec![1]],
+        due: NOW,
+        latest: NOW,
+        retry_interval: Duration::ZERO,
+    };
+    node.offer_certificate(NOW, offer);
+    let requested = outputs(&mut node);
+    let claims = |output: &Output| match output {
+        Output::SignIdentity(claims) => Some(claims.clone()),
+        _ => None,
+    };
+    let claims = requested.iter().find_map(claims).unwrap();
+    let signed_identity = |claims: Vec<u8>| SignedIdentity {
+        claims,
+        chain: vec![vec![1]],
+        scheme: 0x0807,
+        signature: vec![3],
+    };
+    let mut other = phalanx_gossip::wire::hello::IdentityClaims::decode(&claims).unwrap();
+    assert_eq!((other.serial, other.leaf), (1, [8; 32]));
+    other.serial = 7;
+    node.handle_signed(NOW, signed_identity(other.encode()));
+    assert_eq!(*node.local().record(), before);
+    node.handle_signed(NOW, signed_identity(claims.clone()));
+    let renewed = node.local().record().clone();
+    assert_eq!(renewed.generation, before.generation);
+    assert_eq!(Some(renewed.incarnation), before.incarnation.next());
+    assert_eq!(
+        renewed.identity,
+        Some(signed_identity(claims).hash().digest())
+    );
+}
+
+#[test]
+fn routine_refusals_are_counted_but_not_reported() {
+    let mut node = node(None);
+    outputs(&mut node);
+    for (code, is_reported) in [
+        (RefusalCode::ConnectionClosed, false),
+        (RefusalCode::JoinFirst, false),
+        (RefusalCode::Leaving, false),
+        (RefusalCode::UnknownIssuer, true),
+    ] {
+        let refused = FailedHandshake {
+            peer: addr(2),
+            code,
+            by_us: true,
+            correlation: None,
+        };
+        node.handle_refused(NOW, refused);
+        let refusals = node.connections().refusals();
+        let counted = refusals.iter().find(|refusal| refusal.code == code);
+        assert_eq!(counted.map(|refusal| refusal.count), Some(1));
+        let reported = outputs(&mut node);
+        let is_event = |output: &Output| matches!(output, Output::Event(Event::Refused { .. }));
+        assert_eq!(reported.iter().any(is_event), is_reported, "{code}");
+    }
+}
+
+#[test]
+fn joiner_reports_and_honors_retry_delay() {
+    let mut node = node(None);
+    node.join(NOW, &[addr(3).into()]);
+    outputs(&mut node);
+    let (code, after) = (RefusalCode::IdNotFreeYet, Duration::from_secs(17));
+    let (mut context, parts) = node.split();
+    let (joining, local) = (&mut parts.joining, &mut parts.local);
+    let busy = JoinOutcome::Busy { code, after };
+    joining.handle_join_ended(&mut context, local, addr(3), None, busy);
+    node.run_to_quiescence();
+    let reported = outputs(&mut node)
+        .into_iter()
+        .find_map(|output| match output {
+            Output::Event(Event::JoinRefused { code, after, .. }) => Some((code, after)),
+            _ => None,
+        });
+    assert_eq!(reported, Some((code, Some(after))));
+    let (next, _) = node.parts.joining.next_timeouts();
+    let next = next.unwrap().saturating_since(NOW);
+    assert!(
+        (after..after + Duration::from_secs(1)).contains(&next),
+        "{next:?}"
+    );
+}
+
+#[test]
+fn leaving_contact_is_reported_only_before_joining() {
+    for has_cluster in [false, true] {
+        let mut node = node(None);
+        if has_cluster {
+            add_member(&mut node, &record("2", 2, 5));
+        }
+        node.join(NOW, &[addr(3).into()]);
+        outputs(&mut node);
+        let refused = JoinOutcome::Refused {
+            code: RefusalCode::Leaving,
+            cause: None,
+            dialed_back: None,
+            is_permanent: false,
+        };
+        let (mut context, parts) = node.split();
+        let (joining, local) = (&mut parts.joining, &mut parts.local);
+        joining.handle_join_ended(&mut context, local, addr(3), None, refused);
+        let reported = outputs(&mut node);
+        let is_event = |output: &Output| matches!(output, Output::Event(Event::JoinRefused { .. }));
+        assert_eq!(reported.iter().any(is_event), !has_cluster);
+    }
+}

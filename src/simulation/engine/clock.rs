@@ -1,0 +1,290 @@
+//! [`NodeClocks`]: a wall clock that can be wrong, and a monotonic clock that never runs back.
+//!
+//! Both are derived from the virtual time of the network. A process reads its wall clock once, at
+//! its start. After that it counts with the monotonic clock, as [`Timestamp`] describes. The
+//! current wall clock decides whether a certificate is valid.
+
+use std::fmt;
+use std::time::Duration;
+
+use phalanx_time::Timestamp;
+
+/// The clocks of a node that change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ClockSelection {
+    /// Both the wall clock and the monotonic clock, as after a suspended machine.
+    Both,
+    /// Only the wall clock, as after a change of the date.
+    Wall,
+}
+
+/// A change of a node's clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClockChange {
+    /// The clocks jump ahead.
+    Ahead(Duration),
+    /// The clocks jump back. A monotonic clock stays where it is.
+    Back(Duration),
+    /// The clocks run faster by this number of parts in a million, or slower if the number is
+    /// negative. At 0 they run at the speed of the network's time, which also ends
+    /// [`ClockChange::Freeze`].
+    Drift(i32),
+    /// The clocks stand still. No timer fires while the monotonic clock stands still.
+    Freeze,
+    /// The clocks run at the speed of the network's time. The wall clock also shows the network's
+    /// time, as after a step of NTP.
+    Synchronize,
+}
+
+/// The clocks of one node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeClocks {
+    wall: Clock,
+    monotonic: Clock,
+}
+
+/// The values that the clocks showed when a process started.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClockAnchor {
+    wall: Timestamp,
+    monotonic: Timestamp,
+}
+
+/// A clock that shows `shows` when the network's time is `at`, and runs on from there.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    at: Timestamp,
+    reading: Timestamp,
+    /// The speed, in millionths of the speed of the network's time.
+    rate: u32,
+}
+
+impl NodeClocks {
+    /// Creates two clocks that show the network's time, which starts at `start`.
+    pub(crate) const fn new(start: Timestamp) -> Self {
+        let accurate = Clock {
+            at: start,
+            reading: start,
+            rate: MILLION,
+        };
+        Self {
+            wall: accurate,
+            monotonic: accurate,
+        }
+    }
+
+    pub(crate) fn change(&mut self, now: Timestamp, clocks: ClockSelection, change: ClockChange) {
+        self.wall.change(now, change, true);
+        if clocks == ClockSelection::Both {
+            self.monotonic.change(now, change, false);
+        }
+    }
+
+    /// Returns the time that the wall clock shows.
+    pub(crate) fn wall(&self, now: Timestamp) -> Timestamp {
+        self.wall.read(now)
+    }
+
+    /// Returns the anchor of a process that starts now.
+    pub(crate) fn anchor(&self, now: Timestamp) -> ClockAnchor {
+        ClockAnchor {
+            wall: self.wall.read(now),
+            monotonic: self.monotonic.read(now),
+        }
+    }
+
+    /// Returns the time as a process with this anchor sees it.
+    pub(crate) fn process_time(&self, anchor: ClockAnchor, now: Timestamp) -> Timestamp {
+        anchor.wall + self.monotonic.read(now).saturating_since(anchor.monotonic)
+    }
+
+    /// Returns when a process with this anchor sees this time, or `None` if it never does at the
+    /// present speed.
+    pub(crate) fn network_time_at(
+        &self,
+        anchor: ClockAnchor,
+        time: Timestamp,
+    ) -> Option<Timestamp> {
+        let reading = anchor.monotonic + time.saturating_since(anchor.wall);
+        self.monotonic.network_time_at(reading)
+    }
+}
+
+impl Clock {
+    /// Changes the clock. Only a wall clock can run back, or be set to the network's time.
+    fn change(&mut self, now: Timestamp, change: ClockChange, is_wall: bool) {
+        let reading = self.read(now);
+        self.reading = match change {
+            ClockChange::Ahead(by) => reading + by,
+            ClockChange::Back(by) if is_wall => reading - by,
+            ClockChange::Synchronize if is_wall => now,
+            _ => reading,
+        };
+        self.rate = match change {
+            ClockChange::Ahead(_) | ClockChange::Back(_) => self.rate,
+            ClockChange::Drift(ppm) => MILLION.saturating_add_signed(ppm),
+            ClockChange::Freeze => 0,
+            ClockChange::Synchronize => MILLION,
+        };
+        self.at = now;
+    }
+
+    fn read(&self, now: Timestamp) -> Timestamp {
+        let passed = now.as_micros().saturating_sub(self.at.as_micros());
+        let shown = match self.rate {
+            MILLION => passed,
+            rate => (u128::from(passed) * u128::from(rate) / u128::from(MILLION)) as u64,
+        };
+        Timestamp::from_micros(self.reading.as_micros().saturating_add(shown))
+    }
+
+    /// Returns the first moment at which the clock shows this time or a later one.
+    fn network_time_at(&self, reading: Timestamp) -> Option<Timestamp> {
+        let micros = reading.saturating_since(self.reading).as_micros() * u128::from(MILLION);
+        match self.rate {
+            0 => (micros == 0).then_some(self.at),
+            rate => Some(self.at + duration(micros.div_ceil(u128::from(rate)))),
+        }
+    }
+}
+
+impl fmt::Display for ClockSelection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Both => "clock",
+            Self::Wall => "wall clock",
+        })
+    }
+}
+
+impl fmt::Display for ClockChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ahead(by) => write!(f, "jumps ahead by {by:?}"),
+            Self::Back(by) => write!(f, "jumps back by {by:?}"),
+            Self::Drift(ppm) => write!(f, "drifts by {ppm} ppm"),
+            Self::Freeze => f.write_str("stands still"),
+            Self::Synchronize => f.write_str("is set right"),
+        }
+    }
+}
+
+const MILLION: u32 = 1_000_000;
+
+fn duration(micros: u128) -> Duration {
+    Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: Timestamp = Timestamp::from_secs(1_000);
+
+    fn secs(secs: u64) -> Duration {
+        Duration::from_secs(secs)
+    }
+
+    /// The times that the wall clock and the monotonic clock show 100 s after a change at 10 s, in
+    /// seconds after the start.
+    #[test]
+    fn clock_changes_never_rewind_monotonic_clock() {
+        use ClockSelection::{Both, Wall};
+        for (clocks, change, wall, monotonic) in [
+            (Both, ClockChange::Ahead(secs(60)), 170, 170),
+            (Wall, ClockChange::Ahead(secs(60)), 170, 110),
+            (Both, ClockChange::Back(secs(60)), 50, 110),
+            (Wall, ClockChange::Back(secs(60)), 50, 110),
+            (Both, ClockChange::Drift(100_000), 120, 120),
+            (Wall, ClockChange::Drift(-100_000), 100, 110),
+            (Both, ClockChange::Drift(i32::MIN), 10, 10),
+            (Both, ClockChange::Freeze, 10, 10),
+            (Wall, ClockChange::Freeze, 10, 110),
+            (Both, ClockChange::Synchronize, 110, 110),
+        ] {
+            let mut node = NodeClocks::new(START);
+            node.change(START + secs(10), clocks, change);
+            let now = START + secs(110);
+            let shown = [node.wall.read(now), node.monotonic.read(now)];
+            assert_eq!(
+                shown.map(|time| time.saturating_since(START)),
+                [secs(wall), secs(monotonic)],
+                "{clocks:?} {change}"
+            );
+        }
+    }
+
+    #[test]
+    fn clock_synchronization_clears_skew_and_drift() {
+        let mut node = NodeClocks::new(START);
+        node.change(START, ClockSelection::Both, ClockChange::Back(secs(5)));
+        node.change(START, ClockSelection::Both, ClockChange::Drift(500));
+        node.change(
+            START + secs(10),
+            ClockSelection::Both,
+            ClockChange::Synchronize,
+        );
+        let now = START + secs(20);
+        assert_eq!(node.wall(now), now);
+    }
+
+    #[test]
+    fn wall_clock_jump_affects_only_next_process() {
+        let mut node = NodeClocks::new(START);
+        let first = node.anchor(START);
+        node.change(
+            START + secs(10),
+            ClockSelection::Wall,
+            ClockChange::Ahead(secs(3_600)),
+        );
+        let now = START + secs(20);
+        assert_eq!(node.process_time(first, now), now);
+        let second = node.anchor(now);
+        assert_eq!(node.process_time(second, now), now + secs(3_600));
+    }
+
+    #[test]
+    fn deadline_is_exact_under_clock_drift() {
+        for ppm in [0, 1, -1, 200, -200, 333_333, -999_999] {
+            let mut node = NodeClocks::new(START);
+            let anchor = node.anchor(START);
+            node.change(
+                START + secs(1),
+                ClockSelection::Both,
+                ClockChange::Drift(ppm),
+            );
+            for micros in [0, 1, 7, 999_999, 1_000_000, 1_000_001, 12_345_678] {
+                let deadline = START + Duration::from_micros(micros);
+                let when = node.network_time_at(anchor, deadline).unwrap();
+                assert!(
+                    node.process_time(anchor, when) >= deadline,
+                    "{ppm} ppm, {micros} µs"
+                );
+                let before = when - Duration::from_micros(1);
+                let is_past = deadline <= START + secs(1);
+                assert!(
+                    is_past || node.process_time(anchor, before) < deadline,
+                    "{ppm} ppm, {micros} µs"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn frozen_clock_never_reaches_future_deadline() {
+        let mut node = NodeClocks::new(START);
+        let anchor = node.anchor(START);
+        node.change(START, ClockSelection::Both, ClockChange::Freeze);
+        assert_eq!(node.network_time_at(anchor, START + secs(1)), None);
+        assert!(node.network_time_at(anchor, START).is_some());
+        node.change(START + secs(9), ClockSelection::Both, ClockChange::Drift(0));
+        assert_eq!(
+            node.network_time_at(anchor, START + secs(1)),
+            Some(START + secs(10))
+        );
+    }
+}

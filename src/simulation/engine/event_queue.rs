@@ -1,0 +1,160 @@
+//! [`EventQueue`]: the events to come, and the virtual time, which jumps from each event to the next.
+//!
+//! Events are ordered by time. Events of the same microsecond keep the order in which they were
+//! queued.
+//!
+//! The queue is a timer wheel. The events of the next second are in buckets of 256 µs, which are
+//! not sorted. When the time of a bucket comes, it becomes a small heap. This heap also takes new
+//! events of the same bucket. Later events are in a heap of their own. Nearly all events are in
+//! buckets, so the cost of an event does not grow with the length of the queue. Buckets and heaps
+//! have only the times and places of events, because they move their entries often.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use phalanx_time::Timestamp;
+
+/// The number of buckets.
+const BUCKETS: u64 = 4_096;
+/// The binary logarithm of a bucket's length in microseconds.
+const BUCKET_BITS: u32 = 8;
+
+/// The time of an event, its number, and its place in [`EventQueue::events`]. Later events have higher
+/// numbers.
+type HeapEntry = Reverse<(Timestamp, u64, u32)>;
+
+/// The events to come, and the virtual time.
+#[derive(Debug)]
+pub(crate) struct EventQueue<T> {
+    now: Timestamp,
+    /// The bucket whose turn it is, counted from the beginning of time.
+    current_bucket: u64,
+    /// The events up to the end of this bucket.
+    current: BinaryHeap<HeapEntry>,
+    /// The buckets after it.
+    near: Vec<Vec<HeapEntry>>,
+    /// The events after these buckets.
+    far: BinaryHeap<HeapEntry>,
+    events: Vec<Option<T>>,
+    /// The free places in `events`.
+    free: Vec<u32>,
+    pushed: u64,
+}
+
+impl<T> EventQueue<T> {
+    /// Creates an empty queue. The virtual time begins at `start`.
+    pub(crate) fn new(start: Timestamp) -> Self {
+        Self {
+            now: start,
+            current_bucket: 0,
+            current: BinaryHeap::new(),
+            near: vec![Vec::new(); wheel_index(BUCKETS - 1) + 1],
+            far: BinaryHeap::new(),
+            events: Vec::new(),
+            free: Vec::new(),
+            pushed: 0,
+        }
+    }
+
+    /// Returns the virtual time.
+    pub(crate) const fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// Adds an event that happens at this time.
+    pub(crate) fn push(&mut self, at: Timestamp, event: T) {
+        let free = self.free.pop().unwrap_or_else(|| {
+            self.events.push(None);
+            u32::try_from(self.events.len() - 1).expect("fewer events than 2^32")
+        });
+        self.events[free as usize] = Some(event);
+        self.pushed += 1;
+        let (bucket, entry) = (bucket(at), Reverse((at, self.pushed, free)));
+        if bucket <= self.current_bucket {
+            self.current.push(entry);
+        } else if bucket < self.current_bucket + BUCKETS {
+            self.near[wheel_index(bucket)].push(entry);
+        } else {
+            self.far.push(entry);
+        }
+    }
+
+    /// Removes the next event, and moves the time to it, unless it happens later than `limit`.
+    pub(crate) fn pop(&mut self, limit: Timestamp) -> Option<(Timestamp, T)> {
+        if self.current.is_empty() {
+            self.advance_bucket();
+        }
+        let Reverse((at, _, slot)) = *self.current.peek()?;
+        if at > limit {
+            return None;
+        }
+        self.current.pop();
+        self.now = at;
+        self.free.push(slot);
+        Some((at, self.events[slot as usize].take()?))
+    }
+
+    /// Moves the time to `end`, because nothing happens until then.
+    pub(crate) const fn skip_to(&mut self, end: Timestamp) {
+        self.now = end;
+    }
+
+    /// Goes on to the bucket of the next event.
+    fn advance_bucket(&mut self) {
+        let far = self.far.peek().map(|Reverse((at, ..))| bucket(*at));
+        let mut near = self.current_bucket + 1..self.current_bucket + BUCKETS;
+        let near = near.find(|bucket| !self.near[wheel_index(*bucket)].is_empty());
+        let Some(next) = far.into_iter().chain(near).min() else {
+            return;
+        };
+        self.current_bucket = next;
+        self.current = std::mem::take(&mut self.near[wheel_index(next)]).into();
+        while let Some(Reverse((at, ..))) = self.far.peek()
+            && bucket(*at) == next
+        {
+            self.current.extend(self.far.pop());
+        }
+    }
+}
+
+const fn bucket(at: Timestamp) -> u64 {
+    at.as_micros() >> BUCKET_BITS
+}
+
+/// Returns the position of a bucket among the near ones.
+fn wheel_index(bucket: u64) -> usize {
+    usize::try_from(bucket % BUCKETS).expect("BUCKETS is small")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::{RngExt, SeedableRng};
+    use rand_pcg::Pcg64;
+
+    use super::*;
+
+    #[test]
+    fn event_queue_pops_in_time_order() {
+        let mut rng = Pcg64::seed_from_u64(1);
+        let (mut queue, mut expected) = (EventQueue::new(Timestamp::ZERO), BTreeSet::new());
+        let mut now = Timestamp::from_secs(1_800_000_000).as_micros();
+        for number in 0..20_000u64 {
+            let span = [1, 300, 100_000, 3_000_000, 60_000_000][rng.random_range(0..5)];
+            let at = Timestamp::from_micros(now + rng.random_range(0..span));
+            queue.push(at, number);
+            expected.insert((at, number));
+            now += rng.random_range(0..200);
+            while let Some(popped) = queue.pop(Timestamp::from_micros(now)) {
+                assert_eq!(Some(popped), expected.pop_first());
+            }
+            let is_later = |first: &(Timestamp, u64)| first.0.as_micros() > now;
+            assert!(expected.first().is_none_or(is_later));
+        }
+        while let Some(popped) = queue.pop(Timestamp::MAX) {
+            assert_eq!(Some(popped), expected.pop_first());
+        }
+        assert!(expected.is_empty());
+    }
+}

@@ -1,0 +1,543 @@
+//! [`InvariantChecker`]: watches a run, keeps the views of all nodes, and checks every invariant.
+
+use std::net::SocketAddr;
+
+use foldhash::HashMap;
+
+use super::history::{FINAL_CHECK_PINGS, NodeHistory};
+use super::view_audit::{self, AuditContext};
+use super::view_changes::{self, ViewChange};
+use super::{datagrams, step_checks};
+use crate::engine::hosts::HostTable;
+use crate::engine::views::{ObservedRecord, ObservedViews};
+use crate::model::nodes::NodeId;
+use crate::model::violation::{Invariant, InvariantFailure, InvariantViolation};
+use crate::transcript::{
+    ChangeCause, RefusalEntry, RefusalKind, StateChange, Transcript, TranscriptEntry,
+};
+use phalanx_gossip::member::{
+    Generation, Incarnation, MemberId, MemberRecord, MemberState, MemberVersion,
+};
+use phalanx_gossip::swim::BodyError;
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::message::MessageKind;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::{DatagramError, Event, Membership};
+use phalanx_time::Timestamp;
+
+/// The number of events between two checks of a whole view.
+const AUDIT_INTERVAL_EVENTS: u64 = 1_024;
+
+/// The invariants after whose violation a run would never end.
+const ALWAYS_FATAL: [Invariant; 2] = [Invariant::NoAmplification, Invariant::NoSpuriousWakeups];
+
+/// The data that the judge needs to see. They are lent for one call.
+#[derive(Debug)]
+pub(crate) struct CheckContext<'a> {
+    pub(crate) now: Timestamp,
+    pub(crate) hosts: &'a HostTable,
+    pub(crate) transcript: &'a mut Transcript,
+}
+
+/// Watches a run, and checks every invariant.
+#[derive(Debug, Default)]
+pub(crate) struct InvariantChecker {
+    views: ObservedViews,
+    /// The memory of the checks, by node.
+    histories: Vec<NodeHistory>,
+    /// The highest generation and incarnation that each node has given itself. The map is never
+    /// iterated.
+    issued: HashMap<NodeId, (Generation, Incarnation)>,
+    /// The addresses to which the current node has sent datagrams in this turn.
+    recipients: Vec<SocketAddr>,
+    /// The number of bytes that this node may still send, if it has received a datagram that it
+    /// refuses.
+    reply_budget: Option<usize>,
+    /// The node whose datagram or frame this node has received.
+    pub(crate) sender: Option<NodeId>,
+    /// True if this node has received a command, or an input from outside the network.
+    pub(crate) is_handling_command: bool,
+    violation: Option<InvariantViolation>,
+    /// True if the run goes on after a violation, because the test looks at something else.
+    is_unchecked: bool,
+    audits: u64,
+    event_count: u64,
+}
+
+// Called by the world.
+impl InvariantChecker {
+    /// Clears everything that is known of a node's last process, because a process begins or ends.
+    pub(crate) fn reset_node(&mut self, node: NodeId) {
+        self.views.clear(node);
+        *self.history_mut(node) = NodeHistory::default();
+    }
+
+    /// Ends the turn of a node.
+    pub(crate) const fn end_turn(&mut self) {
+        self.reply_budget = None;
+        self.sender = None;
+    }
+
+    /// Records that a node is late, if it should have been woken before now.
+    pub(crate) fn record_lateness(&mut self, context: &CheckContext<'_>, node: NodeId) {
+        let now = context.hosts[node].time(context.now);
+        let wakeup = context
+            .hosts
+            .process(node)
+            .and_then(|process| process.wakeup);
+        if wakeup.is_some_and(|at| at < now) {
+            self.history_mut(node).late_at = now;
+        }
+    }
+
+    /// Records the highest generation and incarnation that a node has given itself.
+    pub(crate) fn record_issued_version(&mut self, node: NodeId, membership: &Membership) {
+        let version = membership.local().version();
+        let issued = (version.generation, version.incarnation);
+        let highest = self.issued.entry(node).or_insert(issued);
+        *highest = issued.max(*highest);
+    }
+
+    /// Records that a host has refused a connection of a node.
+    pub(crate) fn record_refused_connection(&mut self, node: NodeId, host: NodeId) {
+        self.history_mut(node).refused.insert(host);
+    }
+
+    /// Lets the run go on after a violation.
+    #[cfg(test)]
+    pub(crate) const fn set_unchecked(&mut self) {
+        self.is_unchecked = true;
+    }
+}
+
+// Events of nodes.
+impl InvariantChecker {
+    /// Records an event of a node in the transcript and in its view, and checks it. Returns whether
+    /// the process ends after this event.
+    pub(crate) fn handle_event(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        node: NodeId,
+        event: &Event,
+    ) -> bool {
+        use MemberState::{Alive, Dead, Left, Suspect};
+        match event {
+            Event::MemberForgotten(id) => {
+                if let Some(subject) = context.hosts.find(id.as_str()) {
+                    self.history_mut(node).forgotten.insert(subject);
+                }
+            }
+            Event::Alone | Event::ClusterDivided { .. } | Event::Ready => {
+                context.record_event(node, event, None)
+            }
+            Event::JoinRefused {
+                addr, code, cause, ..
+            } => context.record_refusal(node, *addr, (*code, *cause), RefusalKind::Join),
+            Event::LeaveFinished { .. } | Event::Stopped { .. } => {
+                context.record_event(node, event, None);
+                return true;
+            }
+            Event::MemberDied { record, .. }
+                if self.is_delayed_death_event(context, node, record) => {}
+            Event::MemberDied { record, by } => {
+                let cause = cause_of_death(context.hosts, node, record, by);
+                self.record_change(context, node, record, (Dead, cause));
+            }
+            Event::MemberJoined(record) => {
+                self.record_change(context, node, record, (Alive, ChangeCause::Joined));
+            }
+            Event::MemberLeft(record) => {
+                if let Some(subject) = context.hosts.find(record.id.as_str()) {
+                    self.history_mut(node).flapping.remove(&subject);
+                }
+                self.record_change(context, node, record, (Left, ChangeCause::Left));
+            }
+            Event::MemberRefuted(record) => {
+                self.record_change(context, node, record, (Alive, ChangeCause::Refuted));
+            }
+            Event::MemberSteady(record) | Event::MemberUnstable(record) => {
+                if let Some(about) = context.hosts.find(record.id.as_str()) {
+                    let flapping = &mut self.history_mut(node).flapping;
+                    match event {
+                        Event::MemberUnstable(_) => flapping.insert(about),
+                        _ => flapping.remove(&about),
+                    };
+                    context.record_event(node, event, Some(about));
+                }
+            }
+            Event::MemberSuspected { record, by } => {
+                let by = context.hosts.find(by.as_str());
+                // A node's own suspicion may come back to it from another member, or an attacker
+                // may forge it. It then counts as the suspicion of another.
+                let cause = match by == Some(node) && !self.has_external_cause() {
+                    true => ChangeCause::ProbeFailed,
+                    false => ChangeCause::Accused(by),
+                };
+                self.record_change(context, node, record, (Suspect, cause));
+            }
+            Event::MemberUpdated(record) => {
+                self.record_change(context, node, record, (Alive, ChangeCause::Updated));
+            }
+            Event::Refused {
+                peer, code, by_us, ..
+            } => {
+                let kind = match by_us {
+                    true => RefusalKind::ByNode,
+                    false => RefusalKind::ByPeer,
+                };
+                context.record_refusal(node, *peer, (*code, None), kind);
+            }
+            Event::UdpReachable(id) | Event::UdpUnreachable(id) => {
+                if let Some(about) = context.hosts.find(id.as_str()) {
+                    let now = context.hosts[node].time(context.now);
+                    self.history_mut(node).udp_changed.insert(about, now);
+                    context.record_event(node, event, Some(about));
+                }
+            }
+            // The other events change no view.
+            _ => {}
+        }
+        false
+    }
+
+    /// Records a change of an unstable member, which the application does not learn.
+    pub(crate) fn handle_suppressed_event(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        node: NodeId,
+        event: &Event,
+    ) {
+        let flapping = std::mem::take(&mut self.history_mut(node).flapping);
+        self.handle_event(context, node, event);
+        self.history_mut(node).flapping = flapping;
+    }
+
+    /// Returns whether this event only reports an earlier death of an unstable member to the
+    /// application. After that, the member is not unstable any more for the application.
+    fn is_delayed_death_event(
+        &mut self,
+        context: &CheckContext<'_>,
+        node: NodeId,
+        record: &MemberRecord,
+    ) -> bool {
+        let Some(subject) = context.hosts.find(record.id.as_str()) else {
+            return false;
+        };
+        let was_flapping = self.history_mut(node).flapping.remove(&subject);
+        was_flapping && self.views.state(node, subject) == Some(MemberState::Dead)
+    }
+
+    /// Records that a node has changed the state of a member in its view.
+    fn record_change(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        observer: NodeId,
+        record: &MemberRecord,
+        (state, cause): (MemberState, ChangeCause),
+    ) {
+        let Some(subject) = context.hosts.find(record.id.as_str()) else {
+            let failure = Invariant::OnlyOwnerIssuesVersions
+                .failure("only members that exist", format!("member {}", record.id));
+            return self.record_result(context, observer, Err(failure));
+        };
+        let Some(process) = context.hosts.process(observer) else {
+            return;
+        };
+        let to = MemberVersion {
+            generation: record.generation,
+            incarnation: record.incarnation,
+            state,
+        };
+        let since = context.hosts[observer].time(context.now);
+        let failure = view_changes::check(&ViewChange {
+            observer,
+            subject,
+            record,
+            to,
+            cause,
+            previous: self.views.get(observer, subject),
+            local_time: since,
+            has_external_cause: self.has_external_cause(),
+            issued: self.issued.get(&subject).copied(),
+            hosts: context.hosts,
+            process,
+            history: self.history_mut(observer),
+        });
+        for failure in failure {
+            self.record_result(context, observer, Err(failure.about(subject)));
+        }
+        if cause == ChangeCause::Joined {
+            self.history_mut(observer).record_join(subject);
+        }
+        let from = self.views.state(observer, subject);
+        self.views
+            .set(observer, subject, ObservedRecord { version: to, since });
+        if self.views.live(observer) == 0 {
+            self.history_mut(observer).end_probing();
+        }
+        context.transcript.record_change(StateChange {
+            at: context.now,
+            observer,
+            subject,
+            from,
+            to,
+            cause,
+            reported_by: self.sender,
+        });
+    }
+}
+
+// Checks.
+impl InvariantChecker {
+    /// Checks a datagram that leaves a node.
+    pub(crate) fn check_datagram(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        from: NodeId,
+        to: SocketAddr,
+        payload: &[u8],
+    ) {
+        let len = payload.len();
+        if let Ok(datagram) = datagram::parse(payload)
+            && MessageKind::of(datagram.body) == Some(MessageKind::Ping)
+            && let Some(to) = context.hosts.find(datagram.header.recipient)
+        {
+            let now = context.hosts[from].time(context.now);
+            let probe_timeout = context.hosts[from].options().params.probe_timeout;
+            self.history_mut(from).pings.add(now, to, probe_timeout);
+        }
+        let len_max = context.hosts[from].options().params.datagram_len_max;
+        let checked = datagrams::datagrams_respect_size_limit(len, len_max);
+        self.record_result(context, from, checked);
+        let checked = datagrams::recipient_is_other_node(context.hosts, from, to);
+        if checked.is_ok() {
+            self.recipients.push(to);
+        }
+        self.record_result(context, from, checked);
+        if let Some(budget) = &mut self.reply_budget {
+            let checked = datagrams::no_amplification(budget, len);
+            self.record_result(context, from, checked);
+        }
+    }
+
+    /// Checks the result of a datagram that a node has received. `view` is the hash of its view
+    /// before.
+    pub(crate) fn check_received(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        node: NodeId,
+        (len, view): (usize, u64),
+        result: Result<(), DatagramError>,
+    ) {
+        let malformed = matches!(result, Err(DatagramError::Body(BodyError::Malformed(_))));
+        self.reply_budget = (result.is_err() && !malformed).then_some(len);
+        let Some(process) = context.hosts.process(node) else {
+            return;
+        };
+        let seen = process.membership.swim().view().hash();
+        let checked = datagrams::refused_datagrams_change_nothing(result, view, seen);
+        self.record_result(context, node, checked);
+    }
+
+    /// Checks the time at which a node wants to be woken.
+    pub(crate) fn check_wakeup(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+        let now = context.hosts[node].time(context.now);
+        if let Some(process) = context.hosts.process(node) {
+            let checked = step_checks::wakeup_is_not_in_past(process, now);
+            self.record_result(context, node, checked);
+        }
+    }
+
+    /// Checks how often a node is woken.
+    pub(crate) fn check_wakeup_rate(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+        let now = context.now;
+        let checked = step_checks::no_spurious_wakeups(self.history_mut(node), now);
+        self.record_result(context, node, checked);
+    }
+
+    /// Checks a node at the end of its turn, after it has reported all its events.
+    pub(crate) fn check_step(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+        let recipients = self.recipients.drain(..);
+        let hosts = context.hosts;
+        let Some(process) = hosts.process(node) else {
+            return;
+        };
+        let checked = datagrams::datagrams_go_to_members_only(hosts, &self.views, node, recipients);
+        self.record_result(context, node, checked);
+        let now = hosts[node].time(context.now);
+        let (live, live_max) = (self.views.live(node), self.views.live_max(node));
+        let history = self.history_mut(node);
+        let probed = step_checks::new_probe_target(process, history);
+        let probed = probed.and_then(|id| hosts.find(id.as_str()));
+        let params = &hosts[node].options().params;
+        let pause = params.probe_timeout;
+        // A member that did not answer a roll call is probed out of turn.
+        let is_burst_target =
+            |probed: &NodeId| history.pings.count_spaced(*probed, now, pause) >= FINAL_CHECK_PINGS;
+        let in_turn = probed.filter(|probed| !is_burst_target(probed));
+        let checks = [
+            step_checks::local_version_never_decreases(process, history),
+            step_checks::accusations_are_refuted_immediately(process, history),
+            step_checks::local_health_scales_probe_interval(
+                process,
+                history,
+                (in_turn.is_some(), now),
+                params,
+            ),
+            step_checks::retransmits_are_bounded(process, live_max),
+        ];
+        for checked in checks {
+            self.record_result(context, node, checked);
+        }
+        if let Some(probed) = in_turn {
+            let state = self.views.state(node, probed);
+            let history = self.history_mut(node);
+            let checked =
+                step_checks::members_are_probed_round_robin(history, (probed, state), live);
+            self.record_result(
+                context,
+                node,
+                checked.map_err(|failure| failure.about(probed)),
+            );
+        }
+        let history = self.history_mut(node);
+        history.end_step(process, in_turn.is_some(), now);
+    }
+
+    /// Counts an event, and checks a whole view from time to time.
+    pub(crate) fn audit_periodically(&mut self, context: &mut CheckContext<'_>) {
+        self.event_count += 1;
+        if self.event_count.is_multiple_of(AUDIT_INTERVAL_EVENTS) {
+            self.audit_one_node(context);
+        }
+    }
+
+    /// Checks the whole view of the next node.
+    pub(crate) fn audit_one_node(&mut self, context: &mut CheckContext<'_>) {
+        let Ok(count) = u64::try_from(context.hosts.len()) else {
+            return;
+        };
+        if count == 0 {
+            return;
+        }
+        let node = NodeId(u32::try_from(self.audits % count).expect("an index of a node"));
+        self.audits += 1;
+        let history = self.histories.get_mut(node.index());
+        let Some((process, history)) = context.hosts.process(node).zip(history) else {
+            return;
+        };
+        let audited = view_audit::check(&mut AuditContext {
+            node,
+            process,
+            now: context.hosts[node].time(context.now),
+            hosts: context.hosts,
+            views: &self.views,
+            history,
+        });
+        self.record_result(context, node, audited);
+    }
+
+    /// Records the result of a check. The first violation stops the run.
+    pub(crate) fn record_result(
+        &mut self,
+        context: &mut CheckContext<'_>,
+        node: NodeId,
+        checked: Result<(), InvariantFailure>,
+    ) {
+        let Err(failure) = checked else { return };
+        let is_ignored = self.is_unchecked && !ALWAYS_FATAL.contains(&failure.invariant);
+        if self.violation.is_some() || is_ignored {
+            return;
+        }
+        let transcript = &mut *context.transcript;
+        let name = |node: NodeId| transcript.id_of(node).clone();
+        let violation = InvariantViolation {
+            seed: transcript.seed(),
+            after: transcript.elapsed(context.now),
+            invariant: failure.invariant,
+            node: Some(name(node)),
+            subject: failure.subject.map(name),
+            expected: failure.expected,
+            seen: failure.seen,
+        };
+        transcript.push(TranscriptEntry::Violation {
+            at: context.now,
+            violation: Box::new(violation.clone()),
+        });
+        self.violation = Some(violation);
+    }
+
+    fn history_mut(&mut self, node: NodeId) -> &mut NodeHistory {
+        if self.histories.len() <= node.index() {
+            self.histories
+                .resize_with(node.index() + 1, NodeHistory::default);
+        }
+        &mut self.histories[node.index()]
+    }
+}
+
+impl InvariantChecker {
+    /// Returns whether the run goes on after a violation.
+    #[cfg(test)]
+    pub(crate) const fn is_unchecked(&self) -> bool {
+        self.is_unchecked
+    }
+
+    /// Returns the first violation, which has stopped the run.
+    pub(crate) const fn violation(&self) -> Option<&InvariantViolation> {
+        self.violation.as_ref()
+    }
+
+    pub(crate) const fn views(&self) -> &ObservedViews {
+        &self.views
+    }
+
+    /// Returns how many bytes the current node may still send in answer to a datagram that it
+    /// refuses.
+    #[cfg(test)]
+    pub(crate) const fn reply_budget(&self) -> Option<usize> {
+        self.reply_budget
+    }
+
+    /// Returns whether the current node acts on the message of another node or on a command.
+    pub(crate) const fn has_external_cause(&self) -> bool {
+        self.sender.is_some() || self.is_handling_command
+    }
+}
+
+fn cause_of_death(
+    hosts: &HostTable,
+    node: NodeId,
+    record: &MemberRecord,
+    by: &MemberId,
+) -> ChangeCause {
+    match hosts.find(by.as_str()) {
+        Some(by) if by == node => ChangeCause::SuspicionExpired,
+        _ if *by == record.id => ChangeCause::Replaced,
+        by => ChangeCause::DeclaredDead(by),
+    }
+}
+
+impl CheckContext<'_> {
+    fn record_event(&mut self, node: NodeId, event: &Event, about: Option<NodeId>) {
+        self.transcript.record_event(self.now, node, event, about);
+    }
+
+    fn record_refusal(
+        &mut self,
+        node: NodeId,
+        addr: SocketAddr,
+        (code, cause): (RefusalCode, Option<RefusalCode>),
+        kind: RefusalKind,
+    ) {
+        self.transcript.push(TranscriptEntry::Refusal(RefusalEntry {
+            at: self.now,
+            node,
+            peer: self.hosts.node_at(addr),
+            addr,
+            code,
+            cause,
+            kind,
+        }));
+    }
+}

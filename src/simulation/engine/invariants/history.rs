@@ -1,0 +1,166 @@
+//! [`NodeHistory`]: the memory that the checks have of one run of a node.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::engine::process::SimProcess;
+use crate::model::nodes::NodeId;
+use phalanx_gossip::member::{Generation, Incarnation};
+use phalanx_time::Timestamp;
+
+/// The memory that the checks have of one run of a node, from one turn of the node to the next.
+#[derive(Debug, Default)]
+pub(super) struct NodeHistory {
+    /// Three of its counters at the end of its last turn. All of them would take too much memory.
+    pub(super) contested: u64,
+    pub(super) probes_failed: u64,
+    pub(super) probes_started: u64,
+    /// The generation and incarnation at the end of its last turn.
+    pub(super) local_version: Option<(Generation, Incarnation)>,
+    /// The time at which it started its last probe, by its own clock, and its local health then.
+    pub(super) last_probe: Option<(Timestamp, u32)>,
+    /// The time at which it was last late for a timer, by its own clock.
+    pub(super) late_at: Timestamp,
+    pub(super) probe_order: ProbeOrderTracker,
+    pub(super) pings: RecentPings,
+    /// The members whose hosts have refused a connection of the node.
+    pub(super) refused: BTreeSet<NodeId>,
+    /// The last time at which datagrams between the node and a member began or stopped to pass.
+    pub(super) udp_changed: BTreeMap<NodeId, Timestamp>,
+    /// The members whose tombstones it has dropped since they were last members.
+    pub(super) forgotten: BTreeSet<NodeId>,
+    /// The members that it has reported to its application as unstable.
+    pub(super) flapping: BTreeSet<NodeId>,
+    /// The time of its last wakeup, and the number of wakeups at that time.
+    wakeups: (Timestamp, u32),
+}
+
+impl NodeHistory {
+    /// Records that a member has joined.
+    pub(super) fn record_join(&mut self, member: NodeId) {
+        self.probe_order.untrack(member);
+        self.forgotten.remove(&member);
+    }
+
+    /// Records that the last member is gone. Probing begins again with the next one.
+    pub(super) const fn end_probing(&mut self) {
+        self.last_probe = None;
+    }
+
+    /// Counts a wakeup of the node. Returns the number of wakeups at this time.
+    pub(super) fn count_wakeup(&mut self, now: Timestamp) -> u32 {
+        let (at, times) = self.wakeups;
+        self.wakeups = (now, if at == now { times + 1 } else { 1 });
+        self.wakeups.1
+    }
+
+    /// Records the state of the node at the end of its turn. A node that cannot send is late with
+    /// all questions that it must ask before it declares a member dead.
+    pub(super) fn end_step(&mut self, process: &SimProcess, has_probed: bool, now: Timestamp) {
+        let membership = &process.membership;
+        let (swim, version) = (membership.swim(), membership.local().version());
+        let stats = swim.stats();
+        self.contested = stats.contested;
+        self.probes_started = stats.probes_started;
+        self.probes_failed = stats.probes_failed;
+        self.local_version = Some((version.generation, version.incarnation));
+        if process.processor.is_blocked() {
+            self.late_at = now;
+        }
+        if has_probed {
+            self.last_probe = Some((now, swim.prober().awareness()));
+        }
+    }
+}
+
+/// The number of pings in a final check, and to each member in a roll call.
+pub(super) const FINAL_CHECK_PINGS: u32 = 3;
+/// The number of probe timeouts for which a ping is remembered.
+const PING_HISTORY_TIMEOUTS: u32 = 2 * FINAL_CHECK_PINGS;
+
+/// The recent pings of a node, the oldest first.
+#[derive(Debug, Default)]
+pub(super) struct RecentPings(VecDeque<(Timestamp, NodeId)>);
+
+impl RecentPings {
+    pub(super) fn add(&mut self, now: Timestamp, to: NodeId, probe_timeout: Duration) {
+        let kept_for = probe_timeout * PING_HISTORY_TIMEOUTS;
+        while self.0.front().is_some_and(|(at, _)| *at + kept_for < now) {
+            self.0.pop_front();
+        }
+        self.0.push_back((now, to));
+    }
+
+    /// Counts the pings to a member, backwards from now. Only pings that are at least `spacing` apart
+    /// count.
+    pub(super) fn count_spaced(&self, to: NodeId, now: Timestamp, spacing: Duration) -> u32 {
+        let (mut count, mut next) = (0, now);
+        for (at, _) in self.0.iter().rev().filter(|(_, other)| *other == to) {
+            if *at + spacing <= next {
+                (count, next) = (count + 1, *at);
+            }
+        }
+        count
+    }
+}
+
+/// The order in which members were probed.
+#[derive(Debug, Default)]
+pub(super) struct ProbeOrderTracker {
+    /// The number of probes that were started.
+    count: u32,
+    /// For each node, the number of the probe at which it was last probed, or at which the observer
+    /// had first reached it.
+    last: Vec<Option<u32>>,
+    /// The member that was probed last, and how often in a row.
+    streak: Option<(NodeId, u32)>,
+    /// The highest number of members that could be probed.
+    live_max: u32,
+}
+
+/// The most probes of one member in a row. A member is probed at the end of a round, at the
+/// beginning of the next, and out of turn each time a connection to it was lost.
+const STREAK_MAX: u32 = 8;
+
+impl ProbeOrderTracker {
+    /// Stops the count for a member, because it is not live or not reached.
+    pub(super) fn untrack(&mut self, member: NodeId) {
+        *self.last(member) = None;
+    }
+
+    /// Records a probe of a member. Returns how often the member was probed in a row, if that is
+    /// too often.
+    pub(super) fn record_probe(&mut self, member: NodeId, live: usize) -> Option<u32> {
+        self.count += 1;
+        self.live_max = self.live_max.max(u32::try_from(live).unwrap_or(u32::MAX));
+        *self.last(member) = Some(self.count);
+        let streak = match self.streak {
+            // No member waits while there is only one.
+            Some((same, times)) if same == member && live > 1 => times + 1,
+            _ => 1,
+        };
+        self.streak = Some((member, streak));
+        (streak > STREAK_MAX).then_some(streak)
+    }
+
+    /// Returns how many probes have gone to other members since this member's turn, if that is more
+    /// than two rounds plus some probes out of turn. Starts the count if the member was not reached
+    /// before. `group_size` returns the number of members that share its turn, itself included.
+    pub(super) fn waited_too_long(
+        &mut self,
+        member: NodeId,
+        group_size: impl FnOnce() -> usize,
+    ) -> Option<u32> {
+        let (count, rounds) = (self.count, 4 * self.live_max + 8);
+        let waited = count - *self.last(member).get_or_insert(count);
+        let is_late = waited > rounds && waited as usize > rounds as usize * group_size();
+        is_late.then_some(waited)
+    }
+
+    fn last(&mut self, member: NodeId) -> &mut Option<u32> {
+        if self.last.len() <= member.index() {
+            self.last.resize(member.index() + 1, None);
+        }
+        &mut self.last[member.index()]
+    }
+}

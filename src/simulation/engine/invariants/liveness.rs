@@ -1,0 +1,165 @@
+//! Checks that a network recovers after its faults have ended.
+
+use std::time::Duration;
+
+use crate::engine::hosts::HostTable;
+use crate::engine::views::ObservedViews;
+use crate::model::nodes::NodeId;
+use crate::model::violation::{Invariant, InvariantFailure};
+use crate::transcript::Transcript;
+use phalanx_gossip::member::{MemberState, MemberVersion};
+use phalanx_protocol::membership::{MemberMetadata, Membership};
+
+/// The time that a network has to recover, and the nodes that belong together.
+#[derive(Clone, Debug)]
+pub struct RecoveryOptions {
+    /// The network must recover within this time.
+    pub timeout: Duration,
+    /// All views must then stay unchanged for this time.
+    pub stable_for: Duration,
+    /// The nodes that belong together. `None` stands for all running nodes that have the same
+    /// cluster name and security mode, and whose contact points lead to each other.
+    pub groups: Option<Vec<Vec<NodeId>>>,
+}
+
+/// Returns the groups of nodes that become one cluster, because their contact points lead to each
+/// other.
+pub(crate) fn compatible_groups(hosts: &HostTable) -> Vec<Vec<NodeId>> {
+    let mut groups: Vec<Vec<NodeId>> = Vec::new();
+    for node in hosts.nodes() {
+        let is_same_cluster =
+            |other| hosts.are_compatible(other, node) && hosts.share_contact_points(other, node);
+        let joins = |group: &Vec<_>| group.iter().copied().any(is_same_cluster);
+        let (joined, others) = groups.into_iter().partition::<Vec<_>, _>(joins);
+        groups = others;
+        groups.push([joined.concat(), vec![node]].concat());
+    }
+    groups
+}
+
+/// Checks whether the network has recovered. Returns the first broken promise, and the node that
+/// broke it.
+pub(crate) fn check(
+    hosts: &HostTable,
+    views: &ObservedViews,
+    groups: &[Vec<NodeId>],
+) -> Result<(), (NodeId, InvariantFailure)> {
+    for group in groups {
+        for observer in group {
+            let checked = check_view(hosts, views, *observer, group);
+            checked.map_err(|failure| (*observer, failure))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the view that one node has of the nodes in its group.
+fn check_view(
+    hosts: &HostTable,
+    views: &ObservedViews,
+    observer: NodeId,
+    group: &[NodeId],
+) -> Result<(), InvariantFailure> {
+    let Some(process) = hosts.process(observer) else {
+        return Ok(());
+    };
+    let membership = &process.membership;
+    live_addresses_are_unique(membership)?;
+    for subject in group.iter().filter(|subject| **subject != observer) {
+        let seen = views.get(observer, *subject).map(|seen| seen.version);
+        let owner = hosts.process(*subject).map(|process| &process.membership);
+        let checked = match owner {
+            None => crashes_are_detected(seen.map(|seen| seen.state)),
+            Some(owner) => views_converge(seen, owner.local().version())
+                .and_then(|()| metadata_converges(membership, owner)),
+        };
+        checked.map_err(|failure| failure.about(*subject))?;
+    }
+    let swim = membership.swim();
+    local_health_recovers(swim.prober().awareness())?;
+    gossip_queue_empties(swim.queue().len())
+}
+
+/// Checks that views that agree stay unchanged. `before` is the number of changes at the time when
+/// they agreed.
+pub(crate) fn views_stay_stable(
+    transcript: &Transcript,
+    before: u64,
+    first: Option<NodeId>,
+) -> Result<(), (NodeId, InvariantFailure)> {
+    let changes = transcript.changes_len() - before;
+    let (Some(node), true) = (first, changes > 0) else {
+        return Ok(());
+    };
+    let failure = Invariant::ViewsStayStable.failure("no change", format!("{changes} changes"));
+    Err(match transcript.changes().last() {
+        Some(last) => (last.observer, failure.about(last.subject)),
+        None => (node, failure),
+    })
+}
+
+/// Checks that a running node is seen as alive in its own latest version, and in no earlier
+/// generation.
+fn views_converge(
+    seen: Option<MemberVersion>,
+    actual: MemberVersion,
+) -> Result<(), InvariantFailure> {
+    if seen == Some(actual) {
+        return Ok(());
+    }
+    let invariant = match seen {
+        Some(seen) if seen.generation < actual.generation => Invariant::NewGenerationReplacesOld,
+        _ => Invariant::ViewsConverge,
+    };
+    let seen = seen.map_or_else(|| "nothing".to_owned(), |seen| seen.to_string());
+    Err(invariant.failure(actual.to_string(), seen))
+}
+
+/// Checks that a node knows the latest metadata of another running node in its group.
+fn metadata_converges(observer: &Membership, owner: &Membership) -> Result<(), InvariantFailure> {
+    let id = owner.local().id();
+    let (published, seen) = (owner.metadata(id), observer.metadata(id));
+    let shown = |metadata: Option<&MemberMetadata>| match metadata {
+        Some(metadata) => format!("version {}, {:?}", metadata.version, metadata.entries),
+        None => "none".to_owned(),
+    };
+    Invariant::MetadataConverges.require(published == seen, || (shown(published), shown(seen)))
+}
+
+/// Checks that a view has no two live members at one address.
+fn live_addresses_are_unique(membership: &Membership) -> Result<(), InvariantFailure> {
+    let live = membership
+        .members()
+        .filter(|member| member.state().is_live());
+    let mut addrs: Vec<_> = live
+        .map(|member| (member.record().addr, member.id()))
+        .collect();
+    addrs.sort_unstable();
+    match addrs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        None => Ok(()),
+        Some(pair) => Err(Invariant::LiveAddressesAreUnique.failure(
+            "one member at each address",
+            format!("{} and {} at {}", pair[0].1, pair[1].1, pair[0].0),
+        )),
+    }
+}
+
+/// Checks that a node that does not run is not seen as live.
+fn crashes_are_detected(state: Option<MemberState>) -> Result<(), InvariantFailure> {
+    let is_live = state.is_some_and(MemberState::is_live);
+    Invariant::CrashesAreDetected.require(!is_live, || {
+        let seen = state.map_or("unknown", MemberState::as_str);
+        ("dead, left or unknown", seen)
+    })
+}
+
+/// Checks that the score of local health is back at 0.
+fn local_health_recovers(score: u32) -> Result<(), InvariantFailure> {
+    Invariant::LocalHealthRecovers.require(score == 0, || ("0", score.to_string()))
+}
+
+/// Checks that no update is still waiting to be sent.
+fn gossip_queue_empties(waiting: usize) -> Result<(), InvariantFailure> {
+    Invariant::GossipQueueEmpties
+        .require(waiting == 0, || ("no news", format!("{waiting} updates")))
+}

@@ -1,0 +1,155 @@
+//! Checks of a node's wakeups, and at the end of each turn of a node, after it has reported all its
+//! events.
+
+use super::history::NodeHistory;
+use crate::engine::process::SimProcess;
+use crate::model::nodes::NodeId;
+use crate::model::violation::{Invariant, InvariantFailure};
+use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_gossip::swim::{Member, SwimConfig, transmissions_max};
+use phalanx_time::Timestamp;
+
+/// The most wakeups of a node in one microsecond.
+const WAKEUPS_MAX: u32 = 1_000;
+
+/// Returns the member whose probe has begun in this turn, unless the node has never reached that
+/// member.
+pub(super) fn new_probe_target<'a>(
+    process: &'a SimProcess,
+    history: &NodeHistory,
+) -> Option<&'a MemberId> {
+    let swim = process.membership.swim();
+    let has_begun = swim.stats().probes_started != history.probes_started;
+    let is_validated = |id: &&MemberId| swim.member(id.as_str()).is_some_and(Member::is_validated);
+    let target = swim.prober().last_target().filter(|_| has_begun);
+    target.filter(is_validated)
+}
+
+/// Checks that only live members are probed, and that no member is probed over and over while
+/// others wait. An audit checks that no member waits too long.
+pub(super) fn members_are_probed_round_robin(
+    history: &mut NodeHistory,
+    (probed, state): (NodeId, Option<MemberState>),
+    live: usize,
+) -> Result<(), InvariantFailure> {
+    let invariant = Invariant::MembersAreProbedRoundRobin;
+    let is_live = state.is_some_and(MemberState::is_live);
+    invariant.require(is_live, || ("probes of live members", "another"))?;
+    match history.probe_order.record_probe(probed, live) {
+        None => Ok(()),
+        Some(streak) => Err(invariant.failure(
+            format!("{live} members in turn"),
+            format!("one of them {streak} times in a row"),
+        )),
+    }
+}
+
+/// Checks that a node does not ask to be woken in the past, because every later call would then be
+/// late. A process that was paused is late without a fault of the core. It is woken after it has
+/// processed the messages that waited.
+pub(super) fn wakeup_is_not_in_past(
+    process: &SimProcess,
+    now: Timestamp,
+) -> Result<(), InvariantFailure> {
+    match process.wakeup {
+        Some(at) if at < now && process.processor.timers_enabled() => {
+            let late = now.saturating_since(at);
+            Err(Invariant::NoSpuriousWakeups
+                .failure("a wakeup to come", format!("one {late:?} ago")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a core does not ask to be woken at once over and over, because that would keep a
+/// processor busy for nothing.
+pub(super) fn no_spurious_wakeups(
+    history: &mut NodeHistory,
+    now: Timestamp,
+) -> Result<(), InvariantFailure> {
+    let is_within_limit = history.count_wakeup(now) <= WAKEUPS_MAX;
+    Invariant::NoSpuriousWakeups.require(is_within_limit, || {
+        let seen = format!("{WAKEUPS_MAX} in one microsecond");
+        ("time to go on between wakeups", seen)
+    })
+}
+
+/// Checks that the generation and incarnation of a running node never fall.
+pub(super) fn local_version_never_decreases(
+    process: &SimProcess,
+    history: &NodeHistory,
+) -> Result<(), InvariantFailure> {
+    let version = process.membership.local().version();
+    let own = (version.generation, version.incarnation);
+    match history.local_version {
+        Some(before) if own < before => Err(Invariant::LocalVersionNeverDecreases.failure(
+            format!("at least {}.{}", before.0, before.1),
+            format!("{}.{}", own.0, own.1),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a node that has received an accusation has outranked it by the end of the turn, if
+/// its own version did not outrank it before.
+pub(super) fn accusations_are_refuted_immediately(
+    process: &SimProcess,
+    history: &NodeHistory,
+) -> Result<(), InvariantFailure> {
+    let contested = process.membership.swim().stats().contested;
+    let version = process.membership.local().version();
+    let has_risen = history.local_version < Some((version.generation, version.incarnation));
+    let is_refuted = contested == history.contested || has_risen;
+    Invariant::AccusationsAreRefutedImmediately.require(is_refuted, || {
+        ("a version above the accusation", version.to_string())
+    })
+}
+
+/// Checks that no update is sent more often than the number of members demands. The highest number
+/// of members so far counts.
+pub(super) fn retransmits_are_bounded(
+    process: &SimProcess,
+    live_max: usize,
+) -> Result<(), InvariantFailure> {
+    let (most, max) = (
+        process
+            .membership
+            .swim()
+            .queue()
+            .highest_transmission_count(),
+        transmissions_max(live_max + 1),
+    );
+    // An update that still waits must have been sent fewer times than the maximum.
+    Invariant::RetransmitsAreBounded.require(most < max, || {
+        let expected = format!("up to {max} transmissions");
+        (expected, format!("a wait for number {}", most + 1))
+    })
+}
+
+/// Checks that the score of local health stays within its bounds, and that it multiplies the time
+/// between probes in turn by the score plus one.
+pub(super) fn local_health_scales_probe_interval(
+    process: &SimProcess,
+    history: &NodeHistory,
+    (has_probed, now): (bool, Timestamp),
+    params: &SwimConfig,
+) -> Result<(), InvariantFailure> {
+    let (invariant, score_max) = (
+        Invariant::LocalHealthScalesProbeInterval,
+        params.awareness_max,
+    );
+    let awareness = process.membership.swim().prober().awareness();
+    invariant.require(awareness <= score_max, || {
+        let expected = format!("a score up to {score_max}");
+        (expected, awareness.to_string())
+    })?;
+    let Some((at, score)) = history.last_probe else {
+        return Ok(());
+    };
+    let scaled = params.effective_probe_interval() * (score + 1);
+    let gap = now.saturating_since(at);
+    invariant.require(!has_probed || gap >= scaled, || {
+        let expected = format!("{scaled:?} between probes at a score of {score}");
+        (expected, format!("{gap:?}"))
+    })
+}

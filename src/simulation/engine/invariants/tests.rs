@@ -1,0 +1,719 @@
+//! Tests that every invariant fails for a known cause, and that none fails without a cause.
+//!
+//! Most causes are faults between the cores and the network, which
+//! [`interference`](crate::tests::fault_injection) describes. Four invariants look at the inside of a
+//! core. Their tests need the switches of the feature `sabotage`.
+
+use std::time::Duration;
+
+use crate::engine::input::{NodeInput, TcpSegment};
+use crate::engine::world::World;
+use crate::tests::fault_injection::{
+    Interference, accuses_recipient, change_metadata_forever, disable_redial,
+    drop_metadata_requests, forge_acks_for_dead, isolate_restarted_nodes, report_left_as_dead,
+};
+use crate::{
+    ClockChange, ClockSelection, FaultEffect, FaultRule, Invariant, InvariantViolation, LossModel,
+    Network, NetworkOptions, NodeId, PacketKind, Probability, RecoveryOptions, StateChange,
+    plain_options,
+};
+use phalanx_gossip::fault_injection::FaultSwitch;
+use phalanx_gossip::member::{
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState,
+};
+use phalanx_gossip::swim::DATAGRAM_LEN_MIN;
+use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
+use phalanx_gossip::wire::hello::Hello;
+use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_gossip::wire::update::encode_record;
+use phalanx_protocol::crypto::Seed;
+use phalanx_protocol::membership::{Event, Member, Membership, MembershipOptions, Output, Wakeup};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The events of a run. It returns the first violation as an error.
+type Workload = fn(&mut Network) -> Result<(), InvariantViolation>;
+
+/// Seven nodes live through loss, a crash and a restart, a pause, a partition that heals, a member
+/// that leaves, another restart and another crash.
+fn mixed_faults(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 7, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    let loss = FaultEffect::Lose(LossModel::Uniform(Probability::percent(30)));
+    let loss = network.add_rule(FaultRule::everywhere(None, loss));
+    network.crash(nodes[3]);
+    run(network, 20)?;
+    network.start(nodes[3]);
+    network.pause(nodes[4]);
+    run(network, 4)?;
+    network.resume(nodes[4]);
+    network.remove_rule(loss);
+    network.add_rule(FaultRule::partition(&[&nodes[..3], &nodes[3..]]));
+    run(network, 30)?;
+    network.heal();
+    run(network, 20)?;
+    network.leave(nodes[6]);
+    run(network, 90)?;
+    network.restart(nodes[1]);
+    network.crash(nodes[2]);
+    heal_and_check(network)
+}
+
+/// Four nodes publish metadata. One of them changes its metadata while it is in another part of the
+/// network.
+fn metadata_during_partition(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 4, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    for (number, node) in nodes.iter().enumerate() {
+        set_metadata(network, *node, "zone", Some(&number.to_string()));
+    }
+    run(network, 5)?;
+    network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
+    set_metadata(network, nodes[2], "zone", None);
+    run(network, 30)?;
+    heal_and_check(network)
+}
+
+/// One of four nodes changes its metadata so fast that older metadata overtake newer ones.
+fn rapid_metadata_changes(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 4, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    for number in 0..20 {
+        set_metadata(network, nodes[2], "zone", Some(&number.to_string()));
+        network.run_for(SECOND / 5_000)?;
+    }
+    heal_and_check(network)
+}
+
+fn set_metadata(network: &mut Network, node: NodeId, key: &str, value: Option<&str>) {
+    let value = value.map(|value| value.as_bytes().to_vec());
+    let result = network.command(node, |core, now| core.set_metadata(now, key, value));
+    result.unwrap().unwrap();
+}
+
+/// The contact point is gone for good, and a partition divides the others for longer than their
+/// tombstones exist.
+fn long_partition(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 7, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    network.crash(nodes[0]);
+    run(network, 15)?;
+    network.add_rule(FaultRule::partition(&[&nodes[1..4], &nodes[4..]]));
+    run(network, 120)?;
+    heal_and_check(network)
+}
+
+/// Forty nodes start at once, with datagrams of the shortest length.
+fn mass_join(network: &mut Network) -> Result<(), InvariantViolation> {
+    add_nodes(network, 40, |options| {
+        options.params.datagram_len_max = DATAGRAM_LEN_MIN;
+    });
+    network.start_all();
+    run(network, 20)
+}
+
+/// Three nodes are in one cluster. A fourth node of another cluster dials the first.
+fn two_clusters(network: &mut Network) -> Result<(), InvariantViolation> {
+    add_nodes(network, 4, |options| {
+        if options.local.id.as_str() == "3" {
+            options.cluster = "another".to_owned();
+            options.join_retry_refused = true;
+        }
+    });
+    network.start_all();
+    run(network, 20)
+}
+
+/// A host vanishes, and another node comes back at its address.
+fn address_reuse(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 5, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    network.vanish(nodes[3]);
+    let addr = plain_options(3).local.advertised;
+    network.restart_at(nodes[2], addr);
+    heal_and_check(network)
+}
+
+/// A node receives a forged datagram of another cluster, which says that a member has left.
+fn forged_datagram(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 3, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    let local = network.membership(nodes[2]).unwrap().local();
+    let mut leave_record = local.record().clone();
+    leave_record.incarnation = Incarnation::new(leave_record.incarnation.get() + 1);
+    leave_record.lifecycle = Lifecycle::Left;
+    let mut payload = Vec::new();
+    let header = DatagramHeader {
+        scope: DatagramScope::Plain(7),
+        sender: "0",
+        generation: network
+            .membership(nodes[0])
+            .unwrap()
+            .local()
+            .version()
+            .generation,
+        recipient: "1",
+        sequence: 99,
+    };
+    encode_header(&header, &mut payload);
+    encode_message(&GossipMessage::Gossip, &mut payload);
+    payload.extend(encode_record(&leave_record, &[]));
+    let forged = NodeInput::Datagram {
+        from: plain_options(0).local.advertised,
+        kind: PacketKind::Gossip,
+        payload,
+    };
+    network.world.enqueue_input(nodes[1], forged);
+    run(network, 1)
+}
+
+fn run(network: &mut Network, secs: u32) -> Result<(), InvariantViolation> {
+    for _ in 0..secs {
+        network.run_for(SECOND)?;
+    }
+    Ok(())
+}
+
+fn heal_and_check(network: &mut Network) -> Result<(), InvariantViolation> {
+    let recovery = RecoveryOptions {
+        timeout: 40 * SECOND,
+        stable_for: 30 * SECOND,
+        groups: None,
+    };
+    network.heal_and_check(&recovery).map(|_| ())
+}
+
+fn add_nodes(
+    network: &mut Network,
+    count: u32,
+    set: impl Fn(&mut MembershipOptions),
+) -> Vec<NodeId> {
+    let contact = plain_options(0).local.advertised;
+    (0..count)
+        .map(|number| {
+            let mut options = plain_options(number);
+            options.params.tombstone_ttl = 60 * SECOND;
+            set(&mut options);
+            network.add_node(options, None, vec![contact.into()])
+        })
+        .collect()
+}
+
+/// One of three nodes leaves.
+fn graceful_leave(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 3, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    network.leave(nodes[2]);
+    // This is one long step, because each halt checks a whole view.
+    network.run_for(15 * SECOND)?;
+    heal_and_check(network)
+}
+
+/// The first of three nodes is paused for a moment.
+fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
+    let nodes = add_nodes(network, 3, |_| {});
+    network.start_all();
+    run(network, 5)?;
+    network.pause(nodes[0]);
+    network.run_for(SECOND * 8 / 5)?;
+    network.resume(nodes[0]);
+    heal_and_check(network)
+}
+
+fn first_violation(faults: &[Interference], workload: Workload) -> Option<InvariantViolation> {
+    let mut network = Network::new(NetworkOptions::default(), 11);
+    network.interfere(faults);
+    workload(&mut network).err()
+}
+
+#[test]
+fn invariants_hold_without_injected_bugs() {
+    let workloads: [Workload; 10] = [
+        mixed_faults,
+        metadata_during_partition,
+        rapid_metadata_changes,
+        long_partition,
+        mass_join,
+        two_clusters,
+        forged_datagram,
+        address_reuse,
+        graceful_leave,
+        short_pause,
+    ];
+    for workload in workloads {
+        for seed in 1..=3 {
+            let mut network = Network::new(NetworkOptions::default(), seed);
+            let result = workload(&mut network);
+            assert_eq!(result, Ok(()), "{}", network.transcript());
+        }
+    }
+}
+
+/// Each fault, the story in which it shows, and the invariant that must fail first.
+const FAULTS: &[(Interference, Workload, Invariant)] = {
+    use Interference::{FreezeWhen, Input, Output};
+    use Invariant as I;
+    &[
+        (
+            Output(report_previous_version),
+            rapid_metadata_changes,
+            I::VersionsNeverDecrease,
+        ),
+        (
+            Output(report_dead_as_alive),
+            mixed_faults,
+            I::RevivalRequiresNewerVersion,
+        ),
+        (
+            Output(inflate_remote_incarnations),
+            mixed_faults,
+            I::OnlyOwnerIssuesVersions,
+        ),
+        (
+            Input(revert_to_earlier_generation),
+            mixed_faults,
+            I::LocalVersionNeverDecreases,
+        ),
+        (
+            Output(send_datagrams_to_self),
+            mixed_faults,
+            I::NodeNeverTargetsItself,
+        ),
+        (
+            Output(suspect_without_probe),
+            mixed_faults,
+            I::SuspicionAndDeathHaveCause,
+        ),
+        (
+            Output(kill_on_remote_suspicion),
+            mixed_faults,
+            I::SuspicionAndDeathHaveCause,
+        ),
+        (
+            Output(declare_suspects_dead),
+            mixed_faults,
+            I::DeathsFollowFinalCheck,
+        ),
+        (
+            Output(drop_pings_to_suspects),
+            mixed_faults,
+            I::DeathsFollowFinalCheck,
+        ),
+        (
+            Input(wake_too_early),
+            mixed_faults,
+            I::LocalHealthScalesProbeInterval,
+        ),
+        (
+            Output(report_joiners_as_left),
+            mixed_faults,
+            I::MembersAreProbedRoundRobin,
+        ),
+        (
+            Output(drop_leave_events),
+            graceful_leave,
+            I::MembersAreProbedRoundRobin,
+        ),
+        (
+            Output(lengthen_datagrams),
+            mass_join,
+            I::DatagramsRespectSizeLimit,
+        ),
+        (
+            Input(rewrite_hello_cluster_name),
+            two_clusters,
+            I::MembersAreAdmissible,
+        ),
+        (
+            Output(report_left_as_dead),
+            mixed_faults,
+            I::LeftMembersAreNotReportedDead,
+        ),
+        (FreezeWhen(has_tombstone), mixed_faults, I::TombstonesExpire),
+        (
+            Output(request_immediate_wakeup),
+            mixed_faults,
+            I::NoSpuriousWakeups,
+        ),
+        (
+            Output(send_datagrams_to_contact_points),
+            mixed_faults,
+            I::DatagramsGoToMembersOnly,
+        ),
+        (
+            Output(drop_refutation_events),
+            mixed_faults,
+            I::EventsMatchView,
+        ),
+        (
+            Output(forge_acks_for_dead),
+            mixed_faults,
+            I::CrashesAreDetected,
+        ),
+        (
+            FreezeWhen(has_empty_gossip_queue),
+            graceful_leave,
+            I::CrashesAreDetected,
+        ),
+        (Output(disable_redial), long_partition, I::ViewsConverge),
+        (
+            Output(isolate_restarted_nodes),
+            mixed_faults,
+            I::NewGenerationReplacesOld,
+        ),
+        (
+            Output(forge_acks_for_dead),
+            address_reuse,
+            I::LiveAddressesAreUnique,
+        ),
+        (Output(amplify_replies), forged_datagram, I::NoAmplification),
+        (
+            FreezeWhen(has_queued_updates),
+            short_pause,
+            I::GossipQueueEmpties,
+        ),
+        (
+            FreezeWhen(is_unhealthy),
+            short_pause,
+            I::LocalHealthRecovers,
+        ),
+        (
+            Output(change_metadata_forever),
+            mixed_faults,
+            I::ViewsStayStable,
+        ),
+        (
+            Output(drop_metadata_requests),
+            metadata_during_partition,
+            I::MetadataConverges,
+        ),
+    ]
+};
+
+/// The faults that only a core itself can have.
+const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = {
+    use {FaultSwitch as S, Invariant as I};
+    &[
+        (
+            S::RefutationDropped,
+            mixed_faults,
+            I::AccusationsAreRefutedImmediately,
+        ),
+        (
+            S::IncarnationNotRaised,
+            mixed_faults,
+            I::AccusationsAreRefutedImmediately,
+        ),
+        (
+            S::RejectedUpdatesApplied,
+            forged_datagram,
+            I::RefusedDatagramsChangeNothing,
+        ),
+        (
+            S::RetransmitLimitIgnored,
+            mixed_faults,
+            I::RetransmitsAreBounded,
+        ),
+    ]
+};
+
+#[test]
+fn invariants_detect_injected_io_bugs() {
+    let mut mismatches = Vec::new();
+    for (row, (fault, workload, invariant)) in FAULTS.iter().enumerate() {
+        let violation = first_violation(&[*fault], *workload);
+        if violation.as_ref().map(|violation| violation.invariant) != Some(*invariant) {
+            mismatches.push(format!(
+                "row {row}: {invariant} expected, {violation:?} seen"
+            ));
+        }
+    }
+    assert_eq!(mismatches, Vec::<String>::new());
+}
+
+#[test]
+fn invariants_detect_injected_core_bugs() {
+    for (fault, workload, invariant) in CORE_FAULTS {
+        let violation = first_violation(&[Interference::Core(*fault)], *workload);
+        let seen = violation.as_ref().map(|violation| violation.invariant);
+        assert_eq!(seen, Some(*invariant), "{fault:?}: {violation:?}");
+    }
+}
+
+#[test]
+fn every_invariant_has_mutation_test() {
+    let outside = FAULTS.iter().map(|(.., invariant)| invariant);
+    let inside = CORE_FAULTS.iter().map(|(.., invariant)| invariant);
+    let seen: Vec<_> = outside.chain(inside).collect();
+    for invariant in Invariant::ALL {
+        assert!(seen.contains(&invariant), "{invariant} has no fault");
+    }
+}
+
+// Faults in the inputs of a core.
+
+fn revert_to_earlier_generation(
+    world: &mut World,
+    node: NodeId,
+    input: NodeInput,
+) -> Option<NodeInput> {
+    let earlier = world.transcript.start() - 60 * SECOND;
+    let options = world.hosts[node].options().clone();
+    let core = &mut world.hosts.process_mut(node)?.membership;
+    if core.local().record().generation > Generation::new(earlier.as_millis()) {
+        *core = Membership::new(earlier, options, Seed::new([7; 32]));
+    }
+    Some(input)
+}
+
+fn rewrite_hello_cluster_name(
+    world: &mut World,
+    node: NodeId,
+    input: NodeInput,
+) -> Option<NodeInput> {
+    let NodeInput::Segment(end, TcpSegment::Frame(kind, bytes)) = input else {
+        return Some(input);
+    };
+    let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>()?;
+    let frame = FrameHeader::decode(header).and_then(|header| Frame::decode(header, payload));
+    let bytes = match frame.ok()? {
+        Frame::Hello { hello, proof } => {
+            let hello = Hello {
+                cluster: world.hosts[node].options().cluster.clone(),
+                ..Hello::decode(&hello).ok()?
+            };
+            let hello = hello.encode();
+            Frame::Hello { hello, proof }.encode().unwrap()
+        }
+        _ => bytes,
+    };
+    Some(NodeInput::Segment(end, TcpSegment::Frame(kind, bytes)))
+}
+
+fn wake_too_early(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+    let process = world.hosts.process_mut(node)?;
+    if let Some(next) = process
+        .wakeup
+        .filter(|_| has_live_members(&process.membership, 7))
+    {
+        process.membership.handle_timeout(next);
+    }
+    Some(input)
+}
+
+// Faults in the outputs of a core.
+
+fn amplify_replies(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if let (Some(budget), Some(sender)) = (world.checker.reply_budget(), world.checker.sender) {
+        let to = world.hosts[sender].addr();
+        world.transmit(node, to, vec![0; budget + 1]);
+    }
+    Some(output)
+}
+
+/// Declares members dead that another member suspects.
+fn kill_on_remote_suspicion(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let own = world.hosts[node].id();
+    match &output {
+        Output::Event(Event::MemberSuspected { by, .. }) if by != own => {
+            declare_dead_too(world, node, output, None)
+        }
+        _ => Some(output),
+    }
+}
+
+fn declare_suspects_dead(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let own = world.hosts[node].id().clone();
+    declare_dead_too(world, node, output, Some(own))
+}
+
+/// Reports a suspected member as dead too. Either this node or the accuser is named as the cause.
+fn declare_dead_too(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+    killer: Option<MemberId>,
+) -> Option<Output> {
+    let Output::Event(Event::MemberSuspected { record, by }) = output else {
+        return Some(output);
+    };
+    let died = Event::MemberDied {
+        record: record.clone(),
+        by: killer.unwrap_or_else(|| by.clone()),
+    };
+    let suspected = Event::MemberSuspected { record, by };
+    world.handle_output(node, Output::Event(suspected));
+    Some(Output::Event(died))
+}
+
+/// Sends no ping to a member that it accuses.
+fn drop_pings_to_suspects(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    let Output::Transmit { payload, .. } = &output else {
+        return Some(output);
+    };
+    let accuses =
+        PacketKind::of_datagram(payload) == PacketKind::Ping && accuses_recipient(payload);
+    (!accuses).then_some(output)
+}
+
+fn lengthen_datagrams(world: &mut World, node: NodeId, mut output: Output) -> Option<Output> {
+    let agreed = world.hosts[node].options().params.datagram_len_max;
+    if let Output::Transmit { payload, .. } = &mut output {
+        payload.resize(agreed + 1, 0);
+    }
+    Some(output)
+}
+
+fn inflate_remote_incarnations(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    Some(match output {
+        Output::Event(Event::MemberJoined(record)) => {
+            let incarnation = Incarnation::new(record.incarnation.get() + 1);
+            let record = MemberRecord {
+                incarnation,
+                ..record
+            };
+            Output::Event(Event::MemberJoined(record))
+        }
+        other => other,
+    })
+}
+
+fn report_joiners_as_left(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let Output::Event(Event::MemberJoined(record)) = output else {
+        return Some(output);
+    };
+    let joined = Event::MemberJoined(record.clone());
+    world.handle_output(node, Output::Event(joined));
+    Some(Output::Event(Event::MemberLeft(record)))
+}
+
+fn drop_leave_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Event(Event::MemberLeft(_)))).then_some(output)
+}
+
+fn drop_refutation_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Event(Event::MemberRefuted(_)))).then_some(output)
+}
+
+fn report_dead_as_alive(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let Output::Event(Event::MemberDied { record, by }) = output else {
+        return Some(output);
+    };
+    let died = Event::MemberDied {
+        record: record.clone(),
+        by,
+    };
+    world.handle_output(node, Output::Event(died));
+    Some(Output::Event(Event::MemberJoined(record)))
+}
+
+fn report_previous_version(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let Output::Event(Event::MemberUpdated(record)) = output else {
+        return Some(output);
+    };
+    let updated = Event::MemberUpdated(record.clone());
+    world.handle_output(node, Output::Event(updated));
+    let before = MemberRecord {
+        incarnation: Incarnation::new(record.incarnation.get() - 1),
+        ..record
+    };
+    Some(Output::Event(Event::MemberUpdated(before)))
+}
+
+fn suspect_without_probe(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if !matches!(output, Output::Wait(_)) || world.checker.has_external_cause() {
+        return Some(output);
+    }
+    let core = world.membership(node)?;
+    let is_alive = |member: &&Member| member.state() == MemberState::Alive;
+    let alive = core.swim().members().find(is_alive);
+    let suspected = alive.map(|alive| Event::MemberSuspected {
+        record: alive.record().clone(),
+        by: core.local().id().clone(),
+    });
+    if let Some(suspected) = suspected {
+        world.handle_output(node, Output::Event(suspected));
+    }
+    Some(output)
+}
+
+fn request_immediate_wakeup(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let now = world.time_at(node);
+    Some(match output {
+        Output::Wait(Some(wakeup)) => Output::Wait(Some(Wakeup { at: now, ..wakeup })),
+        other => other,
+    })
+}
+
+fn send_datagrams_to_contact_points(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
+    if let Output::Open { addr, .. } = output {
+        world.transmit(node, addr, vec![0; 64]);
+    }
+    Some(output)
+}
+
+fn send_datagrams_to_self(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let own = world.hosts[node].addr();
+    Some(match output {
+        Output::Transmit { payload, .. } => Output::Transmit { to: own, payload },
+        other => other,
+    })
+}
+
+// The conditions under which a core gets neither inputs nor time.
+
+fn has_tombstone(core: &Membership) -> bool {
+    core.members().any(|member| !member.state().is_live())
+}
+
+fn has_empty_gossip_queue(core: &Membership) -> bool {
+    has_live_members(core, 3) && core.swim().queue().is_empty()
+}
+
+fn has_queued_updates(core: &Membership) -> bool {
+    has_live_members(core, 3) && !core.swim().queue().is_empty()
+}
+
+fn is_unhealthy(core: &Membership) -> bool {
+    core.swim().prober().awareness() > 0
+}
+
+/// Returns whether a core sees this number of members as alive, itself included.
+fn has_live_members(core: &Membership, members: usize) -> bool {
+    core.swim().view().live_len() == members
+}
+
+/// Returns all changes of views while a node crashes. The wall clock of another node jumps if
+/// `jumps` is true.
+fn view_changes(seed: u64, jumps: bool) -> Vec<StateChange> {
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let nodes = add_nodes(&mut network, 5, |_| {});
+    network.start_all();
+    run(&mut network, 5).unwrap();
+    if jumps {
+        let ahead = ClockChange::Ahead(3_600 * SECOND);
+        network.set_clock(nodes[1], ClockSelection::Wall, ahead);
+    }
+    run(&mut network, 5).unwrap();
+    network.crash(nodes[3]);
+    run(&mut network, 20).unwrap();
+    network.transcript().changes().copied().collect()
+}
+
+#[test]
+fn wall_clock_jump_changes_no_view() {
+    assert_eq!(view_changes(4, false), view_changes(4, true));
+    assert_ne!(view_changes(4, false), view_changes(5, false));
+}

@@ -1,0 +1,130 @@
+//! Checks of one whole view at a time. A view is large, so these checks run only after every 1,024
+//! events, and whenever a run halts.
+
+use std::time::Duration;
+
+use super::history::NodeHistory;
+use crate::engine::hosts::HostTable;
+use crate::engine::process::SimProcess;
+use crate::engine::views::ObservedViews;
+use crate::model::nodes::NodeId;
+use crate::model::violation::{Invariant, InvariantFailure};
+use phalanx_gossip::member::MemberState;
+use phalanx_gossip::swim::Member;
+use phalanx_time::Timestamp;
+
+/// The time for which a tombstone may exist after its lifetime, because its node may be busy.
+const TOMBSTONE_GRACE: Duration = Duration::from_secs(1);
+
+/// A node whose view is checked.
+#[derive(Debug)]
+pub(super) struct AuditContext<'a> {
+    pub(super) node: NodeId,
+    pub(super) process: &'a SimProcess,
+    /// The time that the node sees.
+    pub(super) now: Timestamp,
+    pub(super) hosts: &'a HostTable,
+    pub(super) views: &'a ObservedViews,
+    pub(super) history: &'a mut NodeHistory,
+}
+
+/// Checks the view of a node. Returns the first broken promise.
+pub(super) fn check(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
+    events_match_view(audit)?;
+    tombstones_expire(audit)?;
+    members_are_probed_round_robin(audit)
+}
+
+/// Checks that the events of a node add up to its view. While a member is unstable, the application
+/// learns only that it is unstable.
+fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
+    let AuditContext { node, views, .. } = *audit;
+    let invariant = Invariant::EventsMatchView;
+    let mut live = 0;
+    let membership = &audit.process.membership;
+    for member in membership.swim().members() {
+        let version = member.version();
+        let subject = audit.hosts.find(member.id().as_str());
+        if subject == Some(node) {
+            continue;
+        }
+        let reported = subject.is_some_and(|subject| audit.history.flapping.contains(&subject));
+        if reported != member.is_flapping() {
+            let [reported, actual] =
+                [reported, !reported].map(|is| if is { "unstable" } else { "not unstable" });
+            return Err(invariant.failure(actual, reported).about(subject));
+        }
+        live += usize::from(version.state.is_live());
+        let reported = subject.and_then(|subject| views.get(node, subject));
+        let reported = reported.map(|actual| actual.version);
+        // The application receives no newer record of a dead member, and no late report that it has
+        // left.
+        let is_reported = reported.is_some_and(|reported| match version.state {
+            MemberState::Dead => reported.state == MemberState::Dead,
+            MemberState::Left => reported.state == MemberState::Dead || reported == version,
+            _ => reported == version,
+        });
+        if !is_reported {
+            let reported =
+                reported.map_or_else(|| "nothing".to_owned(), |reported| reported.to_string());
+            return Err(invariant
+                .failure(version.to_string(), reported)
+                .about(subject));
+        }
+    }
+    let reported = views.live(node);
+    invariant.require(live == reported, || {
+        (
+            format!("{live} live members"),
+            format!("{reported} told of"),
+        )
+    })
+}
+
+/// Checks that no tombstone exists for longer than its lifetime.
+fn tombstones_expire(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
+    let AuditContext { process, now, .. } = *audit;
+    let ttl = audit.hosts[audit.node].options().params.tombstone_ttl;
+    let members = process.membership.swim().members();
+    let mut dead = members.filter(|member| !member.state().is_live());
+    let is_stale = |since: Timestamp| since + ttl + TOMBSTONE_GRACE < now;
+    match dead.find(|member| is_stale(member.since())) {
+        Some(stale) if process.processor.timers_enabled() => {
+            let lasted = now.saturating_since(stale.since());
+            let expected = format!("tombstones of at most {ttl:?}");
+            let seen = format!("{} for {lasted:?}", stale.id());
+            Err(Invariant::TombstonesExpire.failure(expected, seen))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that no member waits for its probe for longer than two rounds, after the node has reached
+/// it once. Members that share one voice take turns.
+fn members_are_probed_round_robin(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
+    let (hosts, turns) = (audit.hosts, &mut audit.history.probe_order);
+    let swim = audit.process.membership.swim();
+    let is_probed = |member: &Member| member.state().is_live() && member.is_validated();
+    for other in hosts.nodes().filter(|other| *other != audit.node) {
+        let id = hosts[other].options().local.id.as_str();
+        if !swim.member(id).is_some_and(is_probed) {
+            turns.untrack(other);
+            continue;
+        }
+        let group_size = || {
+            let key_groups = swim
+                .members()
+                .map(|member| swim.key_group(member.id().as_str()));
+            let key_group = swim.key_group(id);
+            key_groups.filter(|other| *other == key_group).count()
+        };
+        if let Some(waited) = turns.waited_too_long(other, group_size) {
+            let failure = Invariant::MembersAreProbedRoundRobin.failure(
+                "a probe every two rounds",
+                format!("none in {waited} probes"),
+            );
+            return Err(failure.about(other));
+        }
+    }
+    Ok(())
+}

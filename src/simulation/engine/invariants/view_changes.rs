@@ -1,0 +1,235 @@
+//! Checks of each change of a view.
+
+use super::history::{FINAL_CHECK_PINGS, NodeHistory};
+use crate::engine::hosts::HostTable;
+use crate::engine::process::SimProcess;
+use crate::engine::views::ObservedRecord;
+use crate::model::nodes::NodeId;
+use crate::model::violation::{Invariant, InvariantFailure};
+use crate::transcript::ChangeCause;
+use phalanx_gossip::member::{
+    Generation, Incarnation, Lifecycle, MemberRecord, MemberState, MemberVersion,
+};
+use phalanx_gossip::swim::Member;
+use phalanx_time::Timestamp;
+
+/// A change of one view, before the judge records it.
+#[derive(Debug)]
+pub(super) struct ViewChange<'a> {
+    pub(super) observer: NodeId,
+    pub(super) subject: NodeId,
+    pub(super) record: &'a MemberRecord,
+    pub(super) to: MemberVersion,
+    pub(super) cause: ChangeCause,
+    /// The observer's record of the subject before the change.
+    pub(super) previous: Option<ObservedRecord>,
+    /// The time that the observer sees.
+    pub(super) local_time: Timestamp,
+    /// True if the observer acts on the message of another node or on a command.
+    pub(super) has_external_cause: bool,
+    /// The highest generation and incarnation that the subject has given itself.
+    pub(super) issued: Option<(Generation, Incarnation)>,
+    pub(super) hosts: &'a HostTable,
+    /// The observer's process.
+    pub(super) process: &'a SimProcess,
+    /// The memory of the checks for the observer.
+    pub(super) history: &'a NodeHistory,
+}
+
+/// Checks a change. Returns the broken promises.
+pub(super) fn check(change: &ViewChange<'_>) -> Vec<InvariantFailure> {
+    let checks = [
+        node_never_targets_itself(change),
+        only_owner_issues_versions(change),
+        members_are_admissible(change),
+        left_members_are_not_reported_dead(change),
+        versions_never_decrease(change),
+        revival_requires_newer_version(change),
+        suspicion_and_death_have_cause(change),
+        deaths_follow_final_check(change),
+    ];
+    checks.into_iter().filter_map(Result::err).collect()
+}
+
+/// Checks that a node reports nothing about itself.
+fn node_never_targets_itself(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let is_other = change.observer != change.subject;
+    Invariant::NodeNeverTargetsItself.require(is_other, || ("news of others", "news of itself"))
+}
+
+/// Checks that the member itself has issued the generation and incarnation that the observer sees.
+fn only_owner_issues_versions(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let seen = (change.to.generation, change.to.incarnation);
+    let is_issued = change.issued.is_some_and(|issued| issued >= seen);
+    Invariant::OnlyOwnerIssuesVersions.require(is_issued, || {
+        let issued = match change.issued {
+            Some((generation, incarnation)) => {
+                format!("at most {generation}.{incarnation}, its own")
+            }
+            None => "nothing, since it never started".to_owned(),
+        };
+        (issued, change.to.to_string())
+    })
+}
+
+/// Checks that a new member has the observer's cluster name and security mode.
+fn members_are_admissible(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let is_admissible = change.cause != ChangeCause::Joined
+        || change.hosts.are_compatible(change.observer, change.subject);
+    Invariant::MembersAreAdmissible.require(is_admissible, || {
+        let expected = "members of one cluster name and one security mode";
+        (expected, "a member of another")
+    })
+}
+
+/// Checks that a member that has left is not reported dead.
+fn left_members_are_not_reported_dead(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let is_wrong =
+        change.to.state == MemberState::Dead && change.record.lifecycle == Lifecycle::Left;
+    Invariant::LeftMembersAreNotReportedDead.require(!is_wrong, || ("left", "dead"))
+}
+
+/// Checks that the version recorded for a live member is replaced only by a version that supersedes
+/// it.
+fn versions_never_decrease(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let Some(previous) = change
+        .previous
+        .filter(|previous| previous.version.state.is_live())
+    else {
+        return Ok(());
+    };
+    require_newer_version(change, &previous, Invariant::VersionsNeverDecrease)
+}
+
+/// Checks that a dead or left member becomes live again only in a higher incarnation or a later
+/// generation. After its tombstone has expired, or an operator has removed it, an older version
+/// comes back only if another member reports it.
+fn revival_requires_newer_version(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let Some(previous) = change
+        .previous
+        .filter(|previous| !previous.version.state.is_live())
+    else {
+        return Ok(());
+    };
+    let ttl = change.hosts[change.observer].options().params.tombstone_ttl;
+    let is_dropped = change.history.forgotten.contains(&change.subject);
+    let is_forgotten =
+        (is_dropped || previous.since + ttl <= change.local_time) && change.has_external_cause;
+    match is_forgotten {
+        true => Ok(()),
+        false => require_newer_version(change, &previous, Invariant::RevivalRequiresNewerVersion),
+    }
+}
+
+fn require_newer_version(
+    change: &ViewChange<'_>,
+    previous: &ObservedRecord,
+    invariant: Invariant,
+) -> Result<(), InvariantFailure> {
+    invariant.require(change.to.supersedes(&previous.version), || {
+        let expected = format!("something above {}", previous.version);
+        (expected, change.to.to_string())
+    })
+}
+
+/// Checks that a suspicion follows a probe that failed in the same turn, or the report of another
+/// member. A death follows a suspicion, or the report of another member. Both concern a member that
+/// the observer sees as live.
+fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let state = change.previous.map(|previous| previous.version.state);
+    let failed = change.process.membership.swim().stats().probes_failed;
+    let (is_caused, expected) = match change.cause {
+        ChangeCause::Accused(_) => (change.has_external_cause, "somebody's word"),
+        ChangeCause::DeclaredDead(_) => (false, "a suspicion of its own"),
+        ChangeCause::ProbeFailed => {
+            let is_refused = change.history.refused.contains(&change.subject);
+            let has_failed = failed > change.history.probes_failed;
+            (
+                has_failed || is_refused,
+                "a failed probe or a refused connection",
+            )
+        }
+        // A member that the node has never reached is declared dead without a suspicion.
+        ChangeCause::SuspicionExpired => {
+            let is_suspect = state == Some(MemberState::Suspect);
+            (is_suspect || !is_validated(change), "a suspicion")
+        }
+        ChangeCause::Joined
+        | ChangeCause::Left
+        | ChangeCause::Refuted
+        | ChangeCause::Replaced
+        | ChangeCause::Updated => {
+            return Ok(());
+        }
+    };
+    let invariant = Invariant::SuspicionAndDeathHaveCause;
+    invariant.require(state.is_some_and(MemberState::is_live), || {
+        ("a verdict on a live member", change.to.to_string())
+    })?;
+    invariant.require(is_caused, || {
+        (expected, format!("{} without it", change.to))
+    })
+}
+
+/// Checks that a suspicion ends on time, or because the suspect's host has refused a connection.
+/// Before that, the observer must have pinged the suspect three times itself.
+fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
+    let Some(previous) = change.previous else {
+        return Ok(());
+    };
+    if change.cause != ChangeCause::SuspicionExpired || !is_validated(change) {
+        return Ok(());
+    }
+    let invariant = Invariant::DeathsFollowFinalCheck;
+    let params = &change.hosts[change.observer].options().params;
+    let check = params.probe_timeout * FINAL_CHECK_PINGS;
+    let lasted = change.local_time.saturating_since(previous.since);
+    let (floor, ceiling) = (params.suspicion_floor, params.failure_timeout + check);
+    let is_refused = change.history.refused.contains(&change.subject);
+    // If a node is late, its deadlines and pings are late by the same time.
+    let is_late = change.history.late_at >= previous.since;
+    let is_in_time = (lasted >= floor || is_refused) && (lasted <= ceiling || is_late);
+    invariant.require(is_in_time, || {
+        let expected = format!("a suspicion of {floor:?} to {ceiling:?}");
+        (expected, format!("{lasted:?}"))
+    })?;
+    let uses_udp = is_pinged_over_udp(change);
+    let pings =
+        change
+            .history
+            .pings
+            .count_spaced(change.subject, change.local_time, params.probe_timeout);
+    invariant.require(pings >= FINAL_CHECK_PINGS || is_late || !uses_udp, || {
+        let expected = format!(
+            "{FINAL_CHECK_PINGS} pings, {:?} apart",
+            params.probe_timeout
+        );
+        (expected, pings.to_string())
+    })
+}
+
+/// Returns whether the observer has ever reached the subject at its address.
+fn is_validated(change: &ViewChange<'_>) -> bool {
+    let swim = change.process.membership.swim();
+    let member = swim.member(change.record.id.as_str());
+    member.is_some_and(Member::is_validated)
+}
+
+/// Returns whether the observer pings the subject by datagram. If not, the ping needs a connection,
+/// which may fail first, or the observer itself has taken over the address of the subject.
+fn is_pinged_over_udp(change: &ViewChange<'_>) -> bool {
+    let local = &change.hosts[change.observer].options().local;
+    let swim = change.process.membership.swim();
+    let member = swim.member(change.record.id.as_str());
+    let is_udp_reachable = member.is_some_and(|member| !member.is_udp_unreachable());
+    // Some pings of the check may have used a connection.
+    let changed_at = change.history.udp_changed.get(&change.subject);
+    let has_changed = change
+        .previous
+        .is_some_and(|previous| changed_at >= Some(&previous.since));
+    is_udp_reachable
+        && !has_changed
+        && local.udp
+        && change.record.udp
+        && change.record.addr != local.advertised
+}

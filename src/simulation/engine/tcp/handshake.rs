@@ -1,0 +1,157 @@
+//! The handshakes of [`TcpStack`], with the steps and the checks of TLS.
+
+use super::{
+    CLIENT_HELLO, FINISHED, SERVER_HELLO, SYN_ACK, TcpStack, frame_segment, link_security,
+};
+use crate::engine::input::{EndpointId, TcpEvent, TcpSegment};
+use crate::engine::tls::HostCredentials;
+use crate::model::fabric::NetContext;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::tls::refusal_code;
+use phalanx_protocol::admission::{LinkChange, OpenedLink};
+use phalanx_protocol::membership::FailedHandshake;
+use phalanx_trust::PeerRole;
+
+impl TcpStack {
+    /// Takes the next step of a handshake, after the SYN. Returns the event for the process at this
+    /// end.
+    pub(super) fn advance_handshake(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+        step: u8,
+    ) -> Option<TcpEvent> {
+        let dialer = EndpointId::dialer(end.connection);
+        let (listener, dialer) = self.connections.nodes(dialer)?;
+        let (dialer_tls, listener_tls) = (net.hosts[dialer].is_tls(), net.hosts[listener].is_tls());
+        match step {
+            SYN_ACK => {
+                self.send_step(net, end.other(), CLIENT_HELLO);
+                match dialer_tls {
+                    true => None,
+                    false => self.open_end(net, end),
+                }
+            }
+            CLIENT_HELLO if listener_tls && dialer_tls => {
+                self.send_step(net, end.other(), SERVER_HELLO);
+                None
+            }
+            CLIENT_HELLO if dialer_tls => {
+                self.refuse(net, end, RefusalCode::SecurityMismatch);
+                None
+            }
+            // A TLS listener waits for the first bytes of a plaintext dialer.
+            CLIENT_HELLO if listener_tls => None,
+            CLIENT_HELLO => self.open_end(net, end),
+            SERVER_HELLO => self.handle_server_hello(net, end),
+            FINISHED => self.handle_finished(net, end),
+            _ => unreachable!("a handshake has five steps"),
+        }
+    }
+
+    pub(super) fn send_step(&mut self, net: &mut NetContext<'_>, to: EndpointId, step: u8) {
+        let Some((sender, recipient)) = self.connections.nodes(to) else {
+            return;
+        };
+        let flights = net.hosts[sender]
+            .credentials()
+            .map(HostCredentials::flights);
+        let len = flights.map_or(0, |flights| match step {
+            CLIENT_HELLO => flights.client_hello,
+            SERVER_HELLO => flights.server,
+            FINISHED if net.hosts[recipient].requests_client_certificate() => {
+                flights.client_finished + flights.client_certificate
+            }
+            FINISHED => flights.client_finished,
+            _ => 0,
+        });
+        self.send(net, to, TcpSegment::Handshake(step, len));
+    }
+
+    pub(super) fn refuse(
+        &mut self,
+        net: &mut NetContext<'_>,
+        listener: EndpointId,
+        code: RefusalCode,
+    ) {
+        self.send(net, listener.other(), TcpSegment::Refusal(code));
+        self.close_end(net, listener);
+    }
+
+    /// Verifies the listener's certificate. If the dialer refuses it, it reports that after the
+    /// completed handshake.
+    fn handle_server_hello(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+    ) -> Option<TcpEvent> {
+        let result = self.verify_peer(net, end, PeerRole::Server);
+        self.send_step(net, end.other(), FINISHED);
+        match result {
+            Ok(()) => self.open_end(net, end),
+            Err(code) => {
+                self.send_refusal(net, end, code);
+                self.terminate(net, end, LinkChange::Failed(code))
+            }
+        }
+    }
+
+    /// Verifies the dialer's certificate, if the listener has asked for one.
+    fn handle_finished(&mut self, net: &mut NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
+        let (dialer, listener) = self.connections.nodes(end)?;
+        let result = match net.hosts[listener].requests_client_certificate() {
+            true => self.verify_peer(net, end, PeerRole::Client),
+            false => Ok(()),
+        };
+        let Err(code) = result else {
+            return self.open_end(net, end);
+        };
+        self.send_refusal(net, end, code);
+        self.close_end(net, end);
+        Some(TcpEvent::Refused(FailedHandshake {
+            peer: net.hosts[dialer].addr(),
+            code,
+            by_us: true,
+            correlation: None,
+        }))
+    }
+
+    fn verify_peer(
+        &self,
+        net: &NetContext<'_>,
+        end: EndpointId,
+        role: PeerRole,
+    ) -> Result<(), RefusalCode> {
+        let (presenter, verifier) = self.connections.nodes(end).expect("both ends are there");
+        let presented = net.hosts[presenter].trust().tls_chain();
+        let verifier = &net.hosts[verifier];
+        let now = verifier.wall_clock(net.queue.now());
+        let result = verifier.trust().verify_peer(presented, role, now);
+        result
+            .map(|_| ())
+            .map_err(|error| refusal_code(verifier.trust(), (&error, presented), role, now))
+    }
+
+    pub(super) fn send_refusal(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+        code: RefusalCode,
+    ) {
+        let refused = Frame::Refused { code, after_ms: 0 };
+        self.send(net, end.other(), frame_segment(&refused));
+    }
+
+    fn open_end(&mut self, net: &NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
+        let (peer, node) = self.connections.nodes(end)?;
+        let (link, exporter) = self.connections.open(end)?;
+        let opened = OpenedLink {
+            side: end.side,
+            peer: net.hosts[peer].addr(),
+            channel: link_security(net, (node, peer), end.side, exporter),
+            correlation: None,
+        };
+        Some(TcpEvent::Link(link, LinkChange::Opened(opened)))
+    }
+}

@@ -1,0 +1,476 @@
+//! [`TcpStack`]: connections, which carry bytes in order, late but never with a gap.
+//!
+//! ```text
+//! dialer                            listener
+//!   | 0  SYN ------------------------> |   no process, or a firewall that rejects: refused; no host: silence
+//!   | <------------------- SYN-ACK  1  |   plaintext: the dialer's end is open
+//!   | 2  ACK, ClientHello -----------> |   plaintext: the listener's end is open
+//!   | <--------------- ServerHello  3  |   TLS: the dialer has verified the listener; its end is open
+//!   | 4  Finished -------------------> |   TLS: the listener's end is open
+//! ```
+//!
+//! A lost segment is sent again. Therefore it arrives later, and so do all segments behind it.
+//! While a path is cut, segments wait. They go on when the cut is lifted.
+//!
+//! If the segments to an end are not acknowledged within a time limit, the sending end is
+//! *forgotten*. Its node learns that the connection is lost, and sends nothing more on it. The same
+//! happens when a host vanishes. The other end is then half open until it sends something. It is
+//! then reset, if a host can answer.
+//!
+//! This part owns all [`TcpConnections`]. It sends segments through the [`NetContext`], and returns a
+//! [`TcpEvent`] if the process at an end must learn something.
+
+mod handshake;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::input::{
+    DriverResponse, EndpointId, NodeInput, ScheduledEvent, TcpConnectionId, TcpEvent, TcpSegment,
+};
+use super::options::NetworkOptions;
+use super::tcp_table::{TcpConnections, TcpState};
+use super::tls::{HostCredentials, records_len};
+use crate::model::fabric::NetContext;
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
+use crate::model::traffic::PacketKind;
+use crate::transcript::{PacketOutcome, SentPacket};
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
+use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::admission::{LinkChange, LinkId};
+use phalanx_time::Timestamp;
+
+// The steps of the handshake.
+const SYN: u8 = 0;
+const SYN_ACK: u8 = 1;
+const CLIENT_HELLO: u8 = 2;
+const SERVER_HELLO: u8 = 3;
+const FINISHED: u8 = 4;
+
+/// The event that a process receives after a reset.
+const LOST: LinkChange = LinkChange::Closed(RefusalCode::Unreachable);
+/// The pause before a lost segment is sent again. It doubles each time (RFC 6298 §5.5).
+pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+/// The same pause for the first segments of a handshake (RFC 6298 §2.1).
+pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// TCP on all hosts.
+#[derive(Debug)]
+pub(crate) struct TcpStack {
+    connections: TcpConnections,
+    exporters: SimRng,
+    connect_timeout: Duration,
+    /// The time after which a sender without an acknowledgement gives up.
+    stream_timeout: Duration,
+}
+
+/// The moment at which waiting segments go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ResumeMode {
+    /// They go on when the timer of the sender fires next. Its pause has grown in the meantime.
+    AfterBackoff,
+    Immediately,
+}
+
+// Called on behalf of the process at one end.
+impl TcpStack {
+    pub(crate) fn new(seed: u64, options: &NetworkOptions) -> Self {
+        Self {
+            connections: TcpConnections::default(),
+            exporters: SimRng::new(seed, "exporters"),
+            connect_timeout: options.connect_timeout,
+            stream_timeout: options.stream_timeout,
+        }
+    }
+
+    pub(crate) fn dial(
+        &mut self,
+        net: &mut NetContext<'_>,
+        node: NodeId,
+        link: LinkId,
+        addr: SocketAddr,
+    ) {
+        let timeout = net.queue.now() + self.connect_timeout;
+        let owner = net.hosts.node_at(addr);
+        let is_rejected = owner.is_some_and(|owner| net.fabric.rejects(node, owner));
+        let is_reachable = |owner: &NodeId| !is_rejected && net.hosts[*owner].is_reachable;
+        let Some(listener) = owner.filter(is_reachable) else {
+            let response =
+                NodeInput::Response(net.hosts[node].starts, DriverResponse::DialFailed(link));
+            let at = if is_rejected {
+                net.queue.now()
+            } else {
+                timeout
+            };
+            return net.queue.push(at, ScheduledEvent::Input(node, response));
+        };
+        let exporter = self.exporters.bytes();
+        let connection = self.connections.insert((node, link), listener, exporter);
+        let timeout_event = ScheduledEvent::ConnectTimeout(connection);
+        net.queue.push(timeout, timeout_event);
+        self.send_step(net, EndpointId::dialer(connection).other(), SYN);
+    }
+
+    pub(crate) fn send_frame(
+        &mut self,
+        net: &mut NetContext<'_>,
+        node: NodeId,
+        link: LinkId,
+        frame: &Frame,
+    ) {
+        if let Some(end) = self.connections.find(node, link) {
+            self.send(net, end.other(), frame_segment(frame));
+        }
+    }
+
+    /// Closes an end. The other end learns that after all segments that were sent before.
+    pub(crate) fn close(&mut self, net: &mut NetContext<'_>, node: NodeId, link: LinkId) {
+        if let Some(end) = self.connections.find(node, link) {
+            self.connections.remove_link_id(end);
+            self.close_end(net, end);
+        }
+    }
+
+    /// Closes the connections of a process that has ended.
+    pub(crate) fn close_all(&mut self, net: &mut NetContext<'_>, node: NodeId) {
+        for end in self.connections.end_process(node) {
+            self.close_end(net, end);
+        }
+    }
+
+    /// Forgets the connections of a host that has vanished. The other ends do not learn that.
+    pub(crate) fn abandon_all(&mut self, node: NodeId) {
+        for end in self.connections.end_process(node) {
+            self.connections.abandon(end);
+        }
+    }
+}
+
+#[cfg(test)]
+impl TcpStack {
+    pub(crate) const fn connections_mut(&mut self) -> &mut TcpConnections {
+        &mut self.connections
+    }
+}
+
+// Called when an event of a connection happens.
+impl TcpStack {
+    /// Handles a segment that reaches a host. Returns the input for the process there.
+    ///
+    /// The kernel answers a SYN even for a paused process, and resets a connection whose end is
+    /// forgotten. The process handles everything else. A host that has vanished answers nothing.
+    pub(crate) fn arrive(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: EndpointId,
+        segment: TcpSegment,
+    ) -> Option<(NodeId, NodeInput)> {
+        let end = self.connections.end_mut(to)?;
+        let (node, is_abandoned) = (end.node, end.is_abandoned);
+        let is_reachable = net.hosts[node].is_reachable;
+        match segment {
+            TcpSegment::Handshake(SYN, _) if !is_reachable => end.abandon(),
+            segment if !is_reachable => {
+                end.waiting.push(segment);
+                self.await_ack(net, to);
+            }
+            _ if is_abandoned => self.send(net, to.other(), TcpSegment::Reset),
+            TcpSegment::Handshake(SYN, _) => match net.hosts.process(node) {
+                Some(_) => self.send_step(net, to.other(), SYN_ACK),
+                None => self.refuse(net, to, RefusalCode::Unreachable),
+            },
+            segment => return Some((node, NodeInput::Segment(to, segment))),
+        }
+        None
+    }
+
+    /// Returns both ends of each connection of a node, in the order of dialling.
+    pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
+        let ends = self.connections.ends_of(node).into_iter();
+        ends.flat_map(|end| [end, end.other()]).collect()
+    }
+
+    /// Returns the nodes at both ends, first the one at the other end, or `None` if this end is
+    /// closed.
+    pub(crate) fn nodes_if_open(&self, to: EndpointId) -> Option<(NodeId, NodeId)> {
+        let is_closed = self.connections.end(to)?.state == TcpState::Closed;
+        self.connections.nodes(to).filter(|_| !is_closed)
+    }
+
+    /// Handles a segment that a process receives. Returns the event for the process.
+    pub(crate) fn receive(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: EndpointId,
+        segment: TcpSegment,
+    ) -> Option<TcpEvent> {
+        match segment {
+            TcpSegment::Fin => self.terminate(net, to, LinkChange::Ended),
+            TcpSegment::Frame(_, bytes) => self.receive_frame(net, to, &bytes),
+            TcpSegment::Handshake(step, _) => self.advance_handshake(net, to, step),
+            TcpSegment::Refusal(code) => self.terminate(net, to, LinkChange::Failed(code)),
+            TcpSegment::Reset => self.terminate(net, to, LOST),
+        }
+    }
+
+    /// Ends an end with this change. Returns the event for its process.
+    pub(crate) fn terminate(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: EndpointId,
+        change: LinkChange,
+    ) -> Option<TcpEvent> {
+        let is_open = self.connections.end(end)?.state == TcpState::Open;
+        if is_open && matches!(change, LinkChange::Failed(_)) {
+            return None; // The dial timed out while the process stood still, and succeeded before.
+        }
+        let lost = self.termination_event(end, change);
+        self.close_end(net, end);
+        lost
+    }
+
+    /// Forgets an end that has waited too long for an acknowledgement. Returns the event for its
+    /// process.
+    pub(crate) fn time_out(&mut self, end: EndpointId) -> Option<TcpEvent> {
+        let lost = self.termination_event(end, LOST);
+        self.connections.abandon(end);
+        lost
+    }
+
+    /// Handles the time limit of a dial. Returns the input for the dialer, if it still waits.
+    pub(crate) fn connect_timeout(
+        &mut self,
+        connection: TcpConnectionId,
+    ) -> Option<(NodeId, NodeInput)> {
+        let end = EndpointId::dialer(connection);
+        let dialer = self.connections.end(end)?;
+        let is_opening = dialer.state == TcpState::Opening;
+        let timed_out = TcpSegment::Refusal(RefusalCode::Unreachable);
+        is_opening.then_some((dialer.node, NodeInput::Segment(end, timed_out)))
+    }
+
+    /// Makes the sender to an end give up if nothing was acknowledged since this time. Returns the
+    /// input for the sender. A dialer does not give up here, because it has a time limit of its
+    /// own.
+    pub(crate) fn stream_timeout(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: EndpointId,
+        since: Timestamp,
+    ) -> Option<(NodeId, NodeInput)> {
+        let sender = self.connections.end(to.other())?;
+        let (node, is_opening) = (sender.node, sender.state == TcpState::Opening);
+        let end = self.connections.end_mut(to)?;
+        if end.unacknowledged_since != Some(since) {
+            return None;
+        }
+        if to.side == Side::Listener && is_opening {
+            end.unacknowledged_since = None;
+            self.await_ack(net, to);
+            return None;
+        }
+        end.waiting.clear();
+        Some((node, NodeInput::TimedOut(to.other())))
+    }
+
+    /// Continues the connections whose path is open again. With [`ResumeMode::Immediately`], waiting
+    /// segments are sent at once. Otherwise they wait for the sender's next timer, at most as long
+    /// as they have already waited.
+    pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: ResumeMode) {
+        for to in self.connections.unacknowledged() {
+            if let Some((from, recipient)) = self.connections.nodes(to)
+                && is_path_open(net, from, recipient)
+            {
+                self.retransmit(net, to, from, resume);
+            }
+        }
+    }
+}
+
+// Segments on their way.
+impl TcpStack {
+    /// Sends a segment to this end.
+    pub(crate) fn send(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
+        if let Some((from, _)) = self.connections.nodes(to) {
+            let (kind, len) = (segment.kind(), segment.len());
+            net.fabric.count_sent(from, kind, len);
+            self.transmit(net, to, segment);
+        }
+    }
+
+    /// Schedules the arrival of a segment, or keeps the segment while it cannot arrive.
+    fn transmit(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
+        let stream_timeout = self.stream_timeout;
+        let Some((from, recipient)) = self.connections.nodes(to) else {
+            return;
+        };
+        let Some(end) = self.connections.end_mut(to) else {
+            return;
+        };
+        // Later segments stay behind segments that wait.
+        let may_leave = end.waiting.is_empty() && is_path_open(net, from, recipient);
+        let at = match may_leave {
+            true => arrival(net, (from, recipient), &segment, stream_timeout),
+            false => None,
+        };
+        let is_acked = at.is_some() && !net.fabric.is_stalled(recipient, from);
+        let (now, at) = (net.queue.now(), at.map(|at| end.schedule_arrival(at)));
+        net.transcript.record_sent(SentPacket {
+            at: now,
+            from,
+            to: recipient,
+            kind: segment.kind(),
+            len: segment.len(),
+            outcome: at.map_or(PacketOutcome::Held, |at| {
+                PacketOutcome::Arrives(at.saturating_since(now))
+            }),
+        });
+        match at {
+            None => end.waiting.push(segment),
+            Some(at) => net.queue.push(at, ScheduledEvent::Segment(to, segment)),
+        }
+        if !is_acked {
+            self.await_ack(net, to);
+        }
+    }
+
+    fn receive_frame(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: EndpointId,
+        bytes: &[u8],
+    ) -> Option<TcpEvent> {
+        let (header, payload) = bytes
+            .split_first_chunk::<FRAME_HEADER_LEN>()
+            .expect("we encoded it");
+        let frame = FrameHeader::decode(header)
+            .and_then(|header| Frame::decode(header, payload))
+            .expect("what we encode, we decode");
+        if let Some(link) = self.connections.end(to)?.link {
+            return Some(TcpEvent::Frame(link, frame));
+        }
+        // The dialer uses plaintext, and the listener TLS.
+        self.send_refusal(net, to, RefusalCode::SecurityMismatch);
+        self.terminate(net, to, LOST)
+    }
+
+    /// Records that a segment to this end is not acknowledged for now.
+    fn await_ack(&mut self, net: &mut NetContext<'_>, to: EndpointId) {
+        let now = net.queue.now();
+        let timeout = now + self.stream_timeout;
+        if let Some(end) = self.connections.end_mut(to)
+            && end.await_ack(now)
+        {
+            let event = ScheduledEvent::StreamTimeout(to, now);
+            net.queue.push(timeout, event);
+        }
+    }
+
+    fn retransmit(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: EndpointId,
+        from: NodeId,
+        resume: ResumeMode,
+    ) {
+        let (now, longest) = (net.queue.now(), self.stream_timeout);
+        let Some(end) = self.connections.end_mut(to) else {
+            return;
+        };
+        let waiting = std::mem::take(&mut end.waiting);
+        let Some(since) = end.unacknowledged_since.take() else {
+            return;
+        };
+        let late = match resume {
+            ResumeMode::AfterBackoff => {
+                let waited = now.saturating_since(since);
+                net.fabric.draw_backoff(from, waited.min(longest))
+            }
+            ResumeMode::Immediately => Duration::ZERO,
+        };
+        end.schedule_arrival(now + late);
+        for segment in waiting {
+            self.transmit(net, to, segment);
+        }
+    }
+}
+
+// Ends.
+impl TcpStack {
+    /// Closes an end. The other end learns that, unless it is closed too.
+    fn close_end(&mut self, net: &mut NetContext<'_>, end: EndpointId) {
+        if self.connections.close(end) {
+            self.send(net, end.other(), TcpSegment::Fin);
+        }
+    }
+
+    /// Returns the event for the process whose end has ended, unless its core already knows that.
+    /// Removes the name of the end.
+    fn termination_event(&mut self, end: EndpointId, change: LinkChange) -> Option<TcpEvent> {
+        let phase = self.connections.end(end)?.state;
+        let link = self.connections.remove_link_id(end)?;
+        let change = match (phase, change) {
+            (TcpState::Closed, _) => return None,
+            (TcpState::Opening, LinkChange::Closed(_) | LinkChange::Ended) => {
+                LinkChange::Failed(RefusalCode::Unreachable)
+            }
+            _ => change,
+        };
+        Some(TcpEvent::Link(link, change))
+    }
+}
+
+fn frame_segment(frame: &Frame) -> TcpSegment {
+    // A real driver would close the connection. Here, that would hide a fault of the protocol.
+    let bytes = frame.encode().expect("a node splits or cuts long frames");
+    TcpSegment::Frame(PacketKind::of_frame(frame), bytes)
+}
+
+/// Returns whether segments of a connection can reach a node now.
+pub(crate) fn is_path_open(net: &NetContext<'_>, from: NodeId, to: NodeId) -> bool {
+    net.hosts[to].is_reachable && !net.fabric.is_stalled(from, to)
+}
+
+/// Returns when a segment arrives, after all repetitions of its packets, or `None` if that takes
+/// longer than the sender waits.
+fn arrival(
+    net: &mut NetContext<'_>,
+    (from, to): (NodeId, NodeId),
+    segment: &TcpSegment,
+    stream_timeout: Duration,
+) -> Option<Timestamp> {
+    let retransmit = match segment {
+        TcpSegment::Handshake(SYN | SYN_ACK, _) => SYN_RETRANSMIT_TIMEOUT,
+        _ => RETRANSMIT_TIMEOUT,
+    };
+    // Nodes with TLS send their bytes in records.
+    let records = match segment {
+        TcpSegment::Frame(_, bytes) if net.hosts[from].is_tls() => records_len(bytes.len()),
+        _ => 0,
+    };
+    let (now, len) = (net.queue.now(), segment.len() + records);
+    let timeouts = (retransmit, stream_timeout);
+    net.fabric.send_segment(now, (from, to), len, timeouts)
+}
+
+/// Returns the facts that a node learns about a connection from TLS.
+fn link_security(
+    net: &NetContext<'_>,
+    (node, peer): (NodeId, NodeId),
+    side: Side,
+    exporter: [u8; 32],
+) -> LinkSecurity {
+    let (node, peer) = (&net.hosts[node], &net.hosts[peer]);
+    if !node.is_tls() {
+        return LinkSecurity::Plain;
+    }
+    let is_presented = side == Side::Dialer || node.requests_client_certificate();
+    let presented = peer.credentials().map(HostCredentials::leaf);
+    LinkSecurity::Tls {
+        exporter,
+        peer_leaf: presented.filter(|_| is_presented),
+        our_leaf: node.credentials().map(HostCredentials::leaf),
+    }
+}

@@ -1,0 +1,175 @@
+//! [`ObservedViews`]: the view of every running node, rebuilt from the events that its core has reported.
+//!
+//! The judge compares these views with the invariants.
+
+use foldhash::HashMap;
+
+use crate::model::nodes::NodeId;
+use phalanx_gossip::member::{Generation, Incarnation, MemberState, MemberVersion};
+use phalanx_time::Timestamp;
+
+/// The views of all nodes. The view of a node that does not run is empty.
+#[derive(Debug, Default)]
+pub(crate) struct ObservedViews {
+    versions: VersionInterner,
+    /// The views, by observer.
+    views: Vec<ObservedView>,
+}
+
+impl ObservedViews {
+    /// Empties the view of a node, because its process begins or ends.
+    pub(crate) fn clear(&mut self, observer: NodeId) {
+        *self.view_mut(observer) = ObservedView::default();
+    }
+
+    pub(crate) fn set(&mut self, observer: NodeId, subject: NodeId, record: ObservedRecord) {
+        let number = self.versions.intern(record.version);
+        let view = self.view_mut(observer);
+        if view.records.len() <= subject.index() {
+            view.records.resize(subject.index() + 1, PackedRecord::NONE);
+        }
+        let packed = PackedRecord::new(number, record.version.state, record.since);
+        let before = std::mem::replace(&mut view.records[subject.index()], packed);
+        view.live = view.live + usize::from(packed.is_live()) - usize::from(before.is_live());
+        view.live_max = view.live_max.max(view.live);
+    }
+
+    /// Returns the record that a node has of a member, or `None` if the node never heard of it.
+    pub(crate) fn get(&self, observer: NodeId, subject: NodeId) -> Option<ObservedRecord> {
+        self.versions.unpack(self.packed_record(observer, subject)?)
+    }
+
+    /// Returns only the state from that record.
+    pub(crate) fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
+        self.packed_record(observer, subject)?.state()
+    }
+
+    /// Returns how many other members a node sees as live.
+    pub(crate) fn live(&self, observer: NodeId) -> usize {
+        self.views.get(observer.index()).map_or(0, |view| view.live)
+    }
+
+    /// Returns the highest number of other live members that the node has seen in this run.
+    pub(crate) fn live_max(&self, observer: NodeId) -> usize {
+        let view = self.views.get(observer.index());
+        view.map_or(0, |view| view.live_max)
+    }
+
+    fn packed_record(&self, observer: NodeId, subject: NodeId) -> Option<PackedRecord> {
+        let view = self.views.get(observer.index())?;
+        view.records.get(subject.index()).copied()
+    }
+
+    fn view_mut(&mut self, observer: NodeId) -> &mut ObservedView {
+        if self.views.len() <= observer.index() {
+            self.views
+                .resize_with(observer.index() + 1, ObservedView::default);
+        }
+        &mut self.views[observer.index()]
+    }
+}
+
+/// The view of one node.
+#[derive(Debug, Default)]
+struct ObservedView {
+    /// The records, by node.
+    records: Vec<PackedRecord>,
+    live: usize,
+    live_max: usize,
+}
+
+/// The record that a node has of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ObservedRecord {
+    pub(crate) version: MemberVersion,
+    /// The time of the last change, by the observer's own clock.
+    pub(crate) since: Timestamp,
+}
+
+/// The same record in twelve bytes, because there is one for each pair of nodes.
+#[derive(Clone, Copy, Debug)]
+struct PackedRecord {
+    /// The lowest two bits are the state. The bits above are the version's number plus one. 0 means
+    /// that there is no record.
+    version_and_state: u32,
+    /// A time in microseconds, in two halves, because a `u64` would need padding.
+    since: [u32; 2],
+}
+
+impl PackedRecord {
+    const NONE: Self = Self {
+        version_and_state: 0,
+        since: [0; 2],
+    };
+
+    fn new(version: VersionIndex, state: MemberState, since: Timestamp) -> Self {
+        let number = version.0 + 1;
+        assert!(number < 1 << 30, "fewer versions than 2^30");
+        let micros = since.as_micros();
+        Self {
+            version_and_state: number << 2 | state as u32,
+            since: [(micros >> 32) as u32, micros as u32],
+        }
+    }
+
+    fn version(self) -> Option<VersionIndex> {
+        (self.version_and_state >> 2)
+            .checked_sub(1)
+            .map(VersionIndex)
+    }
+
+    fn state(self) -> Option<MemberState> {
+        self.version()?;
+        Some(match self.version_and_state & 0b11 {
+            0 => MemberState::Alive,
+            1 => MemberState::Suspect,
+            2 => MemberState::Dead,
+            _ => MemberState::Left,
+        })
+    }
+
+    fn since(self) -> Timestamp {
+        let [high, low] = self.since;
+        Timestamp::from_micros(u64::from(high) << 32 | u64::from(low))
+    }
+
+    fn is_live(self) -> bool {
+        self.state().is_some_and(MemberState::is_live)
+    }
+}
+
+/// Every generation and incarnation that any node has seen. A view has a small number instead of
+/// each.
+#[derive(Debug, Default)]
+struct VersionInterner {
+    seen: Vec<(Generation, Incarnation)>,
+    // The map is never iterated, so its order cannot affect an output.
+    indices: HashMap<(Generation, Incarnation), VersionIndex>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct VersionIndex(u32);
+
+impl VersionInterner {
+    fn intern(&mut self, version: MemberVersion) -> VersionIndex {
+        let version = (version.generation, version.incarnation);
+        let next = VersionIndex(u32::try_from(self.seen.len()).expect("fewer versions than 2^32"));
+        *self.indices.entry(version).or_insert_with(|| {
+            self.seen.push(version);
+            next
+        })
+    }
+
+    fn unpack(&self, packed: PackedRecord) -> Option<ObservedRecord> {
+        let number = packed.version()?;
+        let (generation, incarnation) = self.seen[number.0 as usize];
+        Some(ObservedRecord {
+            version: MemberVersion {
+                generation,
+                incarnation,
+                state: packed.state()?,
+            },
+            since: packed.since(),
+        })
+    }
+}

@@ -1,0 +1,566 @@
+//! [`World`]: all parts of the virtual network, and the loop that gives each event to its node.
+//!
+//! An event comes from the [`EventQueue`]. [`World::handle_input`] gives it to the core of its node as an input.
+//! [`World::run_to_quiescence`] then asks the core for outputs, one after the other, and [`World::handle_output`]
+//! carries out each of them. For example, it sends, dials or signs. The turn of the node ends when
+//! the core has no more outputs.
+//!
+//! ```text
+//! Queue ──event──▶ give ──▶ feed ──input──▶ core ──output──▶ carry_out
+//!   ▲                                                            │
+//!   └─────────── datagrams, segments, timers, answers ───────────┘
+//! ```
+//!
+//! Parts never call the world. They borrow what they need for one call, and return the work that is
+//! left.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::event_queue::EventQueue;
+use super::hosts::HostTable;
+use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
+use super::invariants::{CheckContext, InvariantChecker};
+use super::options::NetworkOptions;
+use super::process::SimProcess;
+use super::tcp::{ResumeMode, TcpStack};
+use super::udp::UdpStack;
+use crate::model::fabric::{Fabric, NetContext};
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
+use crate::model::traffic::PacketKind;
+use crate::model::violation::{InvariantFailure, InvariantViolation};
+use crate::transcript::{ProcessState, Transcript};
+use phalanx_gossip::swim::PortState;
+use phalanx_gossip::wire::hello::SignedIdentity;
+use phalanx_node::DEFAULT_RELOAD_INTERVAL;
+use phalanx_node::transport::signed_identity;
+use phalanx_protocol::admission::VerificationId;
+use phalanx_protocol::membership::{ChainId, ChainToVerify, ContactPoint, Membership, Output};
+use phalanx_time::Timestamp;
+
+/// All parts of the virtual network.
+#[derive(Debug)]
+pub(crate) struct World {
+    pub(crate) options: NetworkOptions,
+    pub(crate) seed: u64,
+    pub(crate) queue: EventQueue<ScheduledEvent>,
+    pub(crate) hosts: HostTable,
+    pub(crate) fabric: Fabric,
+    pub(crate) udp: UdpStack,
+    pub(crate) tcp: TcpStack,
+    pub(crate) transcript: Transcript,
+    pub(crate) checker: InvariantChecker,
+    /// Draws the time that signatures and verifications take.
+    signing: SimRng,
+    #[cfg(test)]
+    pub(crate) interference: crate::tests::fault_injection::ActiveInterference,
+}
+
+impl World {
+    pub(crate) fn new(options: NetworkOptions, seed: u64) -> Self {
+        Self {
+            seed,
+            queue: EventQueue::new(options.start),
+            hosts: HostTable::new(),
+            fabric: Fabric::new(seed, options.link),
+            udp: UdpStack::new(seed, options.eavesdrop),
+            tcp: TcpStack::new(seed, &options),
+            transcript: Transcript::new(seed, options.start, options.detail),
+            checker: InvariantChecker::default(),
+            signing: SimRng::new(seed, "signing"),
+            #[cfg(test)]
+            interference: crate::tests::fault_injection::ActiveInterference::default(),
+            options,
+        }
+    }
+
+    pub(crate) const fn now(&self) -> Timestamp {
+        self.queue.now()
+    }
+
+    /// Returns the time that the process of a node sees, or the node's wall clock if no process is
+    /// running.
+    pub(crate) fn time_at(&self, node: NodeId) -> Timestamp {
+        self.hosts[node].time(self.now())
+    }
+
+    /// Returns the core of a node, or `None` if the node does not run.
+    pub(crate) fn membership(&self, node: NodeId) -> Option<&Membership> {
+        self.hosts.process(node).map(|process| &process.membership)
+    }
+
+    /// Records an event of a node in the transcript.
+    pub(crate) fn record_node_event(
+        &mut self,
+        node: NodeId,
+        activity: Option<ProcessState>,
+        text: &str,
+    ) {
+        self.transcript
+            .record_node_event(self.queue.now(), node, activity, text);
+    }
+
+    /// Lends connections the parts that they need to send.
+    pub(crate) const fn tcp(&mut self) -> (&mut TcpStack, NetContext<'_>) {
+        let net = NetContext {
+            fabric: &mut self.fabric,
+            hosts: &self.hosts,
+            queue: &mut self.queue,
+            transcript: &mut self.transcript,
+        };
+        (&mut self.tcp, net)
+    }
+
+    /// Lends the judge the parts that it needs to see.
+    pub(crate) const fn checker_context(&mut self) -> (&mut InvariantChecker, CheckContext<'_>) {
+        let context = CheckContext {
+            now: self.queue.now(),
+            hosts: &self.hosts,
+            transcript: &mut self.transcript,
+        };
+        (&mut self.checker, context)
+    }
+}
+
+// Events.
+impl World {
+    /// Handles the next event. Returns false if there is none before `end`, or if a violation has
+    /// stopped the run.
+    pub(crate) fn step(&mut self, end: Timestamp) -> bool {
+        if self.checker.violation().is_some() {
+            return false;
+        }
+        let Some((_, event)) = self.queue.pop(end) else {
+            return false;
+        };
+        self.dispatch(event);
+        let (checker, mut context) = self.checker_context();
+        checker.audit_periodically(&mut context);
+        true
+    }
+
+    fn dispatch(&mut self, event: ScheduledEvent) {
+        let (tcp, mut net) = self.tcp();
+        let next_input = match event {
+            ScheduledEvent::ConnectTimeout(connection) => tcp.connect_timeout(connection),
+            ScheduledEvent::Input(node, input) => Some((node, input)),
+            ScheduledEvent::PortCheck(check) => return check.arrive(&mut net),
+            ScheduledEvent::Segment(end, segment) => tcp.arrive(&mut net, end, segment),
+            ScheduledEvent::ServiceDone(node) => return self.handle_service_done(node),
+            ScheduledEvent::StreamTimeout(end, since) => tcp.stream_timeout(&mut net, end, since),
+            ScheduledEvent::Timer(node) => return self.handle_timer(node),
+        };
+        if let Some((node, input)) = next_input {
+            self.enqueue_input(node, input);
+        }
+    }
+
+    /// Gives a node an input, or keeps it until the node has time for it.
+    pub(crate) fn enqueue_input(&mut self, node: NodeId, input: NodeInput) {
+        let service_time = self.hosts[node].service_time.for_input(&input);
+        let Some(process) = self.hosts.process_mut(node) else {
+            return;
+        };
+        if process.processor.is_idle() && service_time.is_zero() {
+            return self.handle_input(node, input);
+        }
+        process.processor.push(input, self.options.receive_buffer);
+        self.serve(node);
+    }
+
+    /// Handles the end of a message, unless a pause or a block has cancelled it.
+    fn handle_service_done(&mut self, node: NodeId) {
+        let (now, process) = (self.now(), self.hosts.process(node));
+        if process.is_some_and(|process| process.processor.is_done(now)) {
+            self.process_next(node);
+            self.serve(node);
+        }
+    }
+
+    /// Makes a node begin with the next message, if it can. Messages that take no time are done at
+    /// once.
+    pub(crate) fn serve(&mut self, node: NodeId) {
+        let now = self.now();
+        while let Some(done_at) = self.hosts[node].begin_next(now) {
+            if done_at > now {
+                return self.queue.push(done_at, ScheduledEvent::ServiceDone(node));
+            }
+            self.process_next(node);
+        }
+    }
+
+    fn process_next(&mut self, node: NodeId) {
+        let process = self.hosts.process_mut(node);
+        let Some(input) = process.and_then(|process| process.processor.pop()) else {
+            return;
+        };
+        self.handle_input(node, input);
+        let process = self.hosts.process_mut(node);
+        if process.is_some_and(|process| process.processor.catch_up()) {
+            self.wake(node);
+        }
+    }
+
+    /// Handles a timer. It does nothing if an earlier timer has replaced this one.
+    fn handle_timer(&mut self, node: NodeId) {
+        let (now, process) = (self.now(), self.hosts.process_mut(node));
+        if process.is_some_and(|process| process.handle_timer(now)) {
+            self.wake(node);
+        }
+    }
+}
+
+// The turn of a node.
+impl World {
+    /// Gives an input to the core of a node, and carries out the core's requests. Every input from
+    /// the network passes through this function.
+    pub(crate) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
+        #[cfg(test)]
+        let Some(input) = self.interfere_with_input(node, input) else {
+            return;
+        };
+        let (checker, context) = self.checker_context();
+        checker.record_lateness(&context, node);
+        match input {
+            NodeInput::Datagram {
+                from,
+                kind,
+                payload,
+            } => self.handle_datagram(node, from, kind, &payload),
+            NodeInput::Segment(..) | NodeInput::TimedOut(_) => self.handle_tcp_input(node, input),
+            NodeInput::Response(process_number, response)
+                if process_number == self.hosts[node].starts =>
+            {
+                self.handle_response(node, response);
+            }
+            NodeInput::Response(..) => {}
+        }
+        self.run_to_quiescence(node);
+        self.checker.end_turn();
+    }
+
+    fn handle_response(&mut self, node: NodeId, response: DriverResponse) {
+        match &response {
+            DriverResponse::PortChecked {
+                host: Some(host),
+                state: PortState::Refused,
+                ..
+            } => self.checker.record_refused_connection(node, *host),
+            DriverResponse::ReviewTrust => self.review_trust(node),
+            _ => {}
+        }
+        let now = self.time_at(node);
+        if let Some(process) = self.hosts.process_mut(node) {
+            process.handle_response(now, response);
+        }
+    }
+
+    fn handle_datagram(
+        &mut self,
+        node: NodeId,
+        from: SocketAddr,
+        kind: PacketKind,
+        payload: &[u8],
+    ) {
+        let (now, len) = (self.queue.now(), payload.len());
+        self.transcript.record_delivery(now, node, kind, len);
+        self.checker.sender = self.hosts.node_at(from);
+        let now = self.time_at(node);
+        if let Some(process) = self.hosts.process_mut(node) {
+            let view = process.membership.swim().view().hash();
+            // The core counts what it refuses.
+            let result = process.membership.handle_datagram(now, from, payload);
+            let (checker, mut context) = self.checker_context();
+            checker.check_received(&mut context, node, (payload.len(), view), result);
+        }
+    }
+
+    /// Gives the event of a connection to the core.
+    fn handle_tcp_input(&mut self, node: NodeId, input: NodeInput) {
+        if let NodeInput::Segment(to, segment) = &input {
+            let Some((from, _)) = self.tcp.nodes_if_open(*to) else {
+                return;
+            };
+            let (now, kind) = (self.queue.now(), segment.kind());
+            self.transcript
+                .record_delivery(now, node, kind, segment.len());
+            self.checker.sender = Some(from);
+        }
+        let (tcp, mut net) = self.tcp();
+        let event = match input {
+            NodeInput::Segment(to, segment) => tcp.receive(&mut net, to, segment),
+            NodeInput::TimedOut(end) => tcp.time_out(end),
+            _ => None,
+        };
+        let now = self.time_at(node);
+        if let Some((process, event)) = self.hosts.process_mut(node).zip(event) {
+            process.handle_stream(now, event);
+        }
+    }
+
+    /// Carries out the requests of a node until it has no more. This ends the node's turn.
+    pub(crate) fn run_to_quiescence(&mut self, node: NodeId) {
+        if let Some(process) = self.hosts.process(node) {
+            self.checker
+                .record_issued_version(node, &process.membership);
+        }
+        while let Some(output) = self.next_output(node) {
+            match output {
+                Output::Wait(wakeup) => {
+                    if let Some(process) = self.hosts.process_mut(node) {
+                        process.wakeup = wakeup.map(|wakeup| wakeup.at);
+                    }
+                    let (checker, mut context) = self.checker_context();
+                    checker.check_wakeup(&mut context, node);
+                    break;
+                }
+                output => self.handle_output(node, output),
+            }
+        }
+        let (checker, mut context) = self.checker_context();
+        checker.check_step(&mut context, node);
+        self.set_timer(node);
+        if self
+            .hosts
+            .process(node)
+            .is_some_and(|process| process.is_ending)
+        {
+            self.record_node_event(node, Some(ProcessState::Down), "ends");
+            self.end_process(node);
+        }
+    }
+
+    /// Returns the next request of a running node's core.
+    fn next_output(&mut self, node: NodeId) -> Option<Output> {
+        let process = self.hosts.process_mut(node)?;
+        let output = process.membership.poll_output();
+        #[cfg(test)]
+        let output = self.interfere_with_output(node, output);
+        Some(output)
+    }
+
+    /// Carries out an output of a node's core. Every output passes through this function, except
+    /// [`Output::Wait`].
+    pub(crate) fn handle_output(&mut self, node: NodeId, output: Output) {
+        let now = self.time_at(node);
+        let Some(process) = self.hosts.process_mut(node) else {
+            return;
+        };
+        let Some(output) = process.processor.defer_if_blocked(output) else {
+            return;
+        };
+        match output {
+            Output::CheckPort { check, addr } => {
+                let (_, mut net) = self.tcp();
+                PortCheckSyn::begin(&mut net, node, check, addr);
+            }
+            Output::Close(link) => {
+                let (tcp, mut net) = self.tcp();
+                tcp.close(&mut net, node, link);
+            }
+            Output::Event(event) => {
+                let (checker, mut context) = self.checker_context();
+                if checker.handle_event(&mut context, node, &event)
+                    && let Some(process) = self.hosts.process_mut(node)
+                {
+                    process.is_ending = true;
+                }
+                self.hosts[node].record_event(now, event);
+            }
+            Output::SuppressedEvent(event) => {
+                let (checker, mut context) = self.checker_context();
+                checker.handle_suppressed_event(&mut context, node, &event);
+            }
+            // No scenario asks for an examination, and nobody sends messages.
+            Output::ConnectFailed { .. }
+            | Output::ConnectivityChecked(_)
+            | Output::DryRunFinished(_)
+            | Output::Wait(_) => {}
+            Output::VerifyChain { id, chain: request } => self.verify_chain(node, id, &request),
+            Output::HandOver { link, first, .. } => {
+                if let Some(first) = first {
+                    let (tcp, mut net) = self.tcp();
+                    tcp.send_frame(&mut net, node, link, &first);
+                }
+            }
+            Output::Open { link, addr, .. } => {
+                let (tcp, mut net) = self.tcp();
+                tcp.dial(&mut net, node, link, addr);
+            }
+            Output::Resolve(point) => self.resolve(node, point),
+            Output::Send(link, frame) => {
+                let (tcp, mut net) = self.tcp();
+                tcp.send_frame(&mut net, node, link, &frame);
+            }
+            Output::SignIdentity(fields) => self.sign(node, fields),
+            Output::Transmit { to, payload } => self.transmit(node, to, payload),
+            Output::VerifyIdentity {
+                id,
+                signed_identity: identity,
+            } => {
+                self.verify(node, id, &identity);
+            }
+        }
+    }
+
+    /// Sends a datagram of a node.
+    pub(crate) fn transmit(&mut self, from: NodeId, to: SocketAddr, payload: Vec<u8>) {
+        let (checker, mut context) = self.checker_context();
+        checker.check_datagram(&mut context, from, to, &payload);
+        let mut net = NetContext {
+            fabric: &mut self.fabric,
+            hosts: &self.hosts,
+            queue: &mut self.queue,
+            transcript: &mut self.transcript,
+        };
+        self.udp.send(&mut net, from, to, payload);
+    }
+
+    /// Wakes a node, so that it does the work that is due.
+    pub(crate) fn wake(&mut self, node: NodeId) {
+        let now = self.time_at(node);
+        let (checker, mut context) = self.checker_context();
+        checker.record_lateness(&context, node);
+        let process = context.hosts.process(node);
+        let wakeup = process.and_then(|process| process.wakeup);
+        let is_due = wakeup.is_some_and(|at| at <= now);
+        if is_due {
+            checker.check_wakeup_rate(&mut context, node);
+        }
+        if let Some(process) = self.hosts.process_mut(node).filter(|_| is_due) {
+            process.membership.handle_timeout(now);
+        }
+        self.run_to_quiescence(node);
+    }
+
+    /// Sets a timer, so that a node is woken in time.
+    pub(crate) fn set_timer(&mut self, node: NodeId) {
+        if let Some(at) = self.hosts[node].set_timer(self.queue.now()) {
+            self.queue.push(at, ScheduledEvent::Timer(node));
+        }
+    }
+}
+
+// The tasks of a node's driver, except sockets.
+impl World {
+    /// Resolves a contact point. Only addresses resolve. A host name resolves to no address.
+    fn resolve(&mut self, node: NodeId, point: ContactPoint) {
+        let ip = point.host.parse();
+        let addr = ip.map(|ip| SocketAddr::new(ip, point.port));
+        let addrs = addr.into_iter().collect();
+        self.respond_after(node, Duration::ZERO, DriverResponse::Resolved(point, addrs));
+    }
+
+    fn sign(&mut self, node: NodeId, fields: Vec<u8>) {
+        let process = self.hosts.process_mut(node);
+        let credentials = process.and_then(|process| process.credentials.as_mut());
+        let credentials = credentials.expect("only processes with TLS sign");
+        let signed = DriverResponse::Signed(Box::new(credentials.sign(fields)));
+        self.respond_after_crypto_delay(node, signed);
+    }
+
+    fn verify(&mut self, node: NodeId, id: VerificationId, identity: &SignedIdentity) {
+        let (host, now) = (&self.hosts[node], self.now());
+        let verified = signed_identity::verify(host.trust(), identity, host.wall_clock(now));
+        let outcome = verified.map(Box::new).map_err(|rejected| rejected.code);
+        self.respond_after_crypto_delay(node, DriverResponse::Verified(id, outcome));
+    }
+
+    fn verify_chain(&mut self, node: NodeId, id: ChainId, request: &ChainToVerify) {
+        let (host, now) = (&self.hosts[node], self.now());
+        let member = (&request.id, request.advertised.as_str());
+        let date = host.wall_clock(now);
+        let fault = signed_identity::check_chain(host.trust(), member, &request.chain, date);
+        self.respond_after_crypto_delay(node, DriverResponse::ChainVerified(id, fault));
+    }
+
+    /// Makes a process drop the former trust anchors that no member needs. This is repeated later
+    /// if some are left.
+    fn review_trust(&mut self, node: NodeId) {
+        let (now, date) = (self.time_at(node), self.hosts[node].wall_clock(self.now()));
+        let process = self.hosts.process_mut(node);
+        if process.is_some_and(|process| process.review_trust(now, date)) {
+            self.respond_after(node, DEFAULT_RELOAD_INTERVAL, DriverResponse::ReviewTrust);
+        }
+    }
+
+    /// Gives a node an answer after the time that a signature or a verification takes.
+    fn respond_after_crypto_delay(&mut self, node: NodeId, response: DriverResponse) {
+        let delay = self.options.signing.sample(&mut self.signing);
+        self.respond_after(node, delay, response);
+    }
+
+    /// Gives the present process of a node an answer after this delay.
+    pub(crate) fn respond_after(
+        &mut self,
+        node: NodeId,
+        delay: Duration,
+        response: DriverResponse,
+    ) {
+        let input = NodeInput::Response(self.hosts[node].starts, response);
+        let at = self.now() + delay;
+        self.queue.push(at, ScheduledEvent::Input(node, input));
+    }
+}
+
+// Processes and hosts.
+impl World {
+    /// Starts a process on a host.
+    pub(crate) fn start(&mut self, node: NodeId) {
+        let process_number = self.hosts.start(node, self.now(), self.seed);
+        self.checker.reset_node(node);
+        let text = match process_number {
+            1 => "starts".to_owned(),
+            later => format!("starts life {later}"),
+        };
+        self.record_node_event(node, Some(ProcessState::Up), &text);
+        if !std::mem::replace(&mut self.hosts[node].is_reachable, true) {
+            self.resume_connections(ResumeMode::AfterBackoff);
+        }
+        self.run_to_quiescence(node);
+    }
+
+    /// Ends a process. The kernel closes its connections.
+    pub(crate) fn end_process(&mut self, node: NodeId) -> Option<SimProcess> {
+        let process = self.hosts[node].end_process();
+        self.checker.reset_node(node);
+        let (tcp, mut net) = self.tcp();
+        tcp.close_all(&mut net, node);
+        process
+    }
+
+    /// Makes a host vanish with its process. No other node learns that.
+    pub(crate) fn vanish(&mut self, node: NodeId) {
+        self.hosts[node].end_process();
+        self.hosts[node].is_reachable = false;
+        self.checker.reset_node(node);
+        self.tcp.abandon_all(node);
+    }
+
+    /// Continues the connections whose path is open again.
+    pub(crate) fn resume_connections(&mut self, resume: ResumeMode) {
+        let (tcp, mut net) = self.tcp();
+        tcp.resume(&mut net, resume);
+    }
+
+    /// Stops the run because of this finding. Returns the violation that has stopped it.
+    pub(crate) fn stop(
+        &mut self,
+        (node, failure): (NodeId, InvariantFailure),
+    ) -> InvariantViolation {
+        let (checker, mut context) = self.checker_context();
+        checker.record_result(&mut context, node, Err(failure));
+        let violation = checker.violation().cloned();
+        violation.expect("a run with a violation has stopped")
+    }
+
+    /// Moves the time to `end`, because nothing happens until then, unless the run has stopped.
+    pub(crate) fn advance_to(&mut self, end: Timestamp) {
+        if self.checker.violation().is_none() {
+            self.queue.skip_to(end);
+            let (checker, mut context) = self.checker_context();
+            checker.audit_one_node(&mut context);
+        }
+    }
+}

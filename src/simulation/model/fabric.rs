@@ -1,0 +1,435 @@
+//! [`Fabric`]: the network between the hosts. It decides the fate of each packet.
+//!
+//! The fabric owns the links, the active rules with the datagrams that they hold back, the random
+//! generators for packets, and the counters of traffic. It knows neither connections nor processes.
+//! `udp` and `tcp` ask it about each of their packets.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use foldhash::HashMap;
+
+use super::fault_rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+use super::latency::Latency;
+use super::link::{Bandwidth, FlowState, LinkConfig, LossModel};
+use super::nodes::NodeId;
+use super::rng::{PacketRngs, SimRng};
+use super::traffic::{NodeTraffic, PacketKind};
+use crate::engine::event_queue::EventQueue;
+use crate::engine::hosts::HostTable;
+use crate::engine::input::ScheduledEvent;
+use crate::transcript::{FaultPhase, PacketOutcome, SentPacket, Transcript, TranscriptEntry};
+use phalanx_time::Timestamp;
+
+/// The headers of IPv4 and TCP, in bytes.
+const TCP_HEADERS_LEN: usize = 20 + 20;
+/// The headers of IPv4 and UDP, in bytes.
+const UDP_HEADERS_LEN: usize = 20 + 8;
+/// The MTU of Ethernet, for links without an MTU of their own.
+const MTU: usize = 1_500;
+
+/// The parts that a datagram or a segment needs on its way. They are lent for one call.
+#[derive(Debug)]
+pub(crate) struct NetContext<'a> {
+    pub(crate) fabric: &'a mut Fabric,
+    pub(crate) hosts: &'a HostTable,
+    pub(crate) queue: &'a mut EventQueue<ScheduledEvent>,
+    pub(crate) transcript: &'a mut Transcript,
+}
+
+/// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can hold back.
+#[derive(Debug)]
+pub(crate) struct Fabric<Held = ScheduledEvent> {
+    seed: u64,
+    default_link: LinkConfig,
+    links: BTreeMap<(NodeId, NodeId), LinkConfig>,
+    /// The memory of the links on which the fate of a packet depends on earlier packets.
+    flows: HashMap<(NodeId, NodeId), FlowState>,
+    rules: BTreeMap<RuleId, ActiveRule<Held>>,
+    next_rule_id: usize,
+    senders: Vec<Sender>,
+}
+
+/// One host, from the fabric's point of view.
+#[derive(Debug)]
+struct Sender {
+    /// The generators for segments of connections.
+    tcp: PacketRngs,
+    /// The generators for datagrams.
+    udp: PacketRngs,
+    traffic: NodeTraffic,
+}
+
+/// A packet, as rules and links see it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Packet {
+    pub(crate) from: NodeId,
+    pub(crate) to: NodeId,
+    pub(crate) protocol: IpProtocol,
+    /// Its length on the wire, in bytes.
+    pub(crate) len: usize,
+}
+
+/// The fate of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PacketDelivery {
+    /// The rule that holds it back.
+    pub(crate) held_by: Option<RuleId>,
+    /// The times at which the packet and its duplicate arrive. `None` stands for a packet that is
+    /// lost, or for a duplicate that does not exist.
+    pub(crate) arrivals: [Option<Timestamp>; 2],
+}
+
+// Called by the network, to set the fabric up and to change it.
+impl<Held> Fabric<Held> {
+    /// Creates a fabric in which all links are alike.
+    pub(crate) fn new(seed: u64, default_link: LinkConfig) -> Self {
+        Self {
+            seed,
+            default_link,
+            links: BTreeMap::new(),
+            flows: HashMap::default(),
+            rules: BTreeMap::new(),
+            next_rule_id: 0,
+            senders: Vec::new(),
+        }
+    }
+
+    /// Connects the next host. Its random generators have the name of its member.
+    pub(crate) fn add_host(&mut self, name: &str) {
+        self.senders.push(Sender {
+            tcp: PacketRngs::new(self.seed, &format!("tcp of {name}")),
+            udp: PacketRngs::new(self.seed, &format!("udp of {name}")),
+            traffic: NodeTraffic::default(),
+        });
+    }
+
+    pub(crate) fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
+        self.links.insert((from, to), link);
+    }
+
+    /// Activates a rule, behind the rules that are already active.
+    pub(crate) fn add_rule(
+        &mut self,
+        now: Timestamp,
+        rule: FaultRule,
+        transcript: &mut Transcript,
+    ) -> RuleId {
+        let id = RuleId(self.next_rule_id);
+        self.next_rule_id += 1;
+        let text = rule.describe(&|node| transcript.name_of(node)).into();
+        let nodes = rule.nodes().into();
+        transcript.push(TranscriptEntry::Fault {
+            at: now,
+            fault: id,
+            phase: FaultPhase::Begins { nodes, text },
+        });
+        let rule = ActiveRule {
+            rule,
+            rng: SimRng::new(self.seed, &format!("rule {}", id.0)),
+            flows: HashMap::default(),
+            held: Vec::new(),
+        };
+        self.rules.insert(id, rule);
+        id
+    }
+
+    /// Ends a rule. Returns its effect, and the datagrams that it held back with the rest of their
+    /// way.
+    pub(crate) fn remove_rule(
+        &mut self,
+        now: Timestamp,
+        fault: RuleId,
+        transcript: &mut Transcript,
+    ) -> Option<(FaultEffect, Vec<(Duration, Held)>)> {
+        let removed = self.rules.remove(&fault)?;
+        transcript.push(TranscriptEntry::Fault {
+            at: now,
+            fault,
+            phase: FaultPhase::Ends,
+        });
+        Some((removed.rule.effect, removed.held))
+    }
+
+    /// Returns the active rules, in the order in which they were imposed.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
+        self.rules.iter().map(|(id, active)| (*id, &active.rule))
+    }
+}
+
+// Called for each packet.
+impl<Held> Fabric<Held> {
+    /// Sends a packet on its way.
+    pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
+        let mut state = PacketState::new(packet, now);
+        let mut held_by = None;
+        for (id, rule) in &mut self.rules {
+            if rule.apply_rule(packet, &mut state) {
+                held_by.get_or_insert(*id);
+            }
+        }
+        let link = self.link(packet.from, packet.to);
+        let sender = &mut self.senders[packet.from.index()];
+        let rngs = match packet.protocol {
+            IpProtocol::Tcp => &mut sender.tcp,
+            IpProtocol::Udp => &mut sender.udp,
+        };
+        if link.is_stateful() {
+            let flow = self.flows.entry((packet.from, packet.to)).or_default();
+            state.apply_link(&link, flow, rngs);
+        } else {
+            state.apply_link(&link, &mut FlowState::default(), rngs);
+        }
+        PacketDelivery {
+            held_by,
+            ..state.finish(rngs)
+        }
+    }
+
+    /// Sends a datagram, and records that in the transcript. Returns the rule that holds it back,
+    /// and the copies that arrive with their times.
+    pub(crate) fn send_datagram(
+        &mut self,
+        now: Timestamp,
+        (from, to): (NodeId, NodeId),
+        (kind, payload): (PacketKind, Vec<u8>),
+        transcript: &mut Transcript,
+    ) -> (
+        Option<RuleId>,
+        impl Iterator<Item = (Timestamp, Vec<u8>)> + use<Held>,
+    ) {
+        let len = payload.len();
+        self.count_sent(from, kind, len);
+        let outcome = self.send(
+            now,
+            &Packet {
+                from,
+                to,
+                protocol: IpProtocol::Udp,
+                len: len + UDP_HEADERS_LEN,
+            },
+        );
+        let delays = outcome
+            .arrivals
+            .map(|at| at.map(|at| at.saturating_since(now)));
+        transcript.record_sent(SentPacket {
+            at: now,
+            from,
+            to,
+            kind,
+            len,
+            outcome: match outcome.held_by {
+                Some(_) => PacketOutcome::Held,
+                None => PacketOutcome::of_copies(delays),
+            },
+        });
+        (outcome.held_by, outcome.copies(payload))
+    }
+
+    /// Sends a segment with this number of bytes, and repeats its packets until all have arrived.
+    /// Returns when the last byte arrives, or `None` if that takes longer than `timeout`. The
+    /// pause before a packet is sent again doubles each time (RFC 6298 §5.5).
+    pub(crate) fn send_segment(
+        &mut self,
+        now: Timestamp,
+        (from, to): (NodeId, NodeId),
+        len: usize,
+        (retransmit, timeout): (Duration, Duration),
+    ) -> Option<Timestamp> {
+        let mtu = self.link(from, to).mtu.unwrap_or(MTU);
+        let segment_len_max = mtu.max(2 * TCP_HEADERS_LEN) - TCP_HEADERS_LEN;
+        let (mut left, mut last) = (len, now);
+        loop {
+            let len = left.min(segment_len_max);
+            let packet = Packet {
+                from,
+                to,
+                protocol: IpProtocol::Tcp,
+                len: len + TCP_HEADERS_LEN,
+            };
+            let (mut late, mut backoff) = (Duration::ZERO, retransmit);
+            let arrival = loop {
+                if late >= timeout {
+                    return None;
+                }
+                let outcome = self.send(now, &packet);
+                if let [Some(at), _] = outcome.arrivals {
+                    break at + late;
+                }
+                late += backoff;
+                backoff *= 2;
+            };
+            last = last.max(arrival);
+            left -= len;
+            if left == 0 {
+                return Some(last);
+            }
+        }
+    }
+
+    /// Keeps a datagram until an active rule is lifted.
+    pub(crate) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Held) {
+        if let Some(rule) = self.rules.get_mut(&rule) {
+            rule.held.push((delay, arrival));
+        }
+    }
+
+    pub(crate) fn link(&self, from: NodeId, to: NodeId) -> LinkConfig {
+        let own = self.links.get(&(from, to)).copied();
+        own.unwrap_or(self.default_link)
+    }
+
+    /// Returns whether the rules stop all segments of a connection in this direction.
+    pub(crate) fn is_stalled(&self, from: NodeId, to: NodeId) -> bool {
+        let mut rules = self.rules.values();
+        rules.any(|active| active.rule.blocks(from, to, IpProtocol::Tcp))
+    }
+
+    /// Returns whether a firewall refuses connections from one host to another.
+    pub(crate) fn rejects(&self, from: NodeId, to: NodeId) -> bool {
+        let mut rules = self.rules.values().map(|active| &active.rule);
+        rules.any(|rule| {
+            rule.effect == FaultEffect::Reject && rule.matches(from, to, IpProtocol::Tcp)
+        })
+    }
+
+    /// Draws the pause after which a node repeats a packet that was lost.
+    pub(crate) fn draw_backoff(&mut self, sender: NodeId, longest: Duration) -> Duration {
+        let rngs = &mut self.senders[sender.index()].tcp;
+        Latency::between(Duration::ZERO, longest).sample(&mut rngs.second_latency)
+    }
+
+    pub(crate) fn count_sent(&mut self, node: NodeId, kind: PacketKind, len: usize) {
+        self.senders[node.index()].traffic.count_sent(kind, len);
+    }
+
+    pub(crate) fn traffic(&self, node: NodeId) -> &NodeTraffic {
+        &self.senders[node.index()].traffic
+    }
+}
+
+impl PacketDelivery {
+    /// Returns the copies of a datagram that arrive, and when.
+    fn copies(&self, payload: Vec<u8>) -> impl Iterator<Item = (Timestamp, Vec<u8>)> + use<> {
+        let [first, second] = self.arrivals;
+        let copy = second.map(|at| (at, payload.clone()));
+        first.map(|at| (at, payload)).into_iter().chain(copy)
+    }
+}
+
+/// An active rule, with its random generator and its memory.
+#[derive(Debug)]
+struct ActiveRule<Held> {
+    rule: FaultRule,
+    rng: SimRng,
+    flows: HashMap<(NodeId, NodeId), FlowState>,
+    held: Vec<(Duration, Held)>,
+}
+
+impl<Held> ActiveRule<Held> {
+    /// Applies the rule to a packet. Returns whether the packet is held until the rule is lifted.
+    fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
+        if !self.rule.matches(packet.from, packet.to, packet.protocol) {
+            return false;
+        }
+        let mut stateless = FlowState::default();
+        let flow = match self.rule.effect {
+            FaultEffect::Lose(LossModel::Burst { .. }) | FaultEffect::Throttle(_) => {
+                self.flows.entry((packet.from, packet.to)).or_default()
+            }
+            _ => &mut stateless,
+        };
+        state.apply_effect(self.rule.effect, flow, &mut self.rng);
+        self.rule.effect == FaultEffect::Hold
+    }
+}
+
+/// The fate of one packet, as far as rules and link have decided it.
+#[derive(Debug)]
+struct PacketState {
+    is_lost: bool,
+    is_duplicated: bool,
+    is_reordered: bool,
+    latency: Option<Latency>,
+    /// The time at which its last bit has left the queues that it joined.
+    departs_at: Timestamp,
+    len: usize,
+    protocol: IpProtocol,
+}
+
+impl PacketState {
+    const fn new(packet: &Packet, now: Timestamp) -> Self {
+        Self {
+            is_lost: false,
+            is_duplicated: false,
+            is_reordered: false,
+            latency: None,
+            departs_at: now,
+            len: packet.len,
+            protocol: packet.protocol,
+        }
+    }
+
+    /// Applies one effect to the packet. `flow` is the memory of earlier packets.
+    fn apply_effect(&mut self, effect: FaultEffect, flow: &mut FlowState, rng: &mut SimRng) {
+        match effect {
+            FaultEffect::Cut | FaultEffect::Reject => self.is_lost = true,
+            FaultEffect::Delay(latency) => {
+                self.latency.get_or_insert(latency);
+            }
+            FaultEffect::Duplicate(rate) => self.is_duplicated |= rng.random_bool(rate),
+            // The fabric holds the packet back.
+            FaultEffect::Hold => {}
+            FaultEffect::Lose(loss) => self.is_lost |= loss.should_drop(flow, rng),
+            FaultEffect::Mtu(mtu) => {
+                self.is_lost |= self.protocol == IpProtocol::Udp && self.len > mtu
+            }
+            FaultEffect::Reorder(rate) => self.is_reordered |= rng.random_bool(rate),
+            FaultEffect::Throttle(bandwidth) => self.enqueue(bandwidth, flow),
+        }
+    }
+
+    /// Joins a queue. A packet that is already lost takes no room in it.
+    fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut FlowState) {
+        if self.is_lost {
+            return;
+        }
+        let may_wait = self.protocol == IpProtocol::Tcp;
+        match bandwidth.enqueue(flow, self.departs_at, self.len, may_wait) {
+            Some(leaves) => self.departs_at = leaves,
+            None => self.is_lost = true,
+        }
+    }
+
+    fn apply_link(&mut self, link: &LinkConfig, flow: &mut FlowState, rngs: &mut PacketRngs) {
+        self.apply_effect(FaultEffect::Lose(link.loss), flow, &mut rngs.loss);
+        self.apply_effect(
+            FaultEffect::Duplicate(link.duplicate),
+            flow,
+            &mut rngs.duplicate,
+        );
+        self.apply_effect(FaultEffect::Reorder(link.reorder), flow, &mut rngs.reorder);
+        self.apply_effect(FaultEffect::Delay(link.latency), flow, &mut rngs.latency);
+        if let Some(mtu) = link.mtu {
+            self.apply_effect(FaultEffect::Mtu(mtu), flow, &mut rngs.loss);
+        }
+        if let Some(bandwidth) = link.bandwidth {
+            self.enqueue(bandwidth, flow);
+        }
+    }
+
+    /// Draws the latencies. The first one is also drawn for lost packets, because a loss must not
+    /// change the latencies of later packets.
+    fn finish(self, rngs: &mut PacketRngs) -> PacketDelivery {
+        let latency = self.latency.unwrap_or(LinkConfig::LAN.latency);
+        let first = latency.sample(&mut rngs.latency);
+        let mut again = |is_due: bool| is_due.then(|| latency.sample(&mut rngs.second_latency));
+        let first = first + again(self.is_reordered).unwrap_or(Duration::ZERO);
+        let second = again(self.is_duplicated);
+        let arrival = |delay: Duration| (!self.is_lost).then(|| self.departs_at + delay);
+        PacketDelivery {
+            held_by: None,
+            arrivals: [arrival(first), second.and_then(arrival)],
+        }
+    }
+}

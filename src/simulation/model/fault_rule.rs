@@ -1,0 +1,217 @@
+//! [`FaultRule`]: a network fault as a value. It decides the fate of the packets on some paths.
+//!
+//! All active rules take part, in the order in which they were imposed, and the link comes last. A
+//! packet is lost if any of them loses it. It waits for each of them that makes it wait. The first
+//! one that sets a latency decides the latency.
+
+use std::fmt;
+
+use super::latency::Latency;
+use super::link::{Bandwidth, LossModel};
+use super::nodes::{LinkSet, NodeGroups, NodeId, NodeNameFn};
+use super::rng::Probability;
+
+/// The number of an active rule, with which it can be lifted. Rules are counted from 0 in the order
+/// in which they are imposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuleId(pub(crate) usize);
+
+/// The protocol of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum IpProtocol {
+    /// A segment of a connection.
+    Tcp,
+    /// A datagram.
+    Udp,
+}
+
+/// One fault: the packets that it affects, and its effect on them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FaultRule {
+    /// The paths on which packets are affected.
+    pub links: LinkSet,
+    /// The protocol whose packets are affected, or `None` for all packets.
+    pub protocol: Option<IpProtocol>,
+    /// The effect on these packets.
+    pub effect: FaultEffect,
+}
+
+/// The effect of a rule on its packets. A [`Link`](crate::Link) can have most of these effects too,
+/// and its fields describe them in more detail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FaultEffect {
+    /// No packet arrives. Connections wait, and die if this lasts.
+    Cut,
+    /// Packets take this latency instead of the link's.
+    Delay(Latency),
+    /// This share of datagrams arrives twice.
+    Duplicate(Probability),
+    /// Datagrams are held back until the rule is lifted. Connections wait, and die if this lasts.
+    Hold,
+    /// This share of packets is lost, in addition to the losses of the link.
+    Lose(LossModel),
+    /// Datagrams in IP packets longer than this number of bytes are lost.
+    Mtu(usize),
+    /// A firewall rejects the packets. New connections are refused at once, and nothing else
+    /// arrives, as with a cut.
+    Reject,
+    /// This share of packets takes a second latency.
+    Reorder(Probability),
+    /// Any two nodes have only this bandwidth, in each direction.
+    Throttle(Bandwidth),
+}
+
+impl FaultRule {
+    /// Returns a cut between all nodes that share no group.
+    #[must_use]
+    pub fn partition(groups: &[&[NodeId]]) -> Self {
+        Self {
+            links: LinkSet::Across(NodeGroups::new(groups)),
+            protocol: None,
+            effect: FaultEffect::Cut,
+        }
+    }
+
+    /// Returns a rule for every path, and for the packets of one protocol or of both.
+    #[must_use]
+    pub const fn everywhere(protocol: Option<IpProtocol>, effect: FaultEffect) -> Self {
+        Self {
+            links: LinkSet::All,
+            protocol,
+            effect,
+        }
+    }
+
+    /// Returns the nodes that the rule names, or none if it affects most of the network.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.links.nodes().iter().collect()
+    }
+
+    /// Returns whether no packet passes from one node to another while the rule is active.
+    #[must_use]
+    pub fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
+        self.blocks(from, to, IpProtocol::Tcp) && self.blocks(from, to, IpProtocol::Udp)
+    }
+
+    /// Returns whether no packet of this protocol passes while the rule is active.
+    pub(crate) fn blocks(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
+        let is_total_loss = match self.effect {
+            FaultEffect::Cut | FaultEffect::Hold | FaultEffect::Reject => true,
+            FaultEffect::Lose(loss) => loss.is_total(),
+            _ => false,
+        };
+        is_total_loss && self.matches(from, to, protocol)
+    }
+
+    /// Returns whether the rule affects packets of this kind on this path.
+    pub(crate) fn matches(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
+        let matches_protocol = self.protocol.is_none_or(|kind| kind == protocol);
+        matches_protocol && self.links.contains(from, to)
+    }
+}
+
+impl FaultRule {
+    /// Returns the rule in words.
+    pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
+        let packets = match self.protocol {
+            Some(IpProtocol::Tcp) => "TCP",
+            Some(IpProtocol::Udp) => "UDP",
+            None => "packets",
+        };
+        format!("{packets} {} {}", self.effect, self.links.describe(name))
+    }
+}
+
+impl fmt::Display for FaultEffect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cut => f.write_str("cut"),
+            Self::Delay(latency) => write!(f, "delayed ({latency})"),
+            Self::Duplicate(rate) => write!(f, "doubled ({rate})"),
+            Self::Hold => f.write_str("held"),
+            Self::Lose(loss) => write!(f, "lost ({loss})"),
+            Self::Mtu(mtu) => write!(f, "lost beyond {mtu} bytes"),
+            Self::Reject => f.write_str("rejected"),
+            Self::Reorder(rate) => write!(f, "reordered ({rate})"),
+            Self::Throttle(bandwidth) => write!(f, "throttled ({bandwidth})"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const A: NodeId = NodeId(0);
+    const B: NodeId = NodeId(1);
+
+    #[test]
+    fn fault_rule_matches_direction_and_protocol() {
+        let rule = FaultRule {
+            links: LinkSet::OneWay {
+                from: A.into(),
+                to: B.into(),
+            },
+            protocol: Some(IpProtocol::Udp),
+            effect: FaultEffect::Cut,
+        };
+        assert!(rule.blocks(A, B, IpProtocol::Udp));
+        assert!(!rule.blocks(B, A, IpProtocol::Udp));
+        assert!(!rule.blocks(A, B, IpProtocol::Tcp));
+    }
+
+    #[test]
+    fn only_total_loss_stalls_tcp() {
+        for (effect, expected) in [
+            (FaultEffect::Cut, true),
+            (FaultEffect::Hold, true),
+            (FaultEffect::Reject, true),
+            (FaultEffect::Lose(LossModel::percent(100)), true),
+            (FaultEffect::Lose(LossModel::percent(99)), false),
+            (FaultEffect::Delay(Latency::constant(Duration::MAX)), false),
+            (FaultEffect::Mtu(0), false),
+        ] {
+            let rule = FaultRule::everywhere(None, effect);
+            assert_eq!(rule.blocks(A, B, IpProtocol::Tcp), expected, "{rule:?}");
+        }
+    }
+
+    #[test]
+    fn fault_rule_description_names_effect_and_links() {
+        let one_way = LinkSet::OneWay {
+            from: A.into(),
+            to: B.into(),
+        };
+        let burst = LossModel::Burst {
+            turns_bad: Probability::new(1_000),
+            turns_good: Probability::percent(10),
+            loss_when_bad: Probability::percent(80),
+        };
+        let slow = Latency::constant(Duration::from_millis(80));
+        for (effect, links, expected) in [
+            (FaultEffect::Cut, one_way, "UDP cut from a to b"),
+            (
+                FaultEffect::Delay(slow),
+                LinkSet::All,
+                "UDP delayed (80ms) everywhere",
+            ),
+            (
+                FaultEffect::Lose(burst),
+                LinkSet::Into(B.into()),
+                "UDP lost (80 % in bursts that begin at 0.1 % and end at 10 %) into b",
+            ),
+        ] {
+            let rule = FaultRule {
+                links,
+                protocol: Some(IpProtocol::Udp),
+                effect,
+            };
+            assert_eq!(rule.describe(&|node| ["a", "b"][node.index()]), expected);
+        }
+    }
+}

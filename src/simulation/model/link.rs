@@ -1,0 +1,239 @@
+//! [`LinkConfig`]: one direction between two nodes, with its latency, losses and bandwidth.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::latency::Latency;
+use super::rng::{Probability, SimRng};
+use phalanx_time::Timestamp;
+
+/// One direction between two nodes. A [`Rule`](crate::Rule) can change it for a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LinkConfig {
+    /// The time that a packet takes.
+    pub latency: Latency,
+    /// The packets that are lost. TCP sends them again, so they arrive late. A connection that
+    /// waits too long dies.
+    pub loss: LossModel,
+    /// The share of datagrams that arrive twice, each copy with its own latency. TCP drops the
+    /// second copy.
+    pub duplicate: Probability,
+    /// The share of packets that take a second latency, so that others overtake them. On a
+    /// connection, later segments wait.
+    pub reorder: Probability,
+    /// The bytes that pass in a second, and the bytes that can wait. `None` means no limit.
+    pub bandwidth: Option<Bandwidth>,
+    /// The longest IP packet that passes, in bytes. Longer datagrams are lost. The model assumes
+    /// that TCP knows this length and makes its segments fit. `None` means any length.
+    pub mtu: Option<usize>,
+}
+
+impl LinkConfig {
+    /// A quiet local network: 0.2 to 1 ms, without losses.
+    pub const LAN: Self = Self {
+        latency: Latency::between(Duration::from_micros(200), Duration::from_millis(1)),
+        loss: LossModel::NONE,
+        duplicate: Probability::NEVER,
+        reorder: Probability::NEVER,
+        bandwidth: None,
+        mtu: None,
+    };
+
+    /// Returns whether the fate of a packet depends on earlier packets.
+    pub(crate) const fn is_stateful(&self) -> bool {
+        self.bandwidth.is_some() || matches!(self.loss, LossModel::Burst { .. })
+    }
+}
+
+/// The packets that are lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossModel {
+    /// Packets are lost in bursts, as in the model of Gilbert and Elliott. A path is good or bad,
+    /// and can change before each packet.
+    Burst {
+        /// The probability that a good path turns bad.
+        turns_bad: Probability,
+        /// The probability that a bad path turns good.
+        turns_good: Probability,
+        /// The share of packets that are lost while the path is bad. None is lost while it is good.
+        loss_when_bad: Probability,
+    },
+    /// Each packet is lost with the same probability, independently of earlier packets.
+    Uniform(Probability),
+}
+
+impl LossModel {
+    /// No packet is lost.
+    pub const NONE: Self = Self::Uniform(Probability::NEVER);
+
+    /// Returns a loss of `percent` in a hundred. Each packet is lost with the same probability.
+    #[must_use]
+    pub const fn percent(percent: u32) -> Self {
+        Self::Uniform(Probability::percent(percent))
+    }
+
+    /// Returns whether all packets are lost.
+    pub(crate) fn is_total(self) -> bool {
+        self == Self::Uniform(Probability::ALWAYS)
+    }
+
+    /// Draws whether the next packet of a flow is lost.
+    pub(crate) fn should_drop(self, flow: &mut FlowState, rng: &mut SimRng) -> bool {
+        match self {
+            Self::Uniform(rate) => rng.random_bool(rate),
+            Self::Burst {
+                turns_bad,
+                turns_good,
+                loss_when_bad,
+            } => {
+                let turns = if flow.is_bad { turns_good } else { turns_bad };
+                flow.is_bad ^= rng.random_bool(turns);
+                flow.is_bad && rng.random_bool(loss_when_bad)
+            }
+        }
+    }
+}
+
+impl From<Probability> for LossModel {
+    fn from(rate: Probability) -> Self {
+        Self::Uniform(rate)
+    }
+}
+
+impl fmt::Display for LossModel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Burst {
+                turns_bad,
+                turns_good,
+                loss_when_bad,
+            } => write!(
+                f,
+                "{loss_when_bad} in bursts that begin at {turns_bad} and end at {turns_good}"
+            ),
+            Self::Uniform(rate) => rate.fmt(f),
+        }
+    }
+}
+
+/// The bandwidth and the queue of one direction between two nodes, for both protocols together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bandwidth {
+    /// The number of bits per second, with IP headers; 0 counts as 1.
+    pub bits_per_second: u64,
+    /// The number of bytes that can wait. A datagram that finds no room is lost. A segment waits at
+    /// its sender.
+    pub queue: usize,
+}
+
+impl Bandwidth {
+    /// Adds a packet to the queue. Returns when its last bit has left, or `None` if there is no
+    /// room.
+    pub(crate) fn enqueue(
+        self,
+        flow: &mut FlowState,
+        now: Timestamp,
+        len: usize,
+        may_wait: bool,
+    ) -> Option<Timestamp> {
+        let backlog = flow.busy_until.saturating_since(now);
+        if !may_wait
+            && self.time_for(self.queue) < backlog + self.time_for(len)
+            && !backlog.is_zero()
+        {
+            return None;
+        }
+        flow.busy_until = flow.busy_until.max(now) + self.time_for(len);
+        Some(flow.busy_until)
+    }
+
+    /// Returns the time that `len` bytes take, in whole microseconds, rounded up.
+    fn time_for(self, len: usize) -> Duration {
+        let bits = (len as u128).saturating_mul(8);
+        let micros = (bits * 1_000_000).div_ceil(u128::from(self.bits_per_second.max(1)));
+        Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
+    }
+}
+
+impl fmt::Display for Bandwidth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} bit/s and {} bytes waiting",
+            self.bits_per_second, self.queue
+        )
+    }
+}
+
+/// The memory of earlier packets in one direction between two nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FlowState {
+    /// True during a burst of loss.
+    is_bad: bool,
+    /// The time at which the last packet in its queue will have left.
+    busy_until: Timestamp,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uniform_loss_matches_rate_without_bursts() {
+        let (share, mean_run) = losses(LossModel::percent(20));
+        assert!((0.19..0.21).contains(&share), "{share}");
+        assert!((1.2..1.3).contains(&mean_run), "{mean_run}");
+    }
+
+    /// In the model of Gilbert and Elliott, the path is bad for a share of p / (p + r) of the time,
+    /// and for 1 / r packets in a row.
+    #[test]
+    fn burst_loss_matches_rate_and_burst_length() {
+        let (share, mean_run) = losses(LossModel::Burst {
+            turns_bad: Probability::new(12_500),
+            turns_good: Probability::percent(5),
+            loss_when_bad: Probability::ALWAYS,
+        });
+        assert!((0.18..0.22).contains(&share), "{share}");
+        assert!((18.0..22.0).contains(&mean_run), "{mean_run}");
+    }
+
+    /// Returns the share of packets that are lost, and the average number that are lost in a row.
+    fn losses(loss: LossModel) -> (f64, f64) {
+        const PACKETS: usize = 200_000;
+        let (mut flow, mut rng) = (FlowState::default(), SimRng::new(3, "loss"));
+        let drops: Vec<_> = (0..PACKETS)
+            .map(|_| loss.should_drop(&mut flow, &mut rng))
+            .collect();
+        let lost = drops.iter().filter(|is_lost| **is_lost).count();
+        let runs = drops.windows(2).filter(|pair| !pair[0] && pair[1]).count();
+        (lost as f64 / PACKETS as f64, lost as f64 / runs as f64)
+    }
+
+    #[test]
+    fn bandwidth_queue_delays_packets_and_drops_overflow() {
+        let bandwidth = Bandwidth {
+            bits_per_second: 8_000_000, // one byte per microsecond
+            queue: 2_500,
+        };
+        let now = Timestamp::from_secs(1);
+        let mut flow = FlowState::default();
+        for (after, len, may_wait, left_after) in [
+            (0, 1_000, false, Some(1_000)),
+            (0, 1_000, false, Some(2_000)),
+            (0, 1_000, false, None),
+            (0, 500, false, Some(2_500)),
+            (0, 4_000, true, Some(6_500)),
+            (4_000, 1, false, None),
+            (5_000, 1_000, false, Some(7_500)),
+            (9_000, 9_000, false, Some(18_000)),
+        ] {
+            let now = now + Duration::from_micros(after);
+            let left = bandwidth.enqueue(&mut flow, now, len, may_wait);
+            let expected =
+                left_after.map(|micros| Timestamp::from_secs(1) + Duration::from_micros(micros));
+            assert_eq!(left, expected, "{len} bytes after {after} µs");
+        }
+    }
+}

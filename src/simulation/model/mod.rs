@@ -1,0 +1,13 @@
+//! The network model that both simulators use: nodes, links, latency, fault rules, seeded
+//! randomness and certificates. It also lists the invariants.
+
+pub(crate) mod ca;
+pub(crate) mod fabric;
+pub(crate) mod fault_rule;
+mod fixed_point;
+pub(crate) mod latency;
+pub(crate) mod link;
+pub(crate) mod nodes;
+pub(crate) mod rng;
+pub(crate) mod traffic;
+pub(crate) mod violation;

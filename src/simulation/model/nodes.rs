@@ -1,0 +1,256 @@
+//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`NodeGroups`] and [`LinkSet`].
+
+use std::collections::BTreeSet;
+
+/// A node of the virtual network. The number is its place in the order of adding, from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NodeId(pub(crate) u32);
+
+impl NodeId {
+    /// Returns the first `count` nodes.
+    pub fn first(count: u32) -> impl Iterator<Item = Self> {
+        (0..count).map(Self)
+    }
+
+    /// Returns the node's place as an index.
+    #[must_use]
+    pub const fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+/// A set of nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeSet(BTreeSet<NodeId>);
+
+impl NodeSet {
+    /// Returns whether a node is in the set.
+    #[must_use]
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.0.contains(&node)
+    }
+
+    /// Returns the nodes of the set, in order.
+    pub fn iter(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().copied()
+    }
+}
+
+impl FromIterator<NodeId> for NodeSet {
+    fn from_iter<T: IntoIterator<Item = NodeId>>(nodes: T) -> Self {
+        Self(nodes.into_iter().collect())
+    }
+}
+
+impl From<&[NodeId]> for NodeSet {
+    fn from(nodes: &[NodeId]) -> Self {
+        nodes.iter().copied().collect()
+    }
+}
+
+impl From<NodeId> for NodeSet {
+    fn from(node: NodeId) -> Self {
+        Self(BTreeSet::from([node]))
+    }
+}
+
+/// Any number of groups of nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeGroups(Vec<NodeSet>);
+
+impl NodeGroups {
+    /// Creates groups from lists of nodes.
+    #[must_use]
+    pub fn new(groups: &[&[NodeId]]) -> Self {
+        groups.iter().map(|group| NodeSet::from(*group)).collect()
+    }
+
+    fn share_group(&self, one: NodeId, other: NodeId) -> bool {
+        self.0
+            .iter()
+            .any(|group| group.contains(one) && group.contains(other))
+    }
+}
+
+impl FromIterator<NodeSet> for NodeGroups {
+    fn from_iter<T: IntoIterator<Item = NodeSet>>(groups: T) -> Self {
+        Self(groups.into_iter().collect())
+    }
+}
+
+/// A set of directed pairs of nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkSet {
+    /// The paths between nodes that share no group. A node in two groups is a bridge, and a node in
+    /// no group is alone.
+    Across(NodeGroups),
+    /// Every path.
+    All,
+    /// The paths in both directions between the nodes of two sets.
+    Between(NodeSet, NodeSet),
+    /// The paths from all other nodes to these nodes.
+    Into(NodeSet),
+    /// The paths from each node of one set to each node of another.
+    OneWay {
+        /// The senders.
+        from: NodeSet,
+        /// The recipients.
+        to: NodeSet,
+    },
+    /// The paths from these nodes to all other nodes.
+    OutOf(NodeSet),
+    /// The paths from the first to the second node of each pair.
+    Pairs(BTreeSet<(NodeId, NodeId)>),
+}
+
+impl LinkSet {
+    /// Returns the nodes that the path names, or none if it covers most of the network.
+    pub(crate) fn nodes(&self) -> NodeSet {
+        match self {
+            Self::Across(_) | Self::All => NodeSet::default(),
+            Self::Between(one, other)
+            | Self::OneWay {
+                from: one,
+                to: other,
+            } => one.iter().chain(other.iter()).collect(),
+            Self::Into(nodes) | Self::OutOf(nodes) => nodes.clone(),
+            Self::Pairs(pairs) => pairs.iter().flat_map(|(from, to)| [*from, *to]).collect(),
+        }
+    }
+
+    /// Returns whether the path leads from one node to another.
+    #[must_use]
+    pub fn contains(&self, from: NodeId, to: NodeId) -> bool {
+        match self {
+            Self::Across(groups) => from != to && !groups.share_group(from, to),
+            Self::All => true,
+            Self::Between(one, other) => {
+                one.contains(from) && other.contains(to) || one.contains(to) && other.contains(from)
+            }
+            Self::Into(nodes) => nodes.contains(to) && from != to,
+            Self::OneWay {
+                from: senders,
+                to: recipients,
+            } => senders.contains(from) && recipients.contains(to),
+            Self::OutOf(nodes) => nodes.contains(from) && from != to,
+            Self::Pairs(pairs) => pairs.contains(&(from, to)),
+        }
+    }
+}
+
+/// A function that returns the name of a node.
+pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
+
+/// The most names that a list shows.
+const NAMES_MAX: usize = 8;
+
+impl NodeSet {
+    /// Returns the names of the nodes. A long list has only the first names.
+    fn describe(&self, name: NodeNameFn<'_>) -> String {
+        let names: Vec<_> = self.iter().map(name).collect();
+        match names.len() {
+            ..=NAMES_MAX => names.join(", "),
+            len => format!("{}, … ({len})", names[..NAMES_MAX].join(", ")),
+        }
+    }
+}
+
+impl LinkSet {
+    /// Returns the path in words.
+    pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
+        let of = |nodes: &NodeSet| nodes.describe(name);
+        match self {
+            Self::Across(NodeGroups(groups)) => {
+                let groups: Vec<_> = groups.iter().map(of).collect();
+                format!("between {}", groups.join(" | "))
+            }
+            Self::All => "everywhere".into(),
+            Self::Between(one, other) => format!("between {} | {}", of(one), of(other)),
+            Self::Into(nodes) => format!("into {}", of(nodes)),
+            Self::OneWay { from, to } => format!("from {} to {}", of(from), of(to)),
+            Self::OutOf(nodes) => format!("out of {}", of(nodes)),
+            Self::Pairs(pairs) => {
+                let arrow =
+                    |(from, to): &(NodeId, NodeId)| format!("{} → {}", name(*from), name(*to));
+                let shown: Vec<_> = pairs.iter().take(NAMES_MAX).map(arrow).collect();
+                match pairs.len() {
+                    ..=NAMES_MAX => format!("on {}", shown.join(", ")),
+                    len => format!("on {}, … ({len} paths)", shown.join(", ")),
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: NodeId = NodeId(0);
+    const B: NodeId = NodeId(1);
+    const C: NodeId = NodeId(2);
+    const Z: NodeId = NodeId(100);
+
+    /// The expected answers of a path for the pairs A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
+    #[test]
+    fn link_set_contains_expected_pairs() {
+        let set = |nodes: &[NodeId]| NodeSet::from(nodes);
+        let pairs = [(A, B), (B, A), (A, Z), (Z, A), (B, Z), (Z, B), (A, A)];
+        for (path, expected) in [
+            (LinkSet::All, [true; 7]),
+            (
+                LinkSet::Across(NodeGroups::new(&[&[A, Z], &[B, Z]])),
+                [true, true, false, false, false, false, false],
+            ),
+            (
+                LinkSet::Across(NodeGroups::new(&[&[A, B]])),
+                [false, false, true, true, true, true, false],
+            ),
+            (
+                LinkSet::Between(set(&[A]), set(&[B, C])),
+                [true, true, false, false, false, false, false],
+            ),
+            (
+                LinkSet::OneWay {
+                    from: set(&[A]),
+                    to: set(&[B, Z]),
+                },
+                [true, false, true, false, false, false, false],
+            ),
+            (
+                LinkSet::Into(set(&[B])),
+                [true, false, false, false, false, true, false],
+            ),
+            (
+                LinkSet::OutOf(set(&[B])),
+                [false, true, false, false, true, false, false],
+            ),
+            (
+                LinkSet::Pairs(BTreeSet::from([(Z, A)])),
+                [false, false, false, true, false, false, false],
+            ),
+        ] {
+            let has = pairs.map(|(from, to)| path.contains(from, to));
+            assert_eq!(has, expected, "{path:?}");
+        }
+    }
+
+    #[test]
+    fn link_set_description_truncates_long_lists() {
+        const NAMES: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+        let set = |range: std::ops::Range<u32>| range.map(NodeId).collect::<NodeSet>();
+        let groups = [set(0..2), set(2..4)].into_iter().collect();
+        for (path, expected) in [
+            (LinkSet::Across(groups), "between a, b | c, d"),
+            (LinkSet::Into(set(0..8)), "into a, b, c, d, e, f, g, h"),
+            (
+                LinkSet::OutOf(set(0..10)),
+                "out of a, b, c, d, e, f, g, h, … (10)",
+            ),
+            (LinkSet::Pairs([(A, B), (C, A)].into()), "on a → b, c → a"),
+        ] {
+            assert_eq!(path.describe(&|node| NAMES[node.index()]), expected);
+        }
+    }
+}

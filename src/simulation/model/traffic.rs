@@ -1,0 +1,166 @@
+//! [`NodeTraffic`]: the numbers of packets and bytes that each node has sent, by kind. Tests compare
+//! them with budgets.
+
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
+
+/// The kind of a datagram, frame or segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum PacketKind {
+    /// A datagram: the answer to a probe.
+    Ack,
+    /// A datagram that has only updates.
+    Gossip,
+    /// A datagram in which a relay reports that it has no answer so far.
+    Nack,
+    /// A datagram: a probe.
+    Ping,
+    /// A datagram: a request to probe another member.
+    PingReq,
+    /// A datagram of no known kind.
+    Malformed,
+    /// A segment that opens, secures or ends a connection.
+    Control,
+    /// A frame of the handshake, or of a join.
+    Admission,
+    /// A frame of a sync.
+    Sync,
+    /// A frame that probes a member, or answers a probe.
+    StreamProbe,
+    /// A frame with the body of a datagram, for members without a datagram socket.
+    StreamBody,
+    /// A frame with gossip keys.
+    Keys,
+    /// A frame that asks for metadata, or has metadata.
+    Metadata,
+    /// Bytes on a connection of a [`Testbed`](crate::Testbed), which has TLS.
+    Application,
+}
+
+impl PacketKind {
+    /// Returns the word used in transcripts.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ack => "ack",
+            Self::Gossip => "gossip",
+            Self::Nack => "nack",
+            Self::Ping => "ping",
+            Self::PingReq => "ping-req",
+            Self::Malformed => "garbled",
+            Self::Control => "control",
+            Self::Admission => "admission",
+            Self::Sync => "push-pull",
+            Self::StreamProbe => "stream probe",
+            Self::StreamBody => "stream body",
+            Self::Keys => "keys",
+            Self::Metadata => "metadata",
+            Self::Application => "application",
+        }
+    }
+
+    pub(crate) fn of_datagram(payload: &[u8]) -> Self {
+        let body = datagram::parse(payload).ok().map(|datagram| datagram.body);
+        match body.and_then(|body| GossipBody::decode(body).ok()) {
+            None => Self::Malformed,
+            Some(body) => match body.message {
+                GossipMessage::Ack { .. } => Self::Ack,
+                GossipMessage::Gossip => Self::Gossip,
+                GossipMessage::Nack { .. } => Self::Nack,
+                GossipMessage::Ping { .. } => Self::Ping,
+                GossipMessage::PingReq { .. } => Self::PingReq,
+            },
+        }
+    }
+
+    pub(crate) const fn of_frame(frame: &Frame) -> Self {
+        match frame {
+            Frame::Body(_) => Self::StreamBody,
+            Frame::Keys(_) => Self::Keys,
+            Frame::Metadata { .. } | Frame::WantMetadata(_) => Self::Metadata,
+            Frame::Probe { .. } | Frame::ProbeAck { .. } => Self::StreamProbe,
+            Frame::Digest { .. }
+            | Frame::Page { .. }
+            | Frame::Same
+            | Frame::Sync { .. }
+            | Frame::Want(_) => Self::Sync,
+            _ => Self::Admission,
+        }
+    }
+}
+
+/// A number of packets and of their payload bytes, without the headers of UDP, TCP and IP.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TrafficCount {
+    /// The number of datagrams, frames or segments.
+    pub packets: u64,
+    /// The number of their bytes.
+    pub bytes: u64,
+}
+
+impl TrafficCount {
+    pub(crate) const fn add(&mut self, len: usize) {
+        self.packets += 1;
+        self.bytes += len as u64;
+    }
+}
+
+impl std::iter::Sum for TrafficCount {
+    fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
+        counts.fold(Self::default(), |sum, count| Self {
+            packets: sum.packets + count.packets,
+            bytes: sum.bytes + count.bytes,
+        })
+    }
+}
+
+/// The traffic that a node has sent in all its runs, by kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeTraffic {
+    /// One count per kind, those of datagrams first.
+    sent: [TrafficCount; PacketKind::Application as usize + 1],
+}
+
+impl NodeTraffic {
+    /// Returns the packets of one kind that the node sent, whether they arrived or not.
+    #[must_use]
+    pub const fn sent(&self, kind: PacketKind) -> TrafficCount {
+        self.sent[kind as usize]
+    }
+
+    /// Returns all datagrams that the node sent.
+    #[must_use]
+    pub fn datagrams_sent(&self) -> TrafficCount {
+        let datagrams = &self.sent[..=PacketKind::Malformed as usize];
+        datagrams.iter().copied().sum()
+    }
+
+    /// Returns everything that the node sent, in datagrams and on connections.
+    #[must_use]
+    pub fn all_sent(&self) -> TrafficCount {
+        self.sent.iter().copied().sum()
+    }
+
+    pub(crate) const fn count_sent(&mut self, kind: PacketKind, len: usize) {
+        self.sent[kind as usize].add(len);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_traffic_sums_datagrams_and_total() {
+        let mut traffic = NodeTraffic::default();
+        traffic.count_sent(PacketKind::Ping, 50);
+        traffic.count_sent(PacketKind::Ping, 70);
+        traffic.count_sent(PacketKind::Keys, 40);
+        let count = |packets, bytes| TrafficCount { packets, bytes };
+        assert_eq!(traffic.sent(PacketKind::Ping), count(2, 120));
+        assert_eq!(traffic.datagrams_sent(), count(2, 120));
+        assert_eq!(traffic.all_sent(), count(3, 160));
+    }
+}

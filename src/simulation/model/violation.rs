@@ -1,0 +1,195 @@
+//! [`Invariant`]: every promise with its number and name; and [`InvariantViolation`], a broken promise.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::nodes::NodeId;
+use phalanx_gossip::member::MemberId;
+
+macro_rules! invariants {
+    ($( $(#[$doc:meta])+ $variant:ident = $number:literal $name:ident, )+) => {
+        /// A promise that holds in every run, whatever the faults. The numbers of safety invariants
+        /// begin with S, and these are checked after every step. The numbers of liveness invariants
+        /// begin with L, and these are checked after the network is healed.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Invariant {
+            $( $(#[$doc])+ $variant, )+
+        }
+
+        impl Invariant {
+            /// Every invariant, by number.
+            pub const ALL: &'static [Self] = &[$( Self::$variant, )+];
+        }
+
+        /// Prints the number and the name. The name is a sentence, and also the name of the
+        /// function that checks the invariant.
+        impl fmt::Display for Invariant {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $( Self::$variant => concat!($number, " ", stringify!($name)), )+
+                })
+            }
+        }
+    };
+}
+
+invariants! {
+    /// The version that a node has recorded for a live member is replaced only by a version that
+    /// supersedes it.
+    VersionsNeverDecrease = "S1" versions_never_fall,
+    /// A dead or left member becomes live again only in a higher incarnation or a later generation.
+    /// After its tombstone has expired, an older version comes back only if another member reports
+    /// it.
+    RevivalRequiresNewerVersion = "S2" no_member_returns_from_the_dead,
+    /// The member itself has issued every generation and incarnation that any node has seen.
+    OnlyOwnerIssuesVersions = "S3" only_the_owner_raises_its_own,
+    /// The generation and incarnation of a running node never fall.
+    LocalVersionNeverDecreases = "S4" own_numbers_never_fall,
+    /// No node suspects itself, reports itself dead or sends datagrams to itself.
+    NodeNeverTargetsItself = "S5" nobody_talks_to_itself,
+    /// If a node receives an accusation that its own version does not outrank, it has outranked it
+    /// by the end of the step.
+    AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_at_once,
+    /// A suspicion follows a probe that failed in the same step, a refused connection, or the
+    /// report of another member. A death follows a suspicion, and the report of another member is
+    /// not enough. Both concern a member that the node sees as live.
+    SuspicionAndDeathHaveCause = "S7" every_verdict_has_a_cause,
+    /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
+    /// timeout apart. The suspicion has lasted between its floor and its ceiling, or the suspect's
+    /// host has refused a connection.
+    DeathsFollowFinalCheck = "S8" deaths_follow_a_final_check,
+    /// The score of local health stays within its bounds. It multiplies the time between probes by
+    /// the score plus one. The probes after a roll call are out of turn and do not count.
+    LocalHealthScalesProbeInterval = "S9" local_health_stretches_probes,
+    /// Only live members are probed. No member is probed over and over while others wait, except
+    /// after a roll call. No member waits for longer than two rounds.
+    MembersAreProbedRoundRobin = "S10" members_are_probed_in_turn,
+    /// The events that a node has reported to its application add up to its view.
+    EventsMatchView = "S11" events_add_up_to_the_view,
+    /// No datagram is longer than the agreed limit.
+    DatagramsRespectSizeLimit = "S12" datagrams_are_within_the_limit,
+    /// A datagram that is refused changes no view.
+    RefusedDatagramsChangeNothing = "S13" refused_datagrams_change_nothing,
+    /// All members have the same cluster name and the same security mode.
+    MembersAreAdmissible = "S14" members_are_admissible,
+    /// After all views agree, none has two live members at one address.
+    LiveAddressesAreUnique = "S15" one_address_leads_to_one_member,
+    /// A member that has left is not reported dead.
+    LeftMembersAreNotReportedDead = "S16" the_left_are_not_reported_dead,
+    /// No tombstone exists for longer than its lifetime.
+    TombstonesExpire = "S18" tombstones_are_forgotten,
+    /// No node asks to be woken in the past, or over and over while time stands still.
+    NoSpuriousWakeups = "S20" nobody_is_woken_for_nothing,
+    /// A node sends datagrams only to members that it has admitted.
+    DatagramsGoToMembersOnly = "S21" datagrams_go_to_members_only,
+    /// The answer to a refused datagram is no longer than that datagram. Otherwise an attacker
+    /// could use a node to amplify traffic against others.
+    NoAmplification = "S22" nobody_amplifies,
+    /// No update is sent more often than the number of members demands.
+    RetransmitsAreBounded = "S23" updates_are_sent_so_often,
+    /// Every node that does not run is seen as live by no other node.
+    CrashesAreDetected = "L1" the_crashed_are_dead_everywhere,
+    /// Every running node is seen as alive by all nodes that belong to its cluster, in its latest
+    /// version.
+    ViewsConverge = "L3" views_agree_with_the_truth,
+    /// No running node is seen in an earlier generation.
+    NewGenerationReplacesOld = "L6" a_new_life_replaces_the_old,
+    /// No update is still waiting to be sent.
+    GossipQueueEmpties = "L7" news_dies_down,
+    /// The score of local health is back at 0.
+    LocalHealthRecovers = "L8" local_health_recovers,
+    /// The latest metadata of each running node are known to all nodes that belong to its cluster.
+    MetadataConverges = "L10" the_last_metadata_is_everywhere,
+    /// Views that agree stay unchanged.
+    ViewsStayStable = "L9" nobody_flaps,
+}
+
+/// A broken promise.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InvariantViolation {
+    /// The seed that reproduces the violation.
+    pub seed: u64,
+    /// The time since the start of the run.
+    pub after: Duration,
+    /// The promise.
+    pub invariant: Invariant,
+    /// The node that broke the promise, or `None` for the run as a whole.
+    pub node: Option<MemberId>,
+    /// The member that the node's error concerns.
+    pub subject: Option<MemberId>,
+    /// The expected result.
+    pub expected: String,
+    /// The actual result.
+    pub seen: String,
+}
+
+impl fmt::Display for InvariantViolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            seed,
+            after,
+            invariant,
+            ..
+        } = self;
+        write!(f, "seed {seed}, after {after:?}, {invariant}")?;
+        if let Some(node) = &self.node {
+            write!(f, ", at {node}")?;
+        }
+        if let Some(subject) = &self.subject {
+            write!(f, " about {subject}")?;
+        }
+        write!(f, ": expected {}, seen {}", self.expected, self.seen)
+    }
+}
+
+impl std::error::Error for InvariantViolation {}
+
+/// The result of a check that failed. It does not yet have the node and the time.
+#[derive(Debug)]
+pub(crate) struct InvariantFailure {
+    pub(crate) invariant: Invariant,
+    /// The member that the node's error concerns.
+    pub(crate) subject: Option<NodeId>,
+    pub(crate) expected: String,
+    pub(crate) seen: String,
+}
+
+impl Invariant {
+    /// Reports this invariant as broken.
+    pub(crate) fn failure(
+        self,
+        expected: impl Into<String>,
+        seen: impl Into<String>,
+    ) -> InvariantFailure {
+        InvariantFailure {
+            invariant: self,
+            subject: None,
+            expected: expected.into(),
+            seen: seen.into(),
+        }
+    }
+
+    /// Reports this invariant as broken unless `holds` is true. `describe` returns the expected and
+    /// the actual result.
+    pub(crate) fn require<E: Into<String>, S: Into<String>>(
+        self,
+        holds: bool,
+        describe: impl FnOnce() -> (E, S),
+    ) -> Result<(), InvariantFailure> {
+        if holds {
+            return Ok(());
+        }
+        let (expected, seen) = describe();
+        Err(self.failure(expected, seen))
+    }
+}
+
+impl InvariantFailure {
+    /// Names the member that the node's error concerns.
+    pub(crate) fn about(self, subject: impl Into<Option<NodeId>>) -> Self {
+        let subject = subject.into();
+        Self { subject, ..self }
+    }
+}

@@ -1,0 +1,519 @@
+//! [`ExpectationEvaluator`]: judges the expectations of a scenario.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::plan::{FaultAction, PlanStep};
+use super::runner::{GossipKeyState, Observation, Runner};
+use crate::model::rng::SimRng;
+use crate::scenario::spec::expectations::{
+    AlwaysExpectation, EventPredicate, ExpectedMetadata, ExpectedQuorum, ExpectedRefusal,
+    ExpectedState, ExpectedViews, StatePredicate, TrafficLimit,
+};
+use crate::scenario::spec::fault::FaultSpec;
+use crate::scenario::spec::selector::{NodeSelector, node_number};
+use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
+use crate::scenario::{ScenarioCase, ScenarioFailure};
+use crate::{NodeId, StateChange, TrafficCount};
+use phalanx_gossip::member::MemberState;
+use phalanx_protocol::membership::QuorumStatus;
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct RunOutcome {
+    /// The first broken promise, or `None` if the run passed.
+    pub failure: Option<ScenarioFailure>,
+    /// A hash of all events. Equal runs have equal hashes.
+    pub trace_hash: u64,
+}
+
+/// The node that breaks an expectation, and an explanation.
+type Counterexample = (Option<NodeId>, String);
+
+/// The expectations that came true so far, and everything that is needed to judge the others.
+pub(crate) struct ExpectationEvaluator<'c> {
+    case: &'c ScenarioCase,
+    /// One flag for each entry of `eventually`, true if it came true.
+    satisfied: Vec<bool>,
+    /// The time at which a fault first affected each node.
+    first_affected: BTreeMap<NodeId, Duration>,
+    /// The entries of the timeline that had an effect.
+    effective_entries: BTreeSet<usize>,
+    /// The last refusal of each node and code.
+    refusals: BTreeMap<(NodeId, &'static str), Duration>,
+    /// The traffic of the nodes when a promise about traffic began, and that time. It is empty
+    /// after the judgement.
+    sent: BTreeMap<usize, (Duration, Vec<(NodeId, TrafficCount)>)>,
+    /// The sets of the expectations. Each is drawn once.
+    selections: BTreeMap<String, Vec<NodeId>>,
+}
+
+impl<'c> ExpectationEvaluator<'c> {
+    pub(crate) fn new(case: &'c ScenarioCase) -> Self {
+        let mut expect = case.scenario.expect.clone();
+        let mut rng = SimRng::new(case.seed, "expectations");
+        let selections = expect.selectors_mut().into_iter();
+        let selections = selections
+            .map(|(_, set)| (set.to_string(), case.node_table.select(set, &mut rng)))
+            .collect();
+        Self {
+            case,
+            satisfied: vec![false; expect.eventually.len()],
+            first_affected: BTreeMap::new(),
+            effective_entries: BTreeSet::new(),
+            refusals: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            selections,
+        }
+    }
+
+    /// Notes the nodes that a step affects.
+    pub(crate) fn before_step(&mut self, step: &PlanStep) {
+        if let Some(entry) = step.entry {
+            for node in &self.case.plan.spans[entry].nodes {
+                self.first_affected.entry(*node).or_insert(step.at);
+            }
+        }
+    }
+
+    /// Notes whether a step had an effect, which shows in the trace hash.
+    pub(crate) fn after_step(&mut self, step: &PlanStep, changed_trace: bool) {
+        let has_effect = match &step.action {
+            // The effect of these shows later.
+            FaultAction::Inject(..) | FaultAction::RotateKeys(_) | FaultAction::SetMetadata(..) => {
+                true
+            }
+            FaultAction::RemoveRule(_) => false,
+            FaultAction::AddRule(_, rule) => {
+                let nodes = self.case.node_table.all();
+                let mut pairs = nodes
+                    .iter()
+                    .flat_map(|from| nodes.iter().map(move |to| (from, to)));
+                pairs.any(|(from, to)| from != to && rule.links.contains(*from, *to))
+            }
+            _ => changed_trace,
+        };
+        self.effective_entries
+            .extend(step.entry.filter(|_| has_effect));
+    }
+
+    /// Judges all expectations now.
+    pub(crate) fn evaluate(
+        &mut self,
+        now: Duration,
+        runner: &mut dyn Runner,
+    ) -> Result<(), ScenarioFailure> {
+        for observation in runner.observe() {
+            match observation {
+                Observation::Change(at, change) => self.check_change(at, &change)?,
+                Observation::Refusal(at, node, code) => {
+                    self.refusals.insert((node, code.as_str()), at);
+                }
+            }
+        }
+        self.check_traffic(now, runner)?;
+        self.check_eventually(now, runner)?;
+        self.check_finally(now, runner)
+    }
+
+    fn check_change(&self, at: Duration, change: &StateChange) -> Result<(), ScenarioFailure> {
+        for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
+            let (from, until) = self.window(expectation);
+            if (from..=until).contains(&at) && self.contradicts(&expectation.what, at, change) {
+                let StateChange {
+                    observer,
+                    subject,
+                    to,
+                    ..
+                } = change;
+                let description = describe_state(*observer, *subject, Some(to.state));
+                let counterexample = (
+                    Some(*observer),
+                    format!("{description}, which must not happen"),
+                );
+                return Err(self.failure("always", index, at, counterexample));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time in which a promise counts.
+    fn window(&self, expectation: &AlwaysExpectation) -> (Duration, Duration) {
+        let when = |moment: &TimeRef| self.case.plan.time_of(moment);
+        let from = expectation.when.from.as_ref().map_or(Duration::ZERO, when);
+        (
+            from,
+            expectation.when.until.as_ref().map_or(Duration::MAX, when),
+        )
+    }
+
+    fn contradicts(&self, predicate: &EventPredicate, at: Duration, change: &StateChange) -> bool {
+        let (observer, subject, state) = (change.observer, change.subject, change.to.state);
+        match predicate {
+            EventPredicate::Never(seen) => {
+                seen.state.matches(Some(state))
+                    && self.selects(&seen.who, subject)
+                    && seen.by.as_ref().is_none_or(|by| self.selects(by, observer))
+            }
+            EventPredicate::Traffic(_) => false,
+            EventPredicate::Unchanged(nodes) => self.selects(nodes, subject),
+            EventPredicate::NoFalsePositives(nodes) => {
+                let is_healthy = |node| {
+                    self.first_affected
+                        .get(&node)
+                        .is_none_or(|since| *since > at)
+                };
+                state == MemberState::Dead
+                    && self.selects(nodes, subject)
+                    && is_healthy(subject)
+                    && is_healthy(observer)
+            }
+        }
+    }
+
+    /// Notes the traffic when a promise begins, and judges it when it ends.
+    fn check_traffic(&mut self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+        let duration = self.case.scenario.duration.0;
+        for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
+            let EventPredicate::Traffic(traffic) = &expectation.what else {
+                continue;
+            };
+            let (from, until) = self.window(expectation);
+            if now >= from && !self.sent.contains_key(&index) {
+                let nodes = self.case.node_table.all().into_iter();
+                let sent = nodes.map(|node| (node, runner.sent(node))).collect();
+                self.sent.insert(index, (now, sent));
+            } else if now >= until.min(duration)
+                && let Some((since, sent)) = self.sent.get_mut(&index)
+            {
+                let elapsed = now.saturating_sub(*since);
+                let excess = sent.drain(..).find_map(|(node, before)| {
+                    let message = traffic.excess(before, runner.sent(node), elapsed)?;
+                    Some((Some(node), message))
+                });
+                if let Some(counterexample) = excess {
+                    return Err(self.failure("always", index, now, counterexample));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_eventually(
+        &mut self,
+        now: Duration,
+        runner: &dyn Runner,
+    ) -> Result<(), ScenarioFailure> {
+        let ScenarioCase { scenario, plan, .. } = self.case;
+        for (index, expectation) in scenario.expect.eventually.iter().enumerate() {
+            let (of, within) = (expectation.when.of.as_ref(), expectation.when.within.0);
+            let since = of.map_or(Duration::ZERO, |moment| plan.time_of(moment));
+            if self.satisfied[index] || now < since {
+                continue;
+            }
+            match self.counterexample(&expectation.what, since, runner) {
+                None => self.satisfied[index] = true,
+                Some((node, message)) if now >= (since + within).min(scenario.duration.0) => {
+                    let message = format!("{message}; expected otherwise within {within:?}");
+                    return Err(self.failure("eventually", index, now, (node, message)));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_finally(&self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+        for (index, expectation) in self.case.scenario.expect.finally.iter().enumerate() {
+            let after = expectation.when.after.0;
+            if now >= self.case.plan.last_change() + after
+                && let Some((node, message)) =
+                    self.counterexample(&expectation.what, Duration::ZERO, runner)
+            {
+                let message = format!("{message}, {after:?} and more after the last fault");
+                return Err(self.failure("finally", index, now, (node, message)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks for parts of the scenario without effect in this run. These are entries of the
+    /// timeline that changed nothing, unless the seed draws their nodes, and expectations that were
+    /// never judged. Such parts are mistakes.
+    pub(crate) fn check_ineffective_parts(&self) -> Result<(), ScenarioFailure> {
+        let ScenarioCase { scenario, plan, .. } = self.case;
+        let (expect, duration) = (&scenario.expect, scenario.duration.0);
+        let is_idle = |(index, entry): (usize, &TimelineEntry)| {
+            let mut fault = entry.what.clone();
+            let is_drawn = fault.selectors_mut().iter().any(|set| set.is_random());
+            !self.effective_entries.contains(&index)
+                && !is_drawn
+                && !matches!(fault, FaultSpec::Chaos(_))
+        };
+        if let Some(index) = scenario.timeline.iter().enumerate().position(is_idle) {
+            let message = format!(
+                "timeline[{index}] changes nothing; see when, and whether its nodes run then"
+            );
+            return Err(ScenarioFailure {
+                rule: "idle entry".to_owned(),
+                ..self.failure("timeline", index, duration, (None, message))
+            });
+        }
+        let windows = expect
+            .always
+            .iter()
+            .map(|expectation| self.window(expectation));
+        let always = windows.map(|(from, until)| from < until.min(duration));
+        let finally = expect.finally.iter();
+        let finally =
+            finally.map(|expectation| plan.last_change() + expectation.when.after.0 <= duration);
+        for (list, evaluated) in [
+            ("always", always.collect()),
+            ("eventually", self.satisfied.clone()),
+            ("finally", finally.collect::<Vec<_>>()),
+        ] {
+            if let Some(index) = evaluated.iter().position(|is_evaluated| !is_evaluated) {
+                let message = "the run ends before this is judged".to_owned();
+                return Err(self.failure(list, index, duration, (None, message)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why a claim is not true now. If no running node can tell, that is the
+    /// reason. Refusals count from `since` on.
+    fn counterexample(
+        &self,
+        predicate: &StatePredicate,
+        since: Duration,
+        runner: &dyn Runner,
+    ) -> Option<Counterexample> {
+        let running = |who: &NodeSelector, expected: bool| {
+            let mut nodes = self.nodes(who).iter();
+            let node = *nodes.find(|node| runner.is_running(**node) != expected)?;
+            let message = if expected { "does not run" } else { "runs" };
+            Some((Some(node), format!("n{} {message}", node_number(node))))
+        };
+        match predicate {
+            StatePredicate::GossipKeys(epoch) => self.find_key_mismatch(*epoch, runner),
+            StatePredicate::Metadata(ExpectedMetadata {
+                who,
+                key,
+                value,
+                by,
+            }) => {
+                let expected = value.as_deref().map(str::as_bytes);
+                self.find_counterexample(who, by.as_ref(), runner, |observer, subject| {
+                    let known = runner.metadata(observer, subject, key);
+                    let is_known = known.as_deref() == expected;
+                    let known = known.as_deref().map(String::from_utf8_lossy);
+                    let known = known.as_deref().unwrap_or("nothing");
+                    let (observer, subject) = (node_number(observer), node_number(subject));
+                    (!is_known).then(|| format!("to n{observer} n{subject} has {key}: {known}"))
+                })
+            }
+            StatePredicate::Refused(ExpectedRefusal { who, code }) => {
+                let last = |node: &NodeId| self.refusals.get(&(*node, code.as_str()));
+                let is_refused = |node: &NodeId| last(node).is_some_and(|at| *at >= since);
+                let missing = *self.nodes(who).iter().find(|node| !is_refused(node))?;
+                Some((
+                    Some(missing),
+                    format!("no {code} at n{}", node_number(missing)),
+                ))
+            }
+            StatePredicate::Running(who) => running(who, true),
+            StatePredicate::Seen(ExpectedState { who, state, by }) => {
+                self.find_counterexample(who, by.as_ref(), runner, |observer, subject| {
+                    let seen = runner.state(observer, subject);
+                    (!state.matches(seen)).then(|| describe_state(observer, subject, seen))
+                })
+            }
+            StatePredicate::Standing(ExpectedQuorum { who, status }) => {
+                let mut found = self
+                    .nodes(who)
+                    .iter()
+                    .map(|node| (*node, runner.quorum(*node)));
+                let (node, found) = found.find(|(_, found)| *found != Some(*status))?;
+                let found = found.map_or("unknown", QuorumStatus::as_str);
+                Some((
+                    Some(node),
+                    format!("the standing of n{} is {found}", node_number(node)),
+                ))
+            }
+            StatePredicate::Stopped(who) => running(who, false),
+            StatePredicate::Unstable(who) => {
+                self.find_counterexample(who, None, runner, |observer, subject| {
+                    let is_marked = runner.is_flapping(observer, subject);
+                    let (observer, subject) = (node_number(observer), node_number(subject));
+                    (!is_marked)
+                        .then(|| format!("n{observer} does not mark n{subject} as unstable"))
+                })
+            }
+            StatePredicate::Views(views) => self.find_wrong_view(*views, runner),
+        }
+    }
+
+    /// Returns the first objection to a running node and a member that it sees.
+    fn find_counterexample(
+        &self,
+        who: &NodeSelector,
+        by: Option<&NodeSelector>,
+        runner: &dyn Runner,
+        wrong: impl Fn(NodeId, NodeId) -> Option<String>,
+    ) -> Option<Counterexample> {
+        let everyone = self.case.node_table.all();
+        let observers = by.map_or(&everyone[..], |by| self.nodes(by)).iter();
+        let mut is_seen = false;
+        for observer in observers.filter(|node| runner.is_running(**node)) {
+            for subject in self
+                .nodes(who)
+                .iter()
+                .filter(|subject| *subject != observer)
+            {
+                is_seen = true;
+                if let Some(message) = wrong(*observer, *subject) {
+                    return Some((Some(*observer), message));
+                }
+            }
+        }
+        (!is_seen).then(|| (None, format!("no running node can see {who}")))
+    }
+
+    /// Looks for a node that has other gossip keys than the first one, or uses the key of another
+    /// epoch.
+    fn find_key_mismatch(&self, epoch: u32, runner: &dyn Runner) -> Option<Counterexample> {
+        let nodes = self.case.node_table.all().into_iter();
+        let key_states = nodes.filter_map(|node| Some((node, runner.gossip_keys(node)?)));
+        let key_states: Vec<_> = key_states.collect();
+        let Some((first, common)) = key_states.first() else {
+            return Some((None, "no running node has gossip keys".to_owned()));
+        };
+        let mut key_states = key_states.iter();
+        let is_other =
+            |keys: &GossipKeyState| keys.active_epoch != u64::from(epoch) || keys.ids != common.ids;
+        let (node, keys) = key_states.find(|(_, keys)| is_other(keys))?;
+        let (number, first, active) = (node_number(*node), node_number(*first), keys.active_epoch);
+        let message =
+            format!("n{number} uses the gossip key of epoch {active}, or has others than n{first}");
+        Some((Some(*node), message))
+    }
+
+    fn find_wrong_view(&self, views: ExpectedViews, runner: &dyn Runner) -> Option<Counterexample> {
+        let mut running = self.case.node_table.all();
+        running.retain(|node| runner.is_running(*node));
+        if running.is_empty() {
+            return Some((None, "no node runs".to_owned()));
+        }
+        let components = match views {
+            ExpectedViews::Components => components(&running, runner),
+            ExpectedViews::Truth => vec![running],
+        };
+        let mut components = components.iter();
+        components.find_map(|component| find_wrong_view_among(component, runner))
+    }
+
+    fn selects(&self, set: &NodeSelector, node: NodeId) -> bool {
+        self.nodes(set).binary_search(&node).is_ok()
+    }
+
+    fn nodes(&self, set: &NodeSelector) -> &[NodeId] {
+        self.selections
+            .get(&set.to_string())
+            .map_or(&[], Vec::as_slice)
+    }
+
+    fn failure(
+        &self,
+        list: &str,
+        index: usize,
+        at: Duration,
+        counterexample: Counterexample,
+    ) -> ScenarioFailure {
+        let (node, message) = counterexample;
+        ScenarioFailure {
+            rule: format!("expect.{list}[{index}]"),
+            at,
+            node,
+            message,
+            seed: self.case.seed,
+        }
+    }
+}
+
+impl TrafficLimit {
+    /// Returns the traffic of a node that sent too much.
+    fn excess(
+        self,
+        before: TrafficCount,
+        after: TrafficCount,
+        elapsed: Duration,
+    ) -> Option<String> {
+        let millis = elapsed.as_millis().max(1);
+        let rate =
+            |before: u64, after: u64| u128::from(after.saturating_sub(before)) * 1_000 / millis;
+        let messages = rate(before.packets, after.packets);
+        let bytes = rate(before.bytes, after.bytes);
+        let is_long = self.bytes.is_some_and(|max| bytes > max.0 as u128);
+        let message =
+            format!("sends {messages} messages and {bytes} bytes a second, more than it may");
+        (messages > self.messages.into() || is_long).then_some(message)
+    }
+}
+
+/// Looks for a node whose live members are not exactly these nodes.
+fn find_wrong_view_among(nodes: &[NodeId], runner: &dyn Runner) -> Option<Counterexample> {
+    for observer in nodes {
+        let (live, expected) = (runner.live_members(*observer), nodes.len());
+        if live != expected {
+            let number = node_number(*observer);
+            let message =
+                format!("n{number} sees {live} live members, itself included, not {expected}");
+            return Some((Some(*observer), message));
+        }
+    }
+    for observer in nodes {
+        for subject in nodes.iter().filter(|subject| *subject != observer) {
+            let state = runner.state(*observer, *subject);
+            if state != Some(MemberState::Alive) {
+                return Some((Some(*observer), describe_state(*observer, *subject, state)));
+            }
+            if !runner.knows_current_generation(*observer, *subject) {
+                let (knows, known) = (node_number(*observer), node_number(*subject));
+                let message = format!("n{knows} knows n{known} as it was before a restart");
+                return Some((Some(*observer), message));
+            }
+        }
+    }
+    None
+}
+
+fn describe_state(observer: NodeId, subject: NodeId, state: Option<MemberState>) -> String {
+    let state = state.map_or("not at all", MemberState::as_str);
+    format!(
+        "n{} sees n{} {state}",
+        node_number(observer),
+        node_number(subject)
+    )
+}
+
+/// Returns groups of nodes that can reach each other, directly or over others.
+fn components(nodes: &[NodeId], runner: &dyn Runner) -> Vec<Vec<NodeId>> {
+    let mut left = nodes.to_vec();
+    let mut components = Vec::new();
+    while let Some(first) = left.pop() {
+        let mut component = vec![first];
+        let mut next = 0;
+        while let Some(node) = component.get(next).copied() {
+            let (found, rest) = left
+                .into_iter()
+                .partition(|other| !runner.is_cut(node, *other) && !runner.is_cut(*other, node));
+            left = rest;
+            let found: Vec<_> = found;
+            component.extend(found);
+            next += 1;
+        }
+        component.sort_unstable();
+        components.push(component);
+    }
+    components
+}

@@ -1,0 +1,222 @@
+//! The acts that begin a fault, and those that undo it.
+
+use std::time::Duration;
+
+use super::plan::{FaultAction, start_each};
+use crate::model::rng::SimRng;
+use crate::scenario::spec::certificate::CertificateChange;
+use crate::scenario::spec::fault::{
+    CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, RestartSpec, SetMetadata,
+    SlowdownSpec,
+};
+use crate::scenario::spec::link::LinkSpec;
+use crate::scenario::spec::scenario::StartSchedule;
+use crate::scenario::spec::selector::{NodeSelector, NodeTable};
+use crate::{
+    ClockChange, ClockSelection, FaultEffect, FaultRule, IpProtocol, LinkSet, NodeGroups, NodeId,
+    NodeSet,
+};
+
+/// Acts, each with its delay.
+pub(crate) type DelayedActions = Vec<(Duration, FaultAction)>;
+
+/// Returns the acts that begin a fault. `sets` has the nodes of each set in the fault. Rules of the
+/// network get numbers from `rule` on.
+pub(crate) fn expand_fault(
+    fault: &FaultSpec,
+    sets: &[Vec<NodeId>],
+    node_table: &NodeTable,
+    rng: &mut SimRng,
+    rule: usize,
+) -> DelayedActions {
+    let nodes = sets.first().cloned().unwrap_or_default();
+    let set = |index: usize| NodeSet::from(&sets[index][..]);
+    let all = || NodeSet::from(&node_table.all()[..]);
+    let direction = |from: &Option<NodeSelector>, to: &Option<NodeSelector>| match (from, to) {
+        (None, None) => LinkSet::All,
+        (None, Some(_)) => one_way(all(), set(0)),
+        (Some(_), None) => one_way(set(0), all()),
+        (Some(_), Some(_)) => one_way(set(0), set(1)),
+    };
+    let now = |action| vec![(Duration::ZERO, action)];
+    let add_rules = |path: LinkSet, protocol: Option<IpProtocol>, effects: Vec<FaultEffect>| {
+        let rules = effects.into_iter().map(|effect| FaultRule {
+            links: path.clone(),
+            protocol,
+            effect,
+        });
+        let actions = (rule..)
+            .zip(rules)
+            .map(|(number, rule)| FaultAction::AddRule(number, rule));
+        actions.map(|action| (Duration::ZERO, action)).collect()
+    };
+    match fault {
+        FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
+        FaultSpec::Certificate(given) => certificate_actions(nodes, given),
+        FaultSpec::Chaos(_) | FaultSpec::RollingRestart(_) => {
+            unreachable!("the plan has taken it apart")
+        }
+        FaultSpec::Clock(clock) => {
+            let change = clock.change().expect("the scenario was checked");
+            now(FaultAction::Clock(
+                nodes,
+                clock.which.unwrap_or(ClockSelection::Wall),
+                change,
+            ))
+        }
+        FaultSpec::Crash(_) => now(FaultAction::Crash(nodes)),
+        FaultSpec::Cut(CutSpec { protocol, .. }) => add_rules(
+            LinkSet::Between(set(0), set(1)),
+            *protocol,
+            vec![FaultEffect::Cut],
+        ),
+        FaultSpec::Inject(InjectSpec { kind, count, .. }) => {
+            now(FaultAction::Inject(nodes, *kind, *count))
+        }
+        FaultSpec::Isolate(_) => add_rules(
+            LinkSet::Between(set(0), all()),
+            None,
+            vec![FaultEffect::Cut],
+        ),
+        FaultSpec::Jam(LinkDirection { from, to }) => {
+            add_rules(direction(from, to), None, vec![FaultEffect::Hold])
+        }
+        FaultSpec::Leave(_) => now(FaultAction::Leave(nodes)),
+        FaultSpec::Link(change) => {
+            let LinkSpec {
+                from,
+                to,
+                both_ways,
+                ..
+            } = change;
+            let path = match direction(from, to) {
+                LinkSet::OneWay { from, to } if *both_ways => LinkSet::Between(from, to),
+                path => path,
+            };
+            add_rules(path, None, change.effects())
+        }
+        FaultSpec::MajoritiesRing(_) => {
+            add_rules(LinkSet::Across(ring(&nodes)), None, vec![FaultEffect::Cut])
+        }
+        FaultSpec::Metadata(SetMetadata { key, value, .. }) => {
+            now(FaultAction::SetMetadata(nodes, key.clone(), value.clone()))
+        }
+        FaultSpec::Oneway(LinkDirection { from, to }) => {
+            add_rules(direction(from, to), None, vec![FaultEffect::Cut])
+        }
+        FaultSpec::Partition(_) => {
+            let groups: Vec<_> = sets.iter().map(Vec::as_slice).collect();
+            add_rules(
+                LinkSet::Across(NodeGroups::new(&groups)),
+                None,
+                vec![FaultEffect::Cut],
+            )
+        }
+        FaultSpec::Pause(_) => now(FaultAction::Pause(nodes)),
+        FaultSpec::Readdress(_) => {
+            let pairs = sets[0].iter().zip(&sets[1]);
+            let actions = pairs.map(|(node, to)| FaultAction::Readdress(*node, *to));
+            actions.map(|action| (Duration::ZERO, action)).collect()
+        }
+        FaultSpec::Reject(CutSpec { protocol, .. }) => add_rules(
+            LinkSet::Between(set(0), set(1)),
+            *protocol,
+            vec![FaultEffect::Reject],
+        ),
+        FaultSpec::Reset(_) => now(FaultAction::Reset(nodes)),
+        FaultSpec::Restart(RestartSpec { down, config, .. }) => {
+            let configure = config.iter().cloned();
+            let configure = configure.map(|config| FaultAction::Configure(nodes.clone(), config));
+            let back = configure.chain([FaultAction::Start(nodes.clone())]);
+            let back = back.map(|action| (down.0, action));
+            now(FaultAction::Crash(nodes.clone()))
+                .into_iter()
+                .chain(back)
+                .collect()
+        }
+        FaultSpec::RestartProxy(_) => now(FaultAction::RestartProxy(nodes)),
+        FaultSpec::RotateKeys(_) => now(FaultAction::RotateKeys(nodes)),
+        FaultSpec::Slow(SlowdownSpec { factor, .. }) => now(FaultAction::Slow(nodes, *factor)),
+        FaultSpec::Start(LateStartSpec { jitter, .. }) => {
+            let start = StartSchedule {
+                jitter: *jitter,
+                ..StartSchedule::default()
+            };
+            start_each(&nodes, &start, rng)
+        }
+        FaultSpec::Vanish(_) => now(FaultAction::Vanish(nodes)),
+    }
+}
+
+fn one_way(from: NodeSet, to: NodeSet) -> LinkSet {
+    LinkSet::OneWay { from, to }
+}
+
+/// Returns the act that undoes another one.
+pub(crate) fn undo_action(action: &FaultAction) -> Option<FaultAction> {
+    Some(match action {
+        FaultAction::Block(nodes) => FaultAction::Unblock(nodes.clone()),
+        FaultAction::Clock(nodes, ..) => FaultAction::Clock(
+            nodes.clone(),
+            ClockSelection::Both,
+            ClockChange::Synchronize,
+        ),
+        FaultAction::Crash(nodes) | FaultAction::Leave(nodes) | FaultAction::Vanish(nodes) => {
+            FaultAction::Start(nodes.clone())
+        }
+        FaultAction::AddRule(handle, _) => FaultAction::RemoveRule(*handle),
+        FaultAction::Pause(nodes) => FaultAction::Resume(nodes.clone()),
+        FaultAction::Slow(nodes, _) => FaultAction::Slow(nodes.clone(), 1),
+        _ => return None,
+    })
+}
+
+/// Returns a group for each node of a ring. It has the node and its nearest neighbours on both
+/// sides, which are a majority. So two nodes share a group exactly if they are that near.
+fn ring(nodes: &[NodeId]) -> NodeGroups {
+    let reach = (nodes.len() / 2).div_ceil(2);
+    let window = |start: usize| {
+        let steps = 0..=reach;
+        steps
+            .map(|step| nodes[(start + step) % nodes.len()])
+            .collect::<NodeSet>()
+    };
+    (0..nodes.len()).map(window).collect()
+}
+
+/// Gives each node its certificate, one after the other.
+fn certificate_actions(nodes: Vec<NodeId>, change: &CertificateChange) -> DelayedActions {
+    let numbered = nodes.into_iter().zip(0..);
+    let each = numbered.map(|(node, number)| {
+        let action =
+            FaultAction::SetCertificate(vec![node], change.certificate.clone(), change.in_place);
+        (change.every.0 * number, action)
+    });
+    each.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn majorities_ring_gives_each_node_majority() {
+        for count in 3..12 {
+            let nodes: Vec<_> = (0..count).map(NodeId).collect();
+            let path = LinkSet::Across(ring(&nodes));
+            let reachable = |from: NodeId| {
+                nodes
+                    .iter()
+                    .filter(|to| !path.contains(from, **to))
+                    .copied()
+                    .collect::<Vec<_>>()
+            };
+            let views: Vec<_> = nodes.iter().map(|node| reachable(*node)).collect();
+            for view in &views {
+                assert!(view.len() > nodes.len() / 2, "{count}: {view:?}");
+            }
+            let is_ring = views.iter().any(|view| view.len() < nodes.len());
+            assert!(is_ring == (count > 3), "{count}: {views:?}");
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Expands a scenario into a plan, runs it and evaluates its expectations. A failing scenario can be
+//! shrunk to a smaller one.
+
+pub(super) mod evaluate;
+mod expand;
+pub(super) mod plan;
+pub(super) mod runner;
+pub(super) mod shrink;
+pub(super) mod sim_runner;

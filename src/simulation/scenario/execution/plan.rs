@@ -1,0 +1,316 @@
+//! [`RunPlan`]: the steps of a run. A scenario and a seed decide their times and nodes, so a runner
+//! need not know the timeline.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::expand::{DelayedActions, expand_fault, undo_action};
+use crate::model::rng::SimRng;
+use crate::report::FaultSpan;
+use crate::scenario::spec::certificate::CertificateSpec;
+use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
+use crate::scenario::spec::scenario::{Scenario, StartSchedule};
+use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
+use crate::scenario::spec::settings::ConfigOverrides;
+use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
+use crate::{ClockChange, ClockSelection, FaultRule, ForgeryKind, NodeId, NodeSet};
+
+/// The steps of a run.
+#[derive(Clone, Debug)]
+pub struct RunPlan {
+    /// The steps, in the order of their times.
+    pub steps: Vec<PlanStep>,
+    /// The start and the end of every entry of the timeline.
+    pub spans: Vec<EntrySpan>,
+    /// Each fault of the timeline with the number of its entry. The seed has drawn its nodes.
+    pub(crate) faults: Vec<(usize, TimelineEntry)>,
+    pub(crate) fault_spans: Vec<FaultSpan>,
+    ids: BTreeMap<String, usize>,
+}
+
+/// One step of a run.
+#[derive(Clone, Debug)]
+pub struct PlanStep {
+    /// The time since the start of the run.
+    pub at: Duration,
+    /// The entry of the timeline that it is part of, or `None` for the start of a node.
+    pub entry: Option<usize>,
+    /// The act.
+    pub action: FaultAction,
+}
+
+/// An act that changes nodes or the network between them.
+#[derive(Clone, Debug)]
+pub enum FaultAction {
+    /// Make processes block before they send and after they receive.
+    Block(Vec<NodeId>),
+    /// Give nodes new certificates. If the last value is true, running processes load them at once.
+    /// Otherwise, they use them from their next start.
+    SetCertificate(Vec<NodeId>, CertificateSpec, bool),
+    /// Change clocks.
+    Clock(Vec<NodeId>, ClockSelection, ClockChange),
+    /// Give stopped nodes new settings, which override those of the scenario.
+    Configure(Vec<NodeId>, ConfigOverrides),
+    /// Kill processes.
+    Crash(Vec<NodeId>),
+    /// Begin to apply a rule of the network. The number identifies it.
+    AddRule(usize, FaultRule),
+    /// Send this number of datagrams to each node.
+    Inject(Vec<NodeId>, ForgeryKind, u32),
+    /// Make nodes leave the cluster and stop.
+    Leave(Vec<NodeId>),
+    /// Stop applying the rule with this number.
+    RemoveRule(usize),
+    /// Make processes stand still.
+    Pause(Vec<NodeId>),
+    /// Kill the first node, if it runs, and start it at the address of the second.
+    Readdress(NodeId, NodeId),
+    /// Reset all connections of nodes at both ends.
+    Reset(Vec<NodeId>),
+    /// Close all connections of nodes at both ends.
+    RestartProxy(Vec<NodeId>),
+    /// Let processes go on that stood still.
+    Resume(Vec<NodeId>),
+    /// Set a value in the metadata of nodes, or remove it.
+    SetMetadata(Vec<NodeId>, String, Option<String>),
+    /// Make nodes create new gossip keys.
+    RotateKeys(Vec<NodeId>),
+    /// Multiply the time that nodes need for each message. 1 is the normal speed.
+    Slow(Vec<NodeId>, u32),
+    /// Start stopped processes.
+    Start(Vec<NodeId>),
+    /// Let processes go on that blocked.
+    Unblock(Vec<NodeId>),
+    /// Make hosts disappear with their processes.
+    Vanish(Vec<NodeId>),
+}
+
+/// The time in which an entry of the timeline has an effect, and its nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntrySpan {
+    /// The time at which it first begins.
+    pub start: Duration,
+    /// The time at which it last ends, or `None` if it lasts to the end of the run.
+    pub end: Option<Duration>,
+    /// The nodes that it affects.
+    pub nodes: Vec<NodeId>,
+}
+
+impl RunPlan {
+    /// Plans a scenario that was checked.
+    pub(crate) fn new(scenario: &Scenario, node_table: &NodeTable, seed: u64) -> Self {
+        let mut plan = Self {
+            steps: starts(node_table, seed),
+            spans: Vec::new(),
+            faults: Vec::new(),
+            fault_spans: Vec::new(),
+            ids: BTreeMap::new(),
+        };
+        for (number, entry) in scenario.timeline.iter().enumerate() {
+            let mut rng = SimRng::new(seed, &format!("entry {number} of the timeline"));
+            plan.add(number, entry, node_table, scenario.duration.0, &mut rng);
+        }
+        plan.steps.sort_by_key(|step| step.at);
+        plan
+    }
+
+    fn add(
+        &mut self,
+        number: usize,
+        entry: &TimelineEntry,
+        node_table: &NodeTable,
+        duration: Duration,
+        rng: &mut SimRng,
+    ) {
+        let first = self.first_start(entry);
+        let mut span = EntrySpan {
+            start: first,
+            end: Some(first),
+            nodes: Vec::new(),
+        };
+        for at in entry.start_times(first, duration) {
+            for part in split_entry(entry, at, node_table, rng) {
+                self.add_fault(number, part, node_table, rng, &mut span);
+            }
+        }
+        span.nodes.sort_unstable();
+        span.nodes.dedup();
+        if let Some(id) = &entry.when.id {
+            self.ids.insert(id.clone(), number);
+        }
+        self.spans.push(span);
+    }
+
+    /// Adds the steps of a fault that happens once.
+    fn add_fault(
+        &mut self,
+        number: usize,
+        mut part: TimelineEntry,
+        node_table: &NodeTable,
+        rng: &mut SimRng,
+        span: &mut EntrySpan,
+    ) {
+        let at = part.when.at.unwrap_or_default().0;
+        let sets = part.what.resolve_selectors(node_table, rng);
+        let actions = expand_fault(&part.what, &sets, node_table, rng, self.steps.len());
+        let nodes = match (&part.what, actions.first()) {
+            (FaultSpec::Isolate(_), _) => sets.concat(),
+            (_, Some((_, FaultAction::AddRule(_, rule))))
+                if rule.links.nodes() == NodeSet::default() =>
+            {
+                node_table.all()
+            }
+            (_, Some((_, FaultAction::AddRule(_, rule)))) => rule.links.nodes().iter().collect(),
+            _ => sets.concat(),
+        };
+        let lasts = part.when.lasts.map(|lasts| lasts.0);
+        let ends_after = match part.what.is_one_shot() {
+            true => actions
+                .iter()
+                .map(|(after, _)| *after)
+                .max()
+                .or(Some(Duration::ZERO)),
+            false => lasts,
+        };
+        let undo = |(_, action): &(Duration, FaultAction)| Some((lasts?, undo_action(action)?));
+        let undo_actions: Vec<_> = actions.iter().filter_map(undo).collect();
+        if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {
+            let to = ends_after.map(|ends_after| at + ends_after);
+            self.fault_spans
+                .push(fault_span(number, &part.what, &nodes, (at, to)));
+        }
+        span.nodes.extend(nodes);
+        span.end = span
+            .end
+            .zip(ends_after.map(|ends_after| at + ends_after))
+            .map(|(end, ends_after)| end.max(ends_after));
+        let step = |(after, action)| PlanStep {
+            at: at + after,
+            entry: Some(number),
+            action,
+        };
+        self.steps
+            .extend(actions.into_iter().chain(undo_actions).map(step));
+        self.faults.push((number, part));
+    }
+
+    fn first_start(&self, entry: &TimelineEntry) -> Duration {
+        match (&entry.when.at, &entry.when.after) {
+            (Some(at), _) => at.0,
+            (None, Some(moment)) => self.time_of(moment),
+            (None, None) => entry.when.every.unwrap_or_default().0,
+        }
+    }
+
+    /// Returns the time of a moment. The end of an entry that never ends is [`Duration::MAX`].
+    pub(crate) fn time_of(&self, moment: &TimeRef) -> Duration {
+        let edge = match &moment.edge {
+            None => Some(Duration::ZERO),
+            Some((id, is_end)) => {
+                let span = &self.spans[self.ids[id]];
+                if *is_end { span.end } else { Some(span.start) }
+            }
+        };
+        edge.map_or(Duration::MAX, |edge| edge.saturating_add(moment.offset))
+    }
+
+    /// Returns the time at which the last fault ends, except those that last to the end.
+    pub(crate) fn last_change(&self) -> Duration {
+        self.steps.last().map_or(Duration::ZERO, |step| step.at)
+    }
+}
+
+/// Returns the faults of an entry that happens at `at`. Some entries stand for several faults.
+fn split_entry(
+    entry: &TimelineEntry,
+    at: Duration,
+    node_table: &NodeTable,
+    rng: &mut SimRng,
+) -> Vec<TimelineEntry> {
+    match &entry.what {
+        FaultSpec::Chaos(chaos) => chaos.entries(at, node_table, rng),
+        FaultSpec::RollingRestart(RollingRestartSpec { nodes, down, gap }) => {
+            let nodes = node_table.select(nodes, rng);
+            let restart = |(node, number): (&NodeId, u32)| {
+                let nodes = NodeSelector::from_nodes(&[*node]);
+                let (down, config) = (*down, None);
+                let fault = FaultSpec::Restart(RestartSpec {
+                    nodes,
+                    down,
+                    config,
+                });
+                TimelineEntry::once(at + (down.0 + gap.0) * number, None, fault)
+            };
+            nodes.iter().zip(0..).map(restart).collect()
+        }
+        fault => {
+            let lasts = entry.when.lasts.map(|lasts| lasts.0);
+            vec![TimelineEntry::once(at, lasts, fault.clone())]
+        }
+    }
+}
+
+/// The most nodes that a band names.
+const NAMES_MAX: usize = 8;
+
+/// Describes a fault for the page of a run.
+fn fault_span(
+    entry: usize,
+    fault: &FaultSpec,
+    nodes: &[NodeId],
+    (from, to): (Duration, Option<Duration>),
+) -> FaultSpan {
+    let written = serde_json::to_value(fault).expect("a scenario has text keys");
+    let key = written.as_object().and_then(|fault| fault.keys().next());
+    let name = key.map_or("fault", String::as_str);
+    let named = nodes.iter().take(NAMES_MAX);
+    let names: Vec<_> = named
+        .map(|node| format!("n{}", node_number(*node)))
+        .collect();
+    let more = match nodes.len().saturating_sub(NAMES_MAX) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    FaultSpan {
+        row: format!("{name} of entry {entry}"),
+        text: format!("{name} {}{more}", names.join(", ")),
+        from,
+        to,
+        nodes: nodes.to_vec(),
+    }
+}
+
+/// Returns the steps that start the nodes.
+fn starts(node_table: &NodeTable, seed: u64) -> Vec<PlanStep> {
+    let mut rng = SimRng::new(seed, "starts");
+    let mut steps = Vec::new();
+    for (nodes, member) in node_table
+        .groups()
+        .filter(|(_, member)| !member.start.later)
+    {
+        let actions = start_each(&nodes, &member.start, &mut rng);
+        steps.extend(actions.into_iter().map(|(at, action)| PlanStep {
+            at,
+            entry: None,
+            action,
+        }));
+    }
+    steps
+}
+
+/// Starts nodes one after the other.
+pub(crate) fn start_each(
+    nodes: &[NodeId],
+    start: &StartSchedule,
+    rng: &mut SimRng,
+) -> DelayedActions {
+    if start.every.0.is_zero() && start.jitter.0.is_zero() {
+        return vec![(start.at.0, FaultAction::Start(nodes.to_vec()))];
+    }
+    let numbered = nodes.iter().zip(0..);
+    let each = numbered.map(|(node, number)| {
+        let at = start.at.0 + start.every.0 * number + rng.up_to(start.jitter.0);
+        (at, FaultAction::Start(vec![*node]))
+    });
+    each.collect()
+}

@@ -1,0 +1,264 @@
+//! [`shrink`]: looks for a smaller scenario that fails in the same way.
+//!
+//! This is the delta debugging of Zeller and Hildebrandt (IEEE TSE 28(2), 2002). The search first
+//! drops all expectations but the broken one. Then it drops entries of the timeline, nodes, and
+//! changes of links. It keeps a smaller scenario if the same seed still breaks the same promise.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::model::rng::SimRng;
+use crate::scenario::spec::expectations::Expectations;
+use crate::scenario::spec::fault::FaultSpec;
+use crate::scenario::spec::scenario::NetworkSpec;
+use crate::scenario::spec::selector::NodeSelector;
+use crate::scenario::spec::timeline::TimeRef;
+use crate::scenario::spec::units::DurationSpec;
+use crate::scenario::{LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure};
+
+/// The result of the search.
+#[derive(Clone, Debug)]
+pub struct ShrinkResult {
+    /// The smaller scenario.
+    pub loaded: LoadedScenario,
+    /// The failure of the smaller scenario.
+    pub failure: ScenarioFailure,
+    /// The number of runs of the search.
+    pub runs: usize,
+}
+
+/// The most runs of a search.
+const RUNS_MAX: usize = 400;
+
+/// Looks for a smaller scenario that fails in the same way. `run` runs a scenario from its start,
+/// or returns `None` to end the search. Returns `None` if the failure does not happen again.
+pub fn shrink(
+    case: &ScenarioCase,
+    failure: &ScenarioFailure,
+    run: &mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
+) -> Option<ShrinkResult> {
+    let ScenarioFailure { rule, seed, .. } = failure;
+    let name = &case.scenario.name;
+    let mut start = resolve_randomness(case);
+    start.name = format!("{name}-seed-{seed}-shrunk");
+    start.about = format!("The smallest part of {name} that still breaks {rule}.");
+    let mut search = Shrinker {
+        seed: *seed,
+        rule: keep_failed_expectation(&mut start.expect, rule),
+        run,
+        runs: 0,
+        is_cancelled: false,
+        best: None,
+    };
+    if !search.try_candidate(start) {
+        return None;
+    }
+    let entries = |loaded: &LoadedScenario| loaded.scenario.timeline.len();
+    search.drop_parts(entries, Scenario::drop_entries);
+    search.drop_parts(
+        |loaded| loaded.node_table.len() as usize,
+        Scenario::drop_nodes,
+    );
+    search.drop_parts(entries, Scenario::drop_entries);
+    search.try_change(|scenario, _| scenario.network = NetworkSpec::default());
+    search.try_change(|scenario, failure| {
+        let end = failure.at + Duration::from_millis(1);
+        scenario.duration = DurationSpec(scenario.duration.0.min(end));
+    });
+    let (loaded, failure) = search.best?;
+    Some(ShrinkResult {
+        loaded,
+        failure,
+        runs: search.runs,
+    })
+}
+
+/// Returns the same scenario, but with the nodes and times that its seed has drawn. Each repetition
+/// of a fault becomes an entry of its own. Therefore the removal of one part does not change the
+/// others.
+fn resolve_randomness(case: &ScenarioCase) -> Scenario {
+    let ScenarioCase {
+        node_table,
+        plan,
+        seed,
+        ..
+    } = case;
+    let mut scenario = case.scenario.clone();
+    let entries = std::mem::take(&mut scenario.timeline);
+    let mut ids = Vec::new();
+    for parts in plan.faults.chunk_by(|(one, _), (other, _)| one == other) {
+        let start = scenario.timeline.len();
+        scenario
+            .timeline
+            .extend(parts.iter().map(|(_, part)| part.clone()));
+        if let [(number, _)] = parts {
+            scenario.timeline[start]
+                .when
+                .id
+                .clone_from(&entries[*number].when.id);
+            ids.extend(entries[*number].when.id.as_ref());
+        }
+    }
+    for (_, moment) in scenario.expect.time_refs_mut() {
+        if moment
+            .edge
+            .as_ref()
+            .is_some_and(|(id, _)| !ids.contains(&id))
+        {
+            let (edge, offset) = (None, plan.time_of(moment));
+            *moment = TimeRef { edge, offset };
+        }
+    }
+    let freeze = |sets: Vec<&mut NodeSelector>, name: &str| {
+        let mut rng = SimRng::new(*seed, name);
+        for set in sets {
+            set.resolve(node_table, &mut rng);
+        }
+    };
+    let expected = scenario.expect.selectors_mut().into_iter();
+    freeze(expected.map(|(_, set)| set).collect(), "expectations");
+    let links = scenario.network.links.iter_mut();
+    let ends = links.flat_map(|link| [&mut link.from, &mut link.to]);
+    freeze(ends.flatten().collect(), "links");
+    let groups = scenario.nodes.groups.iter_mut();
+    let contacts = groups.map(|group| &mut group.contacts);
+    let contacts = contacts.chain([&mut scenario.nodes.contacts]);
+    freeze(contacts.flatten().collect(), "contact points");
+    scenario
+}
+
+/// Removes all expectations but the broken one. Returns its new name.
+fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
+    let index = |list: &str| {
+        let rest = rule.strip_prefix(&format!("expect.{list}["))?;
+        rest.strip_suffix(']')?.parse().ok()
+    };
+    retain(&mut expect.always, index("always"));
+    retain(&mut expect.eventually, index("eventually"));
+    retain(&mut expect.finally, index("finally"));
+    expect.only_invariants = !rule.starts_with("expect.");
+    match rule.split_once('[') {
+        Some((list, _)) if !expect.only_invariants => format!("{list}[0]"),
+        _ => rule.to_owned(),
+    }
+}
+
+fn retain<T>(list: &mut Vec<T>, index: Option<usize>) {
+    let mut position = 0..;
+    list.retain(|_| position.next() == index);
+}
+
+struct Shrinker<'r> {
+    seed: u64,
+    rule: String,
+    run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
+    runs: usize,
+    is_cancelled: bool,
+    best: Option<(LoadedScenario, ScenarioFailure)>,
+}
+
+impl Shrinker<'_> {
+    /// Returns whether a scenario is valid and fails in the same way. If so, it is the best so far.
+    fn try_candidate(&mut self, scenario: Scenario) -> bool {
+        if self.is_cancelled || self.runs >= RUNS_MAX {
+            return false;
+        }
+        let file = format!("{}.yaml", scenario.name);
+        let Ok(loaded) = LoadedScenario::parse(&scenario.to_yaml(), file.as_ref()) else {
+            return false;
+        };
+        let Some(outcome) = (self.run)(&loaded.case(self.seed)) else {
+            self.is_cancelled = true;
+            return false;
+        };
+        self.runs += 1;
+        match outcome.failure {
+            Some(failure) if failure.rule == self.rule => {
+                self.best = Some((loaded, failure));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Tries the best scenario so far with a change.
+    fn try_change(&mut self, change: impl FnOnce(&mut Scenario, &ScenarioFailure)) -> bool {
+        let best = self.best.as_ref();
+        let (loaded, failure) = best.expect("the search starts with what failed");
+        let mut smaller = loaded.scenario.clone();
+        change(&mut smaller, failure);
+        self.try_candidate(smaller)
+    }
+
+    /// Drops halves, quarters and so on, down to single parts, as long as the scenario fails in the
+    /// same way.
+    fn drop_parts(
+        &mut self,
+        count: impl Fn(&LoadedScenario) -> usize,
+        drop: impl Fn(&mut Scenario, Range<usize>),
+    ) {
+        let best = self.best.as_ref();
+        let mut count = best.map_or(0, |(loaded, _)| count(loaded));
+        let mut size = count.div_ceil(2);
+        while size > 0 {
+            let mut start = 0;
+            while start < count {
+                let part = start..count.min(start + size);
+                match self.try_change(|scenario, _| drop(scenario, part.clone())) {
+                    true => count -= part.len(),
+                    false => start += size,
+                }
+            }
+            size = if size == 1 { 0 } else { size.div_ceil(2) };
+        }
+    }
+}
+
+impl Scenario {
+    fn drop_entries(&mut self, part: Range<usize>) {
+        self.timeline.drain(part);
+    }
+
+    /// Removes nodes. Later nodes get lower numbers. Everything that names only removed nodes is
+    /// removed too.
+    fn drop_nodes(&mut self, part: Range<usize>) {
+        let [first, end] =
+            [part.start, part.end].map(|at| u32::try_from(at + 1).unwrap_or(u32::MAX));
+        let moved = |number: u32| match number {
+            number if number < first => Some(number),
+            number if number < end => None,
+            number => Some(number - (end - first)),
+        };
+        let mut next = 1;
+        let groups = self.nodes.groups.iter_mut().map(|group| &mut group.count);
+        for count in groups.chain(&mut self.nodes.count) {
+            let group = next..next + *count;
+            next = group.end;
+            *count -= group.end.min(end).saturating_sub(group.start.max(first));
+        }
+        self.nodes.groups.retain(|group| group.count > 0);
+        let groups = self.nodes.groups.iter_mut();
+        let contacts = groups.map(|group| &mut group.contacts);
+        for contacts in contacts.chain([&mut self.nodes.contacts]) {
+            contacts.take_if(|contacts| !contacts.renumber(&moved));
+        }
+        self.network.links.retain_mut(|link| {
+            let mut ends = [&mut link.from, &mut link.to].into_iter().flatten();
+            ends.all(|set| set.renumber(&moved))
+        });
+        self.timeline.retain_mut(|entry| match &mut entry.what {
+            FaultSpec::Partition(sets) => {
+                sets.retain_mut(|set| set.renumber(&moved));
+                !sets.is_empty()
+            }
+            fault => fault
+                .selectors_mut()
+                .into_iter()
+                .all(|set| set.renumber(&moved)),
+        });
+        let mut sets = self.expect.selectors_mut().into_iter();
+        if !sets.all(|(_, set)| set.renumber(&moved)) {
+            self.expect = Expectations::default();
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! [`SimRunner`]: carries out a plan on the virtual network.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::plan::{FaultAction, PlanStep};
+use super::runner::{GossipKeyState, Observation, Runner};
+use crate::model::rng::SimRng;
+use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
+use crate::scenario::spec::selector::{NodeSelector, NodeSpec as Place, NodeTable, node_number};
+use crate::scenario::spec::settings::ConfigOverrides;
+use crate::scenario::{ScenarioCase, ScenarioFailure};
+use crate::{
+    InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, RecoveryOptions, RuleId,
+    TrafficCount, TranscriptDetail, TranscriptEntry,
+};
+use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_node::{NodeConfig, membership_options};
+use phalanx_protocol::membership::{Member, Membership, MembershipOptions, QuorumStatus};
+use phalanx_time::Timestamp;
+use phalanx_trust::TlsContext;
+
+/// Carries out a plan on the virtual network.
+#[derive(Debug)]
+pub struct SimRunner {
+    network: Network,
+    node_table: NodeTable,
+    file: PathBuf,
+    cas: CaRegistry,
+    rules: BTreeMap<usize, RuleId>,
+    entries_seen: usize,
+}
+
+impl SimRunner {
+    /// Prepares the nodes of a case. None of them runs yet.
+    #[must_use]
+    pub fn new(case: &ScenarioCase) -> Self {
+        Self::with_detail(case, NetworkOptions::default().detail)
+    }
+
+    /// Adds faults between the state machines and the network.
+    #[cfg(test)]
+    pub(crate) fn with_interference(
+        mut self,
+        list: &[crate::tests::fault_injection::Interference],
+    ) -> Self {
+        self.network.interfere(list);
+        self
+    }
+
+    /// Runs without checks of the invariants.
+    #[cfg(test)]
+    pub(crate) const fn unchecked(mut self) -> Self {
+        self.network.world.checker.set_unchecked();
+        self
+    }
+
+    /// Like `new`, but with this level of detail in the transcript.
+    #[must_use]
+    pub fn with_detail(case: &ScenarioCase, detail: TranscriptDetail) -> Self {
+        let is_injection = |step: &PlanStep| matches!(step.action, FaultAction::Inject(..));
+        let options = NetworkOptions {
+            eavesdrop: case.plan.steps.iter().any(is_injection),
+            link: case.scenario.network.default.apply_to(LinkConfig::LAN),
+            service_time: case.scenario.nodes.service_time.0,
+            detail,
+            ..NetworkOptions::default()
+        };
+        let mut network = Network::new(options, case.seed);
+        let mut cas = CaRegistry::new(case.seed, network.now());
+        add_nodes(&mut network, &mut cas, case);
+        set_links(&mut network, case);
+        Self {
+            network,
+            node_table: case.node_table.clone(),
+            file: case.file.clone(),
+            cas,
+            rules: BTreeMap::new(),
+            entries_seen: 0,
+        }
+    }
+
+    /// Returns the network in its present state.
+    #[must_use]
+    pub const fn network(&self) -> &Network {
+        &self.network
+    }
+
+    /// Returns the length of the run so far.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        let start = self.network.transcript().start();
+        self.network.now().saturating_since(start)
+    }
+
+    fn node_named(&self, name: &MemberId) -> Option<NodeId> {
+        let mut names = self.network.transcript().names();
+        let index = names.position(|known| known == name.as_str())?;
+        self.network.nodes().get(index).copied()
+    }
+
+    fn failure(&self, violation: &InvariantViolation) -> ScenarioFailure {
+        let node = violation.node.as_ref();
+        ScenarioFailure {
+            rule: violation.invariant.to_string(),
+            at: violation.after,
+            node: node.and_then(|name| self.node_named(name)),
+            message: format!("expected {}, seen {}", violation.expected, violation.seen),
+            seed: violation.seed,
+        }
+    }
+}
+
+/// The conditions at the end of a run. The expectations were met before.
+const RECOVERY: RecoveryOptions = RecoveryOptions {
+    timeout: Duration::from_secs(60),
+    stable_for: Duration::from_secs(10),
+    groups: None,
+};
+
+fn add_nodes(network: &mut Network, authorities: &mut CaRegistry, case: &ScenarioCase) {
+    let mut contacts = case.members().map(|(_, contacts)| contacts);
+    for (nodes, spec) in case.node_table.groups() {
+        let config = spec.settings(None, &case.file);
+        let config = config.expect("the scenario was checked");
+        for (node, contacts) in nodes.into_iter().zip(contacts.by_ref()) {
+            let contacts = contacts.into_iter().map(|contact| address(contact).into());
+            let trust = trust(authorities, spec, (node, &config));
+            let options = options(config.clone(), node, trust.as_ref());
+            let node = network.add_node(options, trust, contacts.collect());
+            network.world.transcript.rename(node, name(node));
+        }
+    }
+}
+
+/// Returns the credentials of a node with these settings, if it uses TLS.
+fn trust(
+    authorities: &mut CaRegistry,
+    spec: &Place,
+    (node, config): (NodeId, &NodeConfig),
+) -> Option<TlsContext> {
+    let tls = config.tls_config()?;
+    Some(authorities.trust_of(node, tls, &spec.certificate))
+}
+
+/// Returns the name of a node in the scenario.
+fn name(node: NodeId) -> MemberId {
+    let name = format!("n{}", node_number(node));
+    MemberId::new(&name).expect("letters and digits")
+}
+
+/// Returns the options of a node. `n3` is the broker with node id 3 at 10.0.0.3, or the gateway
+/// `n3` at that address.
+fn options(config: NodeConfig, node: NodeId, trust: Option<&TlsContext>) -> MembershipOptions {
+    let broker = |number: usize| MemberId::new(&number.to_string()).expect("digits");
+    let id = match config.role {
+        Role::Broker => broker(node.index() + 1),
+        Role::Gateway => name(node),
+    };
+    let token = config.token.as_ref().map(|source| {
+        let loaded = source.load("the join token");
+        loaded.expect("the configuration has checked it, and takes no file")
+    });
+    let config = NodeConfig {
+        id: Some(id),
+        // The brokers of a scenario are numbered from 1.
+        voters: (1..=config.voters.len()).map(broker).collect(),
+        ..config
+    };
+    membership_options(config, address(node), trust, token)
+}
+
+fn address(node: NodeId) -> SocketAddr {
+    let [_, b, c, d] = node_number(node).to_be_bytes();
+    SocketAddr::from(([10, b, c, d], 26_502))
+}
+
+fn each(nodes: &[NodeId], action: impl FnMut(NodeId)) {
+    nodes.iter().copied().for_each(action);
+}
+
+fn set_links(network: &mut Network, case: &ScenarioCase) {
+    let mut rng = SimRng::new(case.seed, "links");
+    let spec = &case.scenario.network;
+    for change in &spec.links {
+        let mut select = |selector: &Option<NodeSelector>| match selector {
+            Some(selector) => case.node_table.select(selector, &mut rng),
+            None => case.node_table.all(),
+        };
+        let (from, to) = (select(&change.from), select(&change.to));
+        let link = change.apply_to(spec.default.apply_to(LinkConfig::LAN));
+        let pairs = from
+            .iter()
+            .flat_map(|from| to.iter().map(move |to| (*from, *to)));
+        for (one, other) in pairs.filter(|(one, other)| one != other) {
+            network.set_link(one, other, link);
+            if change.both_ways {
+                network.set_link(other, one, link);
+            }
+        }
+    }
+}
+
+impl SimRunner {
+    /// Gives new settings to a stopped node. It keeps its certificate.
+    fn configure(&mut self, node: NodeId, overrides: &ConfigOverrides) {
+        let spec = &self.node_table[node];
+        let config = spec.settings(Some(overrides), &self.file);
+        let config = config.expect("the scenario was checked");
+        let trust = trust(&mut self.cas, spec, (node, &config));
+        let options = options(config, node, trust.as_ref());
+        self.network.configure(node, options, trust);
+    }
+}
+
+impl SimRunner {
+    /// Gives new certificates to nodes with TLS. Running processes load them at once if `in_place`
+    /// is true.
+    fn set_certificates(&mut self, nodes: &[NodeId], spec: &CertificateSpec, in_place: bool) {
+        for node in nodes.iter().copied() {
+            if !self.network.world.hosts[node].is_tls() {
+                continue;
+            }
+            let trust = self.cas.trust(node, spec);
+            match in_place {
+                true => self.network.renew_certificate(node, trust, spec.overlap.0),
+                false => self.network.set_trust(node, trust),
+            }
+        }
+    }
+}
+
+impl Runner for SimRunner {
+    fn apply(&mut self, action: &FaultAction) {
+        let network = &mut self.network;
+        match action {
+            FaultAction::Block(nodes) => each(nodes, |node| network.block(node)),
+            FaultAction::SetCertificate(nodes, spec, in_place) => {
+                self.set_certificates(nodes, spec, *in_place)
+            }
+            FaultAction::Clock(nodes, clocks, change) => {
+                each(nodes, |node| network.set_clock(node, *clocks, *change));
+            }
+            FaultAction::Configure(nodes, overrides) => {
+                each(nodes, |node| self.configure(node, overrides))
+            }
+            FaultAction::Crash(nodes) => each(nodes, |node| network.crash(node)),
+            FaultAction::AddRule(handle, rule) => {
+                self.rules.insert(*handle, network.add_rule(rule.clone()));
+            }
+            FaultAction::Inject(nodes, forgery, count) => each(nodes, |node| {
+                (0..*count).for_each(|_| network.send_forged(node, *forgery));
+            }),
+            FaultAction::Leave(nodes) => each(nodes, |node| network.leave(node)),
+            FaultAction::RemoveRule(handle) => {
+                if let Some(rule) = self.rules.remove(handle) {
+                    network.remove_rule(rule);
+                }
+            }
+            FaultAction::Pause(nodes) => each(nodes, |node| network.pause(node)),
+            FaultAction::Readdress(node, to) => network.restart_at(*node, address(*to)),
+            FaultAction::Reset(nodes) => each(nodes, |node| network.reset_connections(node)),
+            FaultAction::RestartProxy(nodes) => each(nodes, |node| network.restart_proxy(node)),
+            FaultAction::Resume(nodes) => each(nodes, |node| network.resume(node)),
+            FaultAction::RotateKeys(nodes) => each(nodes, |node| {
+                // A node that does not run has no keys to rotate.
+                let _ = network.command(node, Membership::rotate_keys);
+            }),
+            FaultAction::SetMetadata(nodes, key, value) => each(nodes, |node| {
+                // A stopped node sets no metadata.
+                let _ = network.command(node, |core, now| {
+                    let value = value.as_ref().map(|value| value.clone().into_bytes());
+                    core.set_metadata(now, key, value)
+                });
+            }),
+            FaultAction::Slow(nodes, factor) => each(nodes, |node| network.slow(node, *factor)),
+            FaultAction::Start(nodes) => each(nodes, |node| {
+                if !network.is_running(node) {
+                    network.start(node);
+                }
+            }),
+            FaultAction::Unblock(nodes) => each(nodes, |node| network.unblock(node)),
+            FaultAction::Vanish(nodes) => each(nodes, |node| network.vanish(node)),
+        }
+    }
+
+    fn run_to(&mut self, at: Duration) -> Result<(), ScenarioFailure> {
+        let elapsed = self.elapsed();
+        let ran = self.network.run_for(at.saturating_sub(elapsed));
+        ran.map_err(|violation| self.failure(&violation))
+    }
+
+    fn heal(&mut self) -> Result<(), ScenarioFailure> {
+        #[cfg(test)]
+        if self.network.world.checker.is_unchecked() {
+            return Ok(());
+        }
+        let healed = self.network.heal_and_check(&RECOVERY);
+        healed
+            .map(drop)
+            .map_err(|violation| self.failure(&violation))
+    }
+
+    fn is_running(&self, node: NodeId) -> bool {
+        self.network.is_running(node)
+    }
+
+    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        let mut rules = self.network.world.fabric.rules();
+        rules.any(|(_, rule)| rule.blocks_all(from, to))
+    }
+
+    fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
+        self.network.state_seen_by(observer, subject)
+    }
+
+    fn is_flapping(&self, observer: NodeId, subject: NodeId) -> bool {
+        let id = &self.network.world.hosts[subject].options().local.id;
+        let observer = self.network.membership(observer);
+        observer.is_some_and(|core| core.member(id).is_some_and(Member::is_flapping))
+    }
+
+    fn knows_current_generation(&self, observer: NodeId, subject: NodeId) -> bool {
+        let Some(current) = self.network.membership(subject) else {
+            return false;
+        };
+        let record = self.network.world.checker.views().get(observer, subject);
+        record
+            .is_none_or(|record| record.version.generation == current.local().version().generation)
+    }
+
+    fn gossip_keys(&self, node: NodeId) -> Option<GossipKeyState> {
+        let membership = self.network.membership(node)?;
+        let status = membership.keys().status()?;
+        Some(GossipKeyState {
+            active_epoch: status.active_epoch,
+            ids: membership.keys().ids(),
+        })
+    }
+
+    fn metadata(&self, observer: NodeId, subject: NodeId, key: &str) -> Option<Vec<u8>> {
+        let id = self.network.membership(subject)?.local().id();
+        let known = self.network.membership(observer)?.metadata(id)?;
+        known.entries.get(key).map(<[u8]>::to_vec)
+    }
+
+    fn quorum(&self, node: NodeId) -> Option<QuorumStatus> {
+        let now = self.network.time_at(node);
+        let core = self.network.membership(node)?;
+        Some(core.quorum().status(now))
+    }
+
+    fn live_members(&self, observer: NodeId) -> usize {
+        self.network.live_members_seen_by(observer)
+    }
+
+    fn observe(&mut self) -> Vec<Observation> {
+        let transcript = self.network.transcript();
+        let entries = &transcript.entries()[self.entries_seen..];
+        self.entries_seen += entries.len();
+        let since_start = |at: Timestamp| at.saturating_since(transcript.start());
+        let observation = |entry: &TranscriptEntry| match entry {
+            TranscriptEntry::Change(change) => {
+                Some(Observation::Change(since_start(change.at), *change))
+            }
+            TranscriptEntry::Refusal(refusal) => {
+                let at = since_start(refusal.at);
+                Some(Observation::Refusal(at, refusal.node, refusal.code))
+            }
+            _ => None,
+        };
+        entries.iter().filter_map(observation).collect()
+    }
+
+    fn sent(&self, node: NodeId) -> TrafficCount {
+        self.network.traffic(node).all_sent()
+    }
+
+    fn trace_hash(&self) -> u64 {
+        self.network.transcript().trace_hash()
+    }
+}

@@ -1,0 +1,432 @@
+//! Tests that the expectations of every shipped scenario fail for a known cause, and that they come
+//! true with the same seed without this cause.
+//!
+//! The cause is a fault between the cores and the network (see
+//! [`interference`](crate::tests::fault_injection)), or a change of the scenario's settings,
+//! certificates or clocks. Invariants do not stop these runs, because they would fail before the
+//! expectations.
+//!
+//! Slow scenarios are ignored here. `cargo test --release -p phalanx-simulation --features
+//! scenarios --lib mutation_tests -- --ignored` runs them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::docs_tests::scenarios;
+use super::execution::plan::FaultAction;
+use super::spec::certificate::CertificateSpec;
+use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
+use crate::tests::fault_injection::{
+    Interference, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
+    drop_gossip_updates, drop_key_frames, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
+    forge_acks_for_dead, forward_garbage, hide_accusations, isolate_restarted_nodes,
+    leave_silently, refuse_port_checks, report_left_as_dead, send_tenfold,
+};
+use crate::{ClockChange, ClockSelection};
+
+/// The number of seeds with which a scenario may pass in spite of its fault before one fails.
+const SEEDS: u64 = 20;
+
+/// The cause of the failure.
+#[derive(Clone, Copy, Debug)]
+enum Mutation {
+    /// Faults between the cores and the network.
+    Io(&'static [Interference]),
+    /// A change of the scenario's nodes or steps.
+    Case(fn(&mut ScenarioCase)),
+}
+
+/// The fault that each scenario must notice.
+const TABLE: &[(Mutation, &[&str])] = {
+    use Interference::{Input, Output};
+    use Mutation::{Case, Io};
+    &[
+        (
+            Io(&[Input(drop_acks)]),
+            &["links/tcp-blocked-udp-open", "slowness/pause-everybody"],
+        ),
+        (
+            Io(&[Output(forge_acks_for_dead)]),
+            &[
+                "admission/address-taken-over",
+                "basics/crash-10-of-100",
+                "basics/host-vanishes",
+                "basics/single-crash",
+                "links/proxy-restarts",
+                "links/wan-two-zones",
+                "partitions/crash-during-partition",
+                "outages/killed-rejected-and-unplugged",
+                "outages/most-killed-at-once",
+                "outages/two-members-one-killed",
+            ],
+        ),
+        (
+            Io(&[Output(drop_metadata_requests)]),
+            &["basics/metadata-spreads"],
+        ),
+        (
+            Io(&[Output(drop_ping_reqs), Output(drop_tcp_probes)]),
+            &["links/mtu-hole"],
+        ),
+        (
+            Io(&[Output(drop_ping_reqs)]),
+            &["links/one-way-pair-with-helpers"],
+        ),
+        (
+            Io(&[Output(claim_first_cluster_origin)]),
+            &[
+                "admission/address-of-another-cluster",
+                "partitions/restart-cut-off",
+            ],
+        ),
+        (
+            Io(&[Output(hide_accusations)]),
+            &[
+                "chaos/chaos-50",
+                "clocks/suspended-machine",
+                "links/burst-loss",
+                "links/egress-loss-80pct",
+                "links/firewall-rejects",
+                "links/firewall-rewritten",
+                "links/jam",
+                "links/one-bad-link",
+                "links/one-way-in-loss",
+                "links/uniform-loss-10pct",
+                "partitions/bridge-node",
+                "partitions/flapping-partition",
+                "partitions/moving-partition",
+                "slowness/cpu-starved",
+                "slowness/half-of-the-nodes-slow",
+                "slowness/lifeguard-interval",
+                "slowness/lifeguard-threshold",
+                "slowness/pause-one-long",
+                "slowness/pause-quarter",
+                "slowness/pause-while-in-doubt",
+            ],
+        ),
+        (
+            Io(&[Output(drop_key_frames)]),
+            &["rotation/gossip-key", "rotation/gossip-keys-of-two-halves"],
+        ),
+        (
+            Io(&[Output(drop_gossip_updates)]),
+            &[
+                "basics/bootstrap-100",
+                "basics/bootstrap-1000-mass-join",
+                "basics/bootstrap-3",
+                "basics/joins-one-by-one",
+                "partitions/majorities-ring",
+            ],
+        ),
+        (
+            Io(&[Output(leave_silently)]),
+            &["basics/gateways-among-brokers", "basics/graceful-leave"],
+        ),
+        (
+            Io(&[Output(forward_garbage)]),
+            &["hostility/noise-from-outside"],
+        ),
+        (
+            Io(&[Output(drop_tcp_probes)]),
+            &["links/udp-blocked-tcp-open"],
+        ),
+        (
+            Io(&[Output(disable_redial)]),
+            &[
+                "basics/contact-point-starts-last",
+                "basics/whole-cluster-restart",
+                "partitions/born-apart",
+                "partitions/contact-points-cut-off",
+                "partitions/everyone-alone",
+                "partitions/isolate-one-long",
+                "partitions/join-during-partition",
+                "partitions/partition-beyond-tombstone",
+                "partitions/partition-minority",
+                "partitions/partition-thirds",
+                "partitions/switch-restarts-twice",
+                "outages/parted-stopped-and-vanished",
+            ],
+        ),
+        (
+            Io(&[Output(refuse_port_checks)]),
+            &["links/connections-reset"],
+        ),
+        (
+            Io(&[Output(drop_death_events)]),
+            &["links/no-datagrams-at-all", "partitions/partition-halves"],
+        ),
+        (
+            Io(&[Output(report_left_as_dead)]),
+            &["partitions/leave-during-partition"],
+        ),
+        (
+            Io(&[Output(send_tenfold)]),
+            &["basics/steady-state", "links/bandwidth-starved"],
+        ),
+        (
+            Io(&[Output(isolate_restarted_nodes)]),
+            &[
+                "admission/moves-to-another-address",
+                "basics/crash-restart-before-suspicion",
+                "basics/restart-after-long-life",
+                "basics/rolling-restart",
+                "chaos/chaos-small",
+                "chaos/churn-30pct-per-minute",
+                "clocks/restart-with-clock-behind",
+                "links/reorder-duplicate-storm",
+                "partitions/restart-during-partition",
+            ],
+        ),
+        (
+            Case(trust_every_ca),
+            &[
+                "admission/one-sided-trust",
+                "admission/unknown-authority",
+                "rotation/certificate-first-by-restart",
+            ],
+        ),
+        (
+            Case(trust_own_ca_only),
+            &[
+                "admission/two-authorities",
+                "rotation/trust-first-by-restarts",
+            ],
+        ),
+        (
+            Case(couple_timers_to_wall_clock),
+            &["clocks/wall-clock-jump"],
+        ),
+        (
+            Case(make_certificates_valid_from_start),
+            &[
+                "clocks/cold-boot-without-battery",
+                "clocks/joiner-three-days-behind",
+            ],
+        ),
+        (
+            Case(use_default_validity),
+            &[
+                "admission/certificate-expires-mid-run",
+                "admission/certificate-of-tomorrow",
+                "admission/expired-certificate",
+                "clocks/contact-two-minutes-behind",
+            ],
+        ),
+        (
+            Case(drop_settings),
+            &[
+                "admission/two-clusters-side-by-side",
+                "admission/wrong-cluster-id",
+                "admission/wrong-cluster-name",
+                "outages/who-has-the-majority",
+            ],
+        ),
+        (
+            Case(drop_tls),
+            &[
+                "admission/plaintext-cluster-refuses-tls",
+                "admission/tls-cluster-refuses-plaintext",
+                "hostility/replayed-datagrams",
+                "hostility/tampered-datagrams",
+                "partitions/half-restarted",
+                "partitions/restart-cut-off-tls",
+            ],
+        ),
+        (Case(keep_settings), &["basics/restart-with-other-settings"]),
+        (
+            Case(load_certificates_at_start_only),
+            &[
+                "rotation/authority-in-place",
+                "rotation/certificates-renewed-in-time",
+                "rotation/old-authority-dropped-too-early",
+                "rotation/one-secret-for-all",
+                "rotation/restart-in-the-midst",
+            ],
+        ),
+        (
+            Case(disable_trust_overlap),
+            &[
+                "rotation/certificate-before-trust",
+                "rotation/one-by-one-in-any-order",
+                "rotation/renewed-in-a-minority",
+            ],
+        ),
+    ]
+};
+
+// Changes of nodes or steps.
+
+/// Makes every node trust the CAs of all other nodes.
+fn trust_every_ca(case: &mut ScenarioCase) {
+    let mut authorities = BTreeSet::new();
+    change_certificates(case, |spec| {
+        authorities.insert(spec.authority.clone());
+    });
+    change_certificates(case, |spec| {
+        let others = authorities.iter().filter(|name| **name != spec.authority);
+        spec.trusts = others.cloned().collect();
+    });
+}
+
+fn trust_own_ca_only(case: &mut ScenarioCase) {
+    change_certificates(case, |spec| spec.trusts.clear());
+}
+
+/// Makes a change of a wall clock also change the time of a running process.
+fn couple_timers_to_wall_clock(case: &mut ScenarioCase) {
+    for step in &mut case.plan.steps {
+        if let FaultAction::Clock(_, clocks, change) = &mut step.action {
+            *clocks = ClockSelection::Both;
+            if let ClockChange::Back(_) = change {
+                // The time of a process never goes back, so it stands still instead.
+                *change = ClockChange::Freeze;
+            }
+        }
+    }
+}
+
+/// Makes all certificates valid from the start of the run.
+fn make_certificates_valid_from_start(case: &mut ScenarioCase) {
+    change_certificates(case, |spec| spec.from = Some(DurationSpec(Duration::ZERO)));
+}
+
+/// Gives all certificates the usual dates.
+fn use_default_validity(case: &mut ScenarioCase) {
+    let usual = CertificateSpec::default();
+    change_certificates(case, |spec| {
+        (spec.from, spec.valid) = (usual.from, usual.valid)
+    });
+}
+
+/// Gives all nodes the default settings.
+fn drop_settings(case: &mut ScenarioCase) {
+    case.node_table
+        .members_mut()
+        .for_each(|member| member.config.clear());
+}
+
+fn drop_tls(case: &mut ScenarioCase) {
+    case.node_table
+        .members_mut()
+        .for_each(|member| member.tls = false);
+}
+
+/// Starts nodes again with the settings that they had before.
+fn keep_settings(case: &mut ScenarioCase) {
+    let is_kept = |act: &FaultAction| !matches!(act, FaultAction::Configure(..));
+    case.plan.steps.retain(|step| is_kept(&step.action));
+}
+
+/// Ends the trust in former certificates as soon as files change.
+fn disable_trust_overlap(case: &mut ScenarioCase) {
+    change_certificates(case, |spec| spec.overlap = DurationSpec(Duration::ZERO));
+}
+
+fn load_certificates_at_start_only(case: &mut ScenarioCase) {
+    for step in &mut case.plan.steps {
+        if let FaultAction::SetCertificate(_, _, in_place) = &mut step.action {
+            *in_place = false;
+        }
+    }
+}
+
+fn change_certificates(case: &mut ScenarioCase, mut change: impl FnMut(&mut CertificateSpec)) {
+    let members = case.node_table.members_mut();
+    members.for_each(|member| change(&mut member.certificate));
+    for step in &mut case.plan.steps {
+        if let FaultAction::SetCertificate(_, spec, _) = &mut step.action {
+            change(spec);
+        }
+    }
+}
+
+fn rows() -> impl Iterator<Item = (&'static str, Mutation)> {
+    let rows = TABLE.iter();
+    rows.flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../simulations")
+}
+
+/// Returns the scenarios of a directory with this cost that pass in spite of their faults, or fail
+/// without them.
+fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
+    let prefix = format!("{directory}/");
+    let rows = rows().filter(|(file, _)| file.starts_with(&prefix));
+    rows.filter_map(|(file, mutation)| {
+        let loaded = LoadedScenario::load(&root().join(format!("{file}.yaml"))).unwrap();
+        let is_selected = loaded.scenario.cost == cost;
+        is_selected
+            .then(|| mutation_error(&loaded, mutation))
+            .flatten()
+    })
+    .collect()
+}
+
+fn mutation_error(loaded: &LoadedScenario, mutation: Mutation) -> Option<String> {
+    let name = &loaded.scenario.name;
+    let detected = (1..=SEEDS).find_map(|seed| {
+        let mut case = loaded.case(seed);
+        let interference = match mutation {
+            Mutation::Io(interference) => interference,
+            Mutation::Case(change) => {
+                change(&mut case);
+                &[]
+            }
+        };
+        let runner = SimRunner::new(&case).with_interference(interference);
+        run(&case, &mut runner.unchecked()).failure
+    });
+    let Some(detected) = detected else {
+        return Some(format!("{name} passes in spite of its fault"));
+    };
+    if !detected.rule.starts_with("expect.") {
+        return Some(format!("{name} does not expect otherwise: {detected}"));
+    }
+    println!("{name}: {detected}");
+    let case = loaded.case(detected.seed);
+    let baseline = run(&case, &mut SimRunner::new(&case)).failure;
+    baseline.map(|failure| format!("{name} fails without a fault: {failure}"))
+}
+
+macro_rules! directories {
+    ($($(#[$attribute:meta])* $test:ident: $directory:literal, $cost:ident;)+) => { $(
+        #[test]
+        $(#[$attribute])*
+        fn $test() {
+            assert_eq!(mutation_errors($directory, ScenarioCost::$cost), Vec::<String>::new());
+        }
+    )+ };
+}
+
+directories! {
+    admission_scenarios_detect_mutations: "admission", Quick;
+    basic_scenarios_detect_mutations: "basics", Quick;
+    chaos_scenarios_detect_mutations: "chaos", Quick;
+    clock_scenarios_detect_mutations: "clocks", Quick;
+    attack_scenarios_detect_mutations: "hostility", Quick;
+    link_scenarios_detect_mutations: "links", Quick;
+    partition_scenarios_detect_mutations: "partitions", Quick;
+    outage_scenarios_detect_mutations: "outages", Quick;
+    rotation_scenarios_detect_mutations: "rotation", Quick;
+    slowness_scenarios_detect_mutations: "slowness", Quick;
+    #[ignore = "takes minutes without --release"]
+    large_basic_scenarios_detect_mutations: "basics", Large;
+    #[ignore = "takes minutes without --release"]
+    large_chaos_scenarios_detect_mutations: "chaos", Large;
+    #[ignore = "takes minutes without --release"]
+    large_partition_scenarios_detect_mutations: "partitions", Large;
+    #[ignore = "takes minutes without --release"]
+    large_slowness_scenarios_detect_mutations: "slowness", Large;
+}
+
+#[test]
+fn every_scenario_has_mutation_test() {
+    let mut files: Vec<_> = rows()
+        .map(|(file, _)| root().join(format!("{file}.yaml")))
+        .collect();
+    files.sort();
+    assert_eq!(files, scenarios());
+}

@@ -1,0 +1,169 @@
+//! The certificates of virtual nodes, which are made from the seed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::selector::{NodeSelector, node_number};
+use super::units::DurationSpec;
+use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId};
+use phalanx_node::DEFAULT_TRUST_OVERLAP;
+use phalanx_time::Timestamp;
+use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The certificate of a node, and the CAs that the node trusts. Times count from the start of the
+/// run.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct CertificateSpec {
+    /// The CA that issued the certificate. The node trusts it too.
+    pub authority: String,
+    /// The time from which it is valid (default: 30 days before the run).
+    pub from: Option<DurationSpec>,
+    /// The time at which it expires.
+    pub valid: DurationSpec,
+    /// Other CAs that the node trusts.
+    pub trusts: Vec<String>,
+    /// The longest time for which a process that loads new files also trusts its old ones.
+    pub overlap: DurationSpec,
+}
+
+impl Default for CertificateSpec {
+    fn default() -> Self {
+        Self {
+            authority: "ca".to_owned(),
+            from: None,
+            valid: DurationSpec(DAY * 365),
+            trusts: Vec::new(),
+            overlap: DurationSpec(DEFAULT_TRUST_OVERLAP),
+        }
+    }
+}
+
+/// New certificates of nodes, and the CAs that the nodes trust from then on. If the CA and the
+/// times are as before, the certificate is the same.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CertificateChange {
+    /// The nodes.
+    pub nodes: NodeSelector,
+    /// The new certificates.
+    #[serde(default)]
+    pub certificate: CertificateSpec,
+    /// True if a running process loads them at once, as when its files change. Otherwise, it uses
+    /// them from its next start.
+    #[serde(default)]
+    pub in_place: bool,
+    /// The time between one node and the next.
+    #[serde(default)]
+    pub every: DurationSpec,
+}
+
+/// The CAs of a run. Each is made from the seed when it is first needed.
+pub(crate) struct CaRegistry {
+    seed: u64,
+    start: Timestamp,
+    by_name: BTreeMap<String, CertificateAuthority>,
+    issued: Vec<(NodeId, String, CertValidity, NodeCertificate)>,
+    /// The settings of each node, and its latest certificate.
+    current: BTreeMap<NodeId, (TlsConfig, CertificateSpec)>,
+}
+
+impl fmt::Debug for CaRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.by_name.keys()).finish()
+    }
+}
+
+impl CaRegistry {
+    pub(crate) const fn new(seed: u64, start: Timestamp) -> Self {
+        Self {
+            seed,
+            start,
+            by_name: BTreeMap::new(),
+            issued: Vec::new(),
+            current: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the credentials of a node with these settings. They are its latest ones, or those
+    /// that `first` describes.
+    pub(crate) fn trust_of(
+        &mut self,
+        node: NodeId,
+        settings: &TlsConfig,
+        first: &CertificateSpec,
+    ) -> TlsContext {
+        let current = self.current.remove(&node);
+        let spec = current.map_or_else(|| first.clone(), |(_, last)| last);
+        self.current.insert(node, (settings.clone(), spec.clone()));
+        self.trust(node, &spec)
+    }
+
+    /// Gives a node new credentials, and returns them.
+    pub(crate) fn trust(&mut self, node: NodeId, spec: &CertificateSpec) -> TlsContext {
+        let (settings, last) = self.current.entry(node).or_default();
+        last.clone_from(spec);
+        let settings = settings.clone();
+        let start = self.start;
+        let not_before = spec
+            .from
+            .map_or_else(|| start - DAY * 30, |from| start + from.0);
+        let validity = CertValidity {
+            not_before,
+            not_after: start + spec.valid.0,
+        };
+        let certificate = self.certificate(node, &spec.authority, validity);
+        let trusted: String = spec
+            .trusts
+            .iter()
+            .map(|name| self.authority(name).pem())
+            .collect();
+        let trusted = (!trusted.is_empty()).then_some(trusted.as_str());
+        let pem = TlsPem {
+            certificate_chain: certificate.chain.as_bytes(),
+            private_key: certificate.key.as_bytes(),
+            trusted_certificates: trusted.map(str::as_bytes),
+            identity: settings.identity,
+            client_auth: settings.client_auth,
+            require_post_quantum: settings.require_post_quantum,
+            ..TlsPem::default()
+        };
+        let loaded = TlsContext::from_pem(&pem, not_before);
+        loaded.expect("it is valid when its validity begins").0
+    }
+
+    /// Returns the certificate that a CA has issued, or issues it now.
+    fn certificate(
+        &mut self,
+        node: NodeId,
+        authority: &str,
+        validity: CertValidity,
+    ) -> NodeCertificate {
+        let issued = self.issued.iter().find(|(owner, issuer, valid, _)| {
+            (*owner, issuer.as_str(), *valid) == (node, authority, validity)
+        });
+        if let Some((.., certificate)) = issued {
+            return certificate.clone();
+        }
+        let name = format!("n{}", node_number(node));
+        let certificate = self.authority(authority).issue(&name, validity, &[&name]);
+        let entry = (node, authority.to_owned(), validity, certificate.clone());
+        self.issued.push(entry);
+        certificate
+    }
+
+    fn authority(&mut self, name: &str) -> &mut CertificateAuthority {
+        let (seed, start) = (self.seed, self.start);
+        self.by_name.entry(name.to_owned()).or_insert_with(|| {
+            let validity = CertValidity::lasting(start - DAY * 30, DAY * 36_500);
+            CertificateAuthority::new(seed, name, validity)
+        })
+    }
+}

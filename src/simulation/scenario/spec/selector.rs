@@ -1,0 +1,452 @@
+//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`NodeTable`] has the nodes of
+//! a scenario.
+
+use std::fmt;
+use std::ops::Index;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::certificate::CertificateSpec;
+use super::scenario::{GroupSpec, NodesSpec, StartSchedule};
+use super::settings::ConfigOverrides;
+use super::units::Percentage;
+use crate::NodeId;
+use crate::model::rng::SimRng;
+use phalanx_gossip::member::Role;
+
+/// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME`, `random:2`, `random:25%`,
+/// `minority`, `majority`, `rest`, `not:` before one of these, or a list of them.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(try_from = "SelectorText", into = "SelectorText")]
+pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<SelectorTerm>);
+
+/// One text, or a list of texts.
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged, expecting = "a set of nodes is a text, or a list of texts")]
+enum SelectorText {
+    One(String),
+    Several(Vec<String>),
+}
+
+/// One part of a [`NodeSelector`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SelectorTerm {
+    /// `all`
+    All,
+    /// `group:NAME`
+    Group(String),
+    /// `majority`: the smallest number of nodes that is more than half. The seed draws them.
+    Majority,
+    /// `minority`: the largest number of nodes that is less than half. The seed draws them.
+    Minority,
+    /// `n3`
+    Node(u32),
+    /// `not:TERM`
+    Not(Box<Self>),
+    /// `random:3`
+    Random(u32),
+    /// `random:25%`
+    RandomShare(Percentage),
+    /// `n2..n5`, including both ends.
+    Range(u32, u32),
+    /// `rest`: the nodes that are in no other set of a list of sets.
+    Rest,
+    /// `zone:NAME`
+    Zone(String),
+}
+
+impl TryFrom<SelectorText> for NodeSelector {
+    type Error = String;
+
+    fn try_from(terms: SelectorText) -> Result<Self, String> {
+        let texts = match terms {
+            SelectorText::One(text) => vec![text],
+            SelectorText::Several(texts) => texts,
+        };
+        let term = |text: &String| {
+            let takes = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
+            parse(text).ok_or_else(|| format!("{text} is not a set of nodes; write {takes}"))
+        };
+        texts.iter().map(term).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl From<NodeSelector> for SelectorText {
+    fn from(set: NodeSelector) -> Self {
+        match &set.0[..] {
+            [term] => Self::One(term.to_string()),
+            terms => Self::Several(terms.iter().map(SelectorTerm::to_string).collect()),
+        }
+    }
+}
+
+fn parse(text: &str) -> Option<SelectorTerm> {
+    let node = |text: &str| text.strip_prefix('n')?.parse().ok();
+    Some(match text {
+        "all" => SelectorTerm::All,
+        "majority" => SelectorTerm::Majority,
+        "minority" => SelectorTerm::Minority,
+        "rest" => SelectorTerm::Rest,
+        _ => match text.split_once(':') {
+            Some(("not", term)) => SelectorTerm::Not(Box::new(parse(term)?)),
+            Some(("group", name)) => SelectorTerm::Group(name.to_owned()),
+            Some(("zone", name)) => SelectorTerm::Zone(name.to_owned()),
+            Some(("random", amount)) => match Percentage::try_from(amount.to_owned()) {
+                Ok(share) => SelectorTerm::RandomShare(share),
+                Err(_) => SelectorTerm::Random(amount.parse().ok()?),
+            },
+            Some(_) => return None,
+            None => match text.split_once("..") {
+                Some((first, last)) => SelectorTerm::Range(node(first)?, node(last)?),
+                None => SelectorTerm::Node(node(text)?),
+            },
+        },
+    })
+}
+
+impl fmt::Display for SelectorTerm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str("all"),
+            Self::Group(name) => write!(f, "group:{name}"),
+            Self::Majority => f.write_str("majority"),
+            Self::Minority => f.write_str("minority"),
+            Self::Node(number) => write!(f, "n{number}"),
+            Self::Not(term) => write!(f, "not:{term}"),
+            Self::Random(count) => write!(f, "random:{count}"),
+            Self::RandomShare(share) => write!(f, "random:{}", String::from(*share)),
+            Self::Range(first, last) => write!(f, "n{first}..n{last}"),
+            Self::Rest => f.write_str("rest"),
+            Self::Zone(name) => write!(f, "zone:{name}"),
+        }
+    }
+}
+
+impl fmt::Display for NodeSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let terms: Vec<_> = self.0.iter().map(SelectorTerm::to_string).collect();
+        f.write_str(&terms.join(", "))
+    }
+}
+
+impl NodeSelector {
+    /// Returns the set of these nodes.
+    pub(crate) fn from_nodes(nodes: &[NodeId]) -> Self {
+        Self(
+            nodes
+                .iter()
+                .map(|node| SelectorTerm::Node(node_number(*node)))
+                .collect(),
+        )
+    }
+
+    /// Returns whether the seed draws the nodes.
+    pub(crate) fn is_random(&self) -> bool {
+        self.0.iter().any(SelectorTerm::is_random)
+    }
+
+    /// Replaces the set by the numbers of its nodes, unless it has all nodes. Returns the nodes.
+    pub(crate) fn resolve(&mut self, node_table: &NodeTable, rng: &mut SimRng) -> Vec<NodeId> {
+        let nodes = node_table.select(self, rng);
+        if self.0 != [SelectorTerm::All] {
+            *self = Self::from_nodes(&nodes);
+        }
+        nodes
+    }
+
+    /// Gives nodes other numbers, and removes those without a new number. Returns whether any node
+    /// is left.
+    pub(crate) fn renumber(&mut self, moved: &dyn Fn(u32) -> Option<u32>) -> bool {
+        self.0.retain_mut(|term| match term {
+            SelectorTerm::Node(number) => moved(*number).map(|to| *number = to).is_some(),
+            _ => true,
+        });
+        !self.0.is_empty()
+    }
+}
+
+impl SelectorTerm {
+    fn is_random(&self) -> bool {
+        match self {
+            Self::Not(term) => term.is_random(),
+            Self::Majority | Self::Minority | Self::Random(_) | Self::RandomShare(_) => true,
+            _ => false,
+        }
+    }
+}
+
+/// The nodes of a scenario.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeTable(Vec<Arc<NodeSpec>>);
+
+/// The description of a node, which is the same for all nodes of its group.
+#[derive(Clone, Debug)]
+pub struct NodeSpec {
+    /// The kind of node.
+    pub role: Role,
+    /// True if it uses TLS. This overrides its settings.
+    pub tls: bool,
+    /// Its settings. Later ones override earlier ones.
+    pub config: Vec<ConfigOverrides>,
+    pub(crate) group: Option<String>,
+    pub(crate) zone: Option<String>,
+    pub(crate) contacts: Option<NodeSelector>,
+    pub(crate) certificate: CertificateSpec,
+    pub(crate) start: StartSchedule,
+}
+
+impl NodeSpec {
+    /// Describes a node of a group, or any node if there are no groups.
+    fn new(nodes: &NodesSpec, group: Option<&GroupSpec>) -> Arc<Self> {
+        let config = [Some(&nodes.config), group.map(|group| &group.config)];
+        let contacts = group.and_then(|group| group.contacts.clone());
+        let certificate = group.and_then(|group| group.certificate.clone());
+        Arc::new(Self {
+            role: group.and_then(|group| group.role).unwrap_or(Role::Broker),
+            tls: group.and_then(|group| group.tls).unwrap_or(nodes.tls),
+            config: config.into_iter().flatten().flatten().cloned().collect(),
+            group: group.map(|group| group.name.clone()),
+            zone: group.and_then(|group| group.zone.clone()),
+            contacts: contacts.or_else(|| nodes.contacts.clone()),
+            certificate: certificate.unwrap_or_else(|| nodes.certificate.clone()),
+            start: group.and_then(|group| group.start).unwrap_or(nodes.start),
+        })
+    }
+
+    /// Returns whether the node is in the group or the zone of a term.
+    fn is_in(&self, term: &SelectorTerm) -> bool {
+        match term {
+            SelectorTerm::Group(name) => self.group.as_ref() == Some(name),
+            SelectorTerm::Zone(name) => self.zone.as_ref() == Some(name),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the number of a node in a scenario: `n1` is the first one.
+pub(crate) fn node_number(node: NodeId) -> u32 {
+    node.0 + 1
+}
+
+impl NodeTable {
+    /// Creates the nodes of a scenario, in the order of their numbers.
+    pub(crate) fn new(nodes: &NodesSpec) -> Self {
+        let groups = nodes.groups.iter().map(|group| (group.count, Some(group)));
+        let alike = nodes.count.map(|count| (count, None));
+        let members = groups.chain(alike).flat_map(|(count, group)| {
+            std::iter::repeat_n(NodeSpec::new(nodes, group), count as usize)
+        });
+        Self(members.collect())
+    }
+
+    pub(crate) fn len(&self) -> u32 {
+        u32::try_from(self.0.len()).expect("a scenario has fewer nodes than 2^32")
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = (NodeId, &NodeSpec)> {
+        NodeId::first(self.len()).zip(self.0.iter().map(Arc::as_ref))
+    }
+
+    /// Returns the nodes of each group with their description.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (Vec<NodeId>, &NodeSpec)> {
+        let mut nodes = NodeId::first(self.len());
+        let groups = self.0.chunk_by(Arc::ptr_eq);
+        groups.map(move |group| (nodes.by_ref().take(group.len()).collect(), &*group[0]))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut NodeSpec> {
+        self.0.iter_mut().map(Arc::make_mut)
+    }
+
+    /// Checks that all nodes of a set exist.
+    pub(crate) fn validate(&self, set: &NodeSelector) -> Result<(), String> {
+        match set.0.iter().find(|term| !self.is_valid_term(term)) {
+            Some(term) => Err(format!(
+                "{term} has no nodes; the nodes are n1..n{}",
+                self.len()
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn is_valid_term(&self, term: &SelectorTerm) -> bool {
+        let count = self.len();
+        match term {
+            SelectorTerm::All
+            | SelectorTerm::Majority
+            | SelectorTerm::Minority
+            | SelectorTerm::Rest
+            | SelectorTerm::RandomShare(_) => true,
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
+                self.0.iter().any(|member| member.is_in(term))
+            }
+            SelectorTerm::Node(number) => (1..=count).contains(number),
+            SelectorTerm::Range(first, last) => 1 <= *first && first <= last && *last <= count,
+            SelectorTerm::Not(term) => self.is_valid_term(term),
+            SelectorTerm::Random(wanted) => *wanted <= count,
+        }
+    }
+
+    /// Returns all nodes.
+    pub(crate) fn all(&self) -> Vec<NodeId> {
+        NodeId::first(self.len()).collect()
+    }
+
+    /// Returns the nodes of a set, in order. `rng` draws the nodes that the set leaves to the
+    /// seed.
+    pub(crate) fn select(&self, set: &NodeSelector, rng: &mut SimRng) -> Vec<NodeId> {
+        self.select_excluding(set, &[], rng)
+    }
+
+    /// Returns the nodes of each set. `rest` has the nodes that no other set has.
+    pub(crate) fn select_each(&self, sets: &[NodeSelector], rng: &mut SimRng) -> Vec<Vec<NodeId>> {
+        let mut taken = Vec::new();
+        let mut groups = vec![Vec::new(); sets.len()];
+        for is_rest in [false, true] {
+            for (group, set) in groups.iter_mut().zip(sets) {
+                if set.0.contains(&SelectorTerm::Rest) == is_rest {
+                    *group = self.select_excluding(set, &taken, rng);
+                    taken.extend(group.iter().copied());
+                }
+            }
+        }
+        groups
+    }
+
+    fn select_excluding(
+        &self,
+        set: &NodeSelector,
+        taken: &[NodeId],
+        rng: &mut SimRng,
+    ) -> Vec<NodeId> {
+        let terms = set.0.iter();
+        let mut nodes: Vec<_> = terms
+            .flat_map(|term| self.select_term(term, taken, rng))
+            .collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
+    fn select_term(&self, term: &SelectorTerm, taken: &[NodeId], rng: &mut SimRng) -> Vec<NodeId> {
+        let count = self.len();
+        match term {
+            SelectorTerm::All => self.all(),
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
+                let members = self.members().filter(|(_, member)| member.is_in(term));
+                members.map(|(node, _)| node).collect()
+            }
+            SelectorTerm::Majority => self.sample(count / 2 + 1, rng),
+            SelectorTerm::Minority => self.sample(count.saturating_sub(1) / 2, rng),
+            SelectorTerm::Node(number) => vec![NodeId(number - 1)],
+            SelectorTerm::Range(first, last) => (first - 1..*last).map(NodeId).collect(),
+            SelectorTerm::Not(term) => {
+                let excluded = self.select_term(term, taken, rng);
+                self.without(&excluded)
+            }
+            SelectorTerm::Random(wanted) => self.sample(*wanted, rng),
+            SelectorTerm::RandomShare(share) => {
+                let wanted = u64::from(count) * u64::from(share.0.per_million()) / 1_000_000;
+                self.sample(u32::try_from(wanted.max(1)).unwrap_or(count), rng)
+            }
+            SelectorTerm::Rest => self.without(taken),
+        }
+    }
+
+    fn without(&self, excluded: &[NodeId]) -> Vec<NodeId> {
+        let mut nodes = self.all();
+        nodes.retain(|node| !excluded.contains(node));
+        nodes
+    }
+
+    /// Draws `wanted` nodes. All combinations are equally likely, because these are the first steps
+    /// of a Fisher-Yates shuffle.
+    fn sample(&self, wanted: u32, rng: &mut SimRng) -> Vec<NodeId> {
+        let mut nodes = self.all();
+        let wanted = (wanted as usize).min(nodes.len());
+        for at in 0..wanted {
+            let other = at + rng.below(nodes.len() - at);
+            nodes.swap(at, other);
+        }
+        nodes.truncate(wanted);
+        nodes
+    }
+}
+
+impl Index<NodeId> for NodeTable {
+    type Output = NodeSpec;
+
+    fn index(&self, node: NodeId) -> &NodeSpec {
+        &self.0[node.index()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node_table() -> NodeTable {
+        let nodes = "{groups: [{name: a, count: 1, zone: east}, {name: b, count: 3, zone: west}, {name: c, count: 1}]}";
+        NodeTable::new(&serde_saphyr::from_str(nodes).unwrap())
+    }
+
+    fn set(text: &str) -> NodeSelector {
+        serde_saphyr::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn selectors_select_nodes_and_round_trip() {
+        for (text, expected) in [
+            ("n2", &[2][..]),
+            ("n2..n4", &[2, 3, 4]),
+            ("[n4, n1, n4]", &[1, 4]),
+            ("all", &[1, 2, 3, 4, 5]),
+            ("group:b", &[2, 3, 4]),
+            ("[group:c, zone:east]", &[1, 5]),
+            ("not:zone:west", &[1, 5]),
+            ("not:not:n3", &[3]),
+        ] {
+            let nodes = node_table().select(&set(text), &mut SimRng::new(1, "sets"));
+            let numbers: Vec<_> = nodes.into_iter().map(node_number).collect();
+            assert_eq!(numbers, expected, "{text}");
+            assert_eq!(set(text).to_string(), text.replace(['[', ']'], ""));
+        }
+        let sets = [set("rest"), set("n2"), set("n4..n5")];
+        let groups = node_table().select_each(&sets, &mut SimRng::new(1, "sets"));
+        assert_eq!(groups[0], [NodeId(0), NodeId(2)]);
+    }
+
+    #[test]
+    fn random_selectors_have_fixed_size_per_seed() {
+        for (text, expected) in [
+            ("minority", 2),
+            ("majority", 3),
+            ("random:4", 4),
+            ("random:40%", 2),
+            ("random:1%", 1),
+            ("not:minority", 3),
+        ] {
+            let draw = |seed| node_table().select(&set(text), &mut SimRng::new(seed, "sets"));
+            assert_eq!(draw(1).len(), expected, "{text}");
+            assert_eq!(draw(1), draw(1));
+            assert!((2..50).any(|seed| draw(seed) != draw(1)), "{text}");
+        }
+    }
+
+    #[test]
+    fn selector_of_unknown_nodes_is_rejected() {
+        for text in ["n6", "n0", "n4..n2", "group:d", "zone:wst", "random:9"] {
+            assert!(node_table().validate(&set(text)).is_err(), "{text}");
+        }
+        for text in ["al", "node3", "{}"] {
+            assert!(
+                serde_saphyr::from_str::<NodeSelector>(text).is_err(),
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The settings of a node, which the scenario gives in the form of a configuration file.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use serde_saphyr::Spanned;
+
+use super::selector::NodeSpec;
+use super::validate::CheckError;
+use crate::NodeId;
+use crate::model::rng::SimRng;
+use crate::scenario::ScenarioCase;
+use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
+use phalanx_config::{ConfigError, FilePosition};
+use phalanx_gossip::member::Role;
+use phalanx_node::NodeConfig;
+
+/// Settings, as in a configuration file.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
+
+impl ConfigOverrides {
+    /// Returns an error for a name that is not a setting. A configuration file may have settings of
+    /// other programs, but a scenario has no use for them.
+    pub(crate) fn find_error(&self) -> Option<CheckError> {
+        let mut names = self.0.value.as_object()?.keys();
+        let name = names.find(|name| !name.starts_with("zeebe"))?;
+        let message =
+            format!("{name} is no setting; settings begin with zeebe.broker or zeebe.gateway");
+        Some((self.0.referenced.line(), message))
+    }
+
+    /// Returns the settings in the form that the configuration reads. All settings have the line of
+    /// the first one.
+    fn tree(&self) -> YamlNode {
+        let start = self.0.referenced;
+        let [line, column] = [start.line(), start.column()].map(|at| at.max(1) as usize);
+        node(&self.0.value, FilePosition { line, column })
+    }
+}
+
+fn node(value: &Json, at: FilePosition) -> YamlNode {
+    let content = match value {
+        Json::Object(entries) => {
+            let name = |name: &String| YamlKey {
+                at,
+                text: name.clone(),
+            };
+            let entries = entries.iter();
+            YamlContent::Mapping(
+                entries
+                    .map(|(key, value)| (name(key), node(value, at)))
+                    .collect(),
+            )
+        }
+        Json::Array(items) => {
+            YamlContent::Sequence(items.iter().map(|item| node(item, at)).collect())
+        }
+        Json::Null => YamlContent::Null,
+        Json::String(text) => YamlContent::Scalar(text.clone()),
+        other => YamlContent::Scalar(other.to_string()),
+    };
+    YamlNode { at, content }
+}
+
+impl NodeSpec {
+    /// Returns the settings of a node. Those in `overrides` override those of the scenario. With TLS,
+    /// they name files that nobody opens.
+    pub(crate) fn settings(
+        &self,
+        overrides: Option<&ConfigOverrides>,
+        file: &Path,
+    ) -> Result<NodeConfig, ConfigError> {
+        let section = match self.role {
+            Role::Broker => "ZEEBE_BROKER_NETWORK_SECURITY",
+            Role::Gateway => "ZEEBE_GATEWAY_CLUSTER_SECURITY",
+        };
+        let variables = [
+            ("CERTIFICATECHAINPATH", "node.pem"),
+            ("PRIVATEKEYPATH", "node.key"),
+            ("ENABLED", "true"),
+        ];
+        let variables = variables.iter().take(if self.tls { 3 } else { 2 });
+        let environment =
+            variables.map(|(name, value)| (format!("{section}_{name}"), (*value).to_owned()));
+        let trees: Vec<YamlNode> = self
+            .config
+            .iter()
+            .chain(overrides)
+            .map(ConfigOverrides::tree)
+            .collect();
+        let mappings: Vec<&YamlNode> = trees.iter().collect();
+        let loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
+        Ok(loaded.node)
+    }
+}
+
+impl ScenarioCase {
+    /// Returns the description of each node in the scenario and its contact points, in the order of
+    /// the numbers.
+    pub fn members(&self) -> impl Iterator<Item = (&NodeSpec, Vec<NodeId>)> {
+        let mut rng = SimRng::new(self.seed, "contact points");
+        self.node_table.members().map(move |(_, member)| {
+            let contacts = match &member.contacts {
+                Some(set) => self.node_table.select(set, &mut rng),
+                None => vec![NodeId(0)],
+            };
+            (member, contacts)
+        })
+    }
+}

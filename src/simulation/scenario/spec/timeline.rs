@@ -1,0 +1,132 @@
+//! [`TimelineEntry`]: a fault and its times. [`TimeRef`]: a time that can depend on another entry.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::fault::FaultSpec;
+use super::timed::TimedEntry;
+use super::units::DurationSpec;
+
+/// An entry of the timeline: a fault and its times.
+pub type TimelineEntry = TimedEntry<FaultSchedule, FaultSpec>;
+
+/// The times of a fault.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FaultSchedule {
+    /// The name by which other entries refer to this one, as `ID.start` and `ID.end`.
+    pub id: Option<String>,
+    /// The time at which it begins.
+    pub at: Option<DurationSpec>,
+    /// The time at which it begins, counted from an earlier entry: `ID.end + 5s`.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub after: Option<TimeRef>,
+    /// The time after which it is undone (default: at the end of the run).
+    #[serde(rename = "for")]
+    pub lasts: Option<DurationSpec>,
+    /// The time from one beginning to the next, if it comes back.
+    pub every: Option<DurationSpec>,
+    /// The number of times that it happens.
+    pub times: Option<u32>,
+    /// The time after which it no longer comes back.
+    pub until: Option<DurationSpec>,
+}
+
+/// A time of the run: `10s`, `ID.start`, `ID.end`, or `ID.end + 5s`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct TimeRef {
+    /// The entry from which the time counts, and whether it counts from the end of that entry.
+    /// Without it, the time counts from the start of the run.
+    pub(crate) edge: Option<(String, bool)>,
+    pub(crate) offset: Duration,
+}
+
+impl TryFrom<String> for TimeRef {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let (edge, offset) = match text.split_once('+') {
+            Some((edge, offset)) => (edge.trim(), offset.trim()),
+            None if text.ends_with(".start") || text.ends_with(".end") => (&text[..], "0s"),
+            None => ("", &text[..]),
+        };
+        let edge = match edge.rsplit_once('.') {
+            Some((id, "start")) => Ok(Some((id.to_owned(), false))),
+            Some((id, "end")) => Ok(Some((id.to_owned(), true))),
+            _ if edge.is_empty() => Ok(None),
+            _ => Err(()),
+        };
+        match (edge, DurationSpec::try_from(offset.to_owned())) {
+            (Ok(edge), Ok(DurationSpec(offset))) => Ok(Self { edge, offset }),
+            _ => Err(format!(
+                "{text} is not a moment such as 10s, ID.end or ID.end + 5s"
+            )),
+        }
+    }
+}
+
+impl From<TimeRef> for String {
+    fn from(moment: TimeRef) -> Self {
+        let offset = Self::from(DurationSpec(moment.offset));
+        match moment.edge {
+            None => offset,
+            Some((id, true)) => format!("{id}.end + {offset}"),
+            Some((id, false)) => format!("{id}.start + {offset}"),
+        }
+    }
+}
+
+impl TimelineEntry {
+    /// Creates an entry that happens once.
+    pub(crate) fn once(at: Duration, lasts: Option<Duration>, fault: FaultSpec) -> Self {
+        let when = FaultSchedule {
+            at: Some(DurationSpec(at)),
+            lasts: lasts.map(DurationSpec),
+            ..FaultSchedule::default()
+        };
+        Self {
+            line: 0,
+            when,
+            what: fault,
+        }
+    }
+
+    /// Returns the time at which an entry that happens once is over.
+    pub(crate) fn end(&self) -> Duration {
+        self.when.at.unwrap_or_default().0 + self.when.lasts.unwrap_or_default().0
+    }
+
+    /// Returns the most faults that it can cause in a run of `duration`.
+    pub(crate) fn faults_max(&self, duration: Duration) -> u128 {
+        let times = |span: Duration, gap: Duration| span.as_nanos() / gap.as_nanos().max(1) + 1;
+        let starts = self.when.every.map_or(1, |every| {
+            let limit = self.when.times.unwrap_or(u32::MAX);
+            times(self.last_start(duration), every.0).min(limit.into())
+        });
+        starts.saturating_mul(match &self.what {
+            FaultSpec::Chaos(chaos) => times(chaos.until.0, chaos.mean_gap.0),
+            FaultSpec::Inject(inject) => inject.count.into(),
+            _ => 1,
+        })
+    }
+
+    /// Returns each time at which it begins in a run of `duration`. The first one is `first`.
+    pub(crate) fn start_times(&self, first: Duration, duration: Duration) -> Vec<Duration> {
+        let last = self.last_start(duration);
+        let times = match self.when.every {
+            Some(_) => self.when.times.unwrap_or(u32::MAX),
+            None => 1,
+        };
+        let every = self.when.every.unwrap_or_default().0;
+        let starts = (0..times).map(|number| first.saturating_add(every * number));
+        starts.take_while(|at| *at <= last).collect()
+    }
+
+    /// Returns the last time at which it can begin in a run of `duration`.
+    fn last_start(&self, duration: Duration) -> Duration {
+        let until = self.when.until;
+        until.map_or(duration, |until| until.0.min(duration))
+    }
+}

@@ -1,0 +1,200 @@
+//! Checks of a whole scenario after it was read. Only a run can show that an entry of the timeline
+//! or an expectation has no effect.
+
+use std::path::Path;
+
+use super::expectations::StatePredicate;
+use super::fault::{FaultSpec, SetMetadata};
+use super::scenario::Scenario;
+use super::selector::NodeTable;
+use super::settings::ConfigOverrides;
+use super::timeline::{TimeRef, TimelineEntry};
+use crate::scenario::suggest;
+use phalanx_gossip::member::Metadata;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The most nodes in a scenario.
+const NODES_MAX: u64 = 100_000;
+/// The most faults that one entry of the timeline may cause.
+const FAULTS_MAX: u128 = 100_000;
+
+/// The line of a mistake, and an explanation.
+pub(crate) type CheckError = (u64, String);
+
+/// Checks everything but the settings. Returns the nodes.
+pub(crate) fn check(scenario: &Scenario, text: &str, file: &Path) -> Result<NodeTable, CheckError> {
+    let line_of = |key: &str| {
+        let mut lines = (1..).zip(text.lines());
+        let line = lines.find(|(_, line)| line.starts_with(key));
+        line.map_or(1, |(number, _)| number)
+    };
+    if let Some((key, message)) = scenario.find_error(file) {
+        return Err((line_of(key), message));
+    }
+    let node_table = NodeTable::new(&scenario.nodes);
+    for (_, member) in node_table.groups() {
+        if let Some(mistake) = member.config.iter().find_map(ConfigOverrides::find_error) {
+            return Err(mistake);
+        }
+    }
+    check_selectors(scenario, &node_table, line_of("nodes"), line_of("network"))?;
+    check_time_refs(scenario)?;
+    for entry in &scenario.timeline {
+        if let Some(message) = entry.find_error(scenario) {
+            return Err((entry.line, message.to_owned()));
+        }
+        if let FaultSpec::Restart(restart) = &entry.what
+            && let Some(mistake) = restart
+                .config
+                .as_ref()
+                .and_then(ConfigOverrides::find_error)
+        {
+            return Err(mistake);
+        }
+        if let FaultSpec::Metadata(SetMetadata { key, value, .. }) = &entry.what {
+            let value = value.as_deref().unwrap_or_default();
+            let inserted = Metadata::default().insert(key, value);
+            inserted.map_err(|error| (entry.line, error.to_string()))?;
+        }
+    }
+    for one in &scenario.expect.eventually {
+        let StatePredicate::Refused(refused) = &one.what else {
+            continue;
+        };
+        let codes: Vec<_> = RefusalCode::ALL.iter().map(|code| code.as_str()).collect();
+        require_known(&refused.code, &codes).map_err(|message| (one.line, message))?;
+    }
+    Ok(node_table)
+}
+
+/// Looks for sets with nodes that do not exist.
+fn check_selectors(
+    scenario: &Scenario,
+    node_table: &NodeTable,
+    nodes: u64,
+    network: u64,
+) -> Result<(), CheckError> {
+    let Scenario {
+        nodes: spec,
+        network: between,
+        timeline,
+        expect,
+        ..
+    } = &mut scenario.clone();
+    let contacts = spec.groups.iter_mut().map(|group| &mut group.contacts);
+    let contacts = contacts.chain([&mut spec.contacts]).flatten();
+    let links = between.links.iter_mut();
+    let links = links
+        .flat_map(|link| [&mut link.from, &mut link.to])
+        .flatten();
+    let faults = timeline.iter_mut().flat_map(|entry| {
+        let line = entry.line;
+        entry
+            .what
+            .selectors_mut()
+            .into_iter()
+            .map(move |set| (line, set))
+    });
+    let sets = contacts.map(|set| (nodes, set));
+    let sets = sets.chain(links.map(|set| (network, set))).chain(faults);
+    for (line, set) in sets.chain(expect.selectors_mut()) {
+        node_table
+            .validate(set)
+            .map_err(|message| (line, message))?;
+    }
+    Ok(())
+}
+
+/// Looks for moments that refer to missing entries. An entry may refer to earlier ones, and an
+/// expectation to all.
+fn check_time_refs(scenario: &Scenario) -> Result<(), CheckError> {
+    let mut ids: Vec<&str> = Vec::new();
+    let check = |moment: &TimeRef, ids: &[&str]| match &moment.edge {
+        Some((id, _)) => require_known(id, ids),
+        None => Ok(()),
+    };
+    for entry in &scenario.timeline {
+        let after = entry.when.after.iter();
+        let mut checked = after.map(|moment| check(moment, &ids));
+        checked.try_for_each(|known| known.map_err(|message| (entry.line, message)))?;
+        let id = entry.when.id.as_deref();
+        if let Some(id) = id.filter(|id| ids.contains(id)) {
+            return Err((entry.line, format!("another entry has the id {id}")));
+        }
+        ids.extend(id);
+    }
+    for (line, moment) in scenario.expect.clone().time_refs_mut() {
+        check(moment, &ids).map_err(|message| (line, message))?;
+    }
+    Ok(())
+}
+
+fn require_known(word: &str, words: &[&str]) -> Result<(), String> {
+    match words.contains(&word) {
+        true => Ok(()),
+        false => Err(format!("{word} is not known here{}", suggest(word, words))),
+    }
+}
+
+impl Scenario {
+    /// Returns a mistake in the scenario as a whole, and the key to which it belongs.
+    fn find_error(&self, file: &Path) -> Option<(&'static str, String)> {
+        let (nodes, expect) = (&self.nodes, &self.expect);
+        let counts = nodes
+            .groups
+            .iter()
+            .map(|group| group.count)
+            .chain(nodes.count);
+        let has_empty_group = counts.clone().any(|count| count == 0);
+        let total: u64 = counts.map(u64::from).sum();
+        let expectations = expect.always.len() + expect.eventually.len() + expect.finally.len();
+        if self.version != 1 {
+            let message = format!("version {} is not known; this build reads 1", self.version);
+            Some(("version", message))
+        } else if file
+            .file_stem()
+            .is_some_and(|stem| stem != self.name.as_str())
+        {
+            let message = format!("{} is not the name of the file without .yaml", self.name);
+            Some(("name", message))
+        } else if nodes.count.is_some() != nodes.groups.is_empty() {
+            Some(("nodes", "write either a count or groups".to_owned()))
+        } else if has_empty_group || total > NODES_MAX {
+            Some((
+                "nodes",
+                format!("write 1 to {NODES_MAX} nodes, and 1 or more in each group"),
+            ))
+        } else if expectations == 0 && !expect.only_invariants {
+            let message = "nothing is expected; write only_invariants: true if that is meant";
+            Some(("expect", message.to_owned()))
+        } else {
+            None
+        }
+    }
+}
+
+impl TimelineEntry {
+    fn find_error(&self, scenario: &Scenario) -> Option<&'static str> {
+        let when = &self.when;
+        let repeats = when.every.is_some();
+        match (&when.at, &when.after) {
+            (Some(_), Some(_)) => Some("write either at or after"),
+            (None, None) if !repeats => Some("write at, after or every"),
+            _ if !repeats && (when.times.is_some() || when.until.is_some()) => {
+                Some("times and until need every")
+            }
+            _ if when.lasts.is_some() && self.what.is_one_shot() => {
+                Some("there is nothing to undo; remove for")
+            }
+            _ if self.faults_max(scenario.duration.0) > FAULTS_MAX => {
+                Some("this comes to more than 100000 faults; let it come back less often")
+            }
+            _ => match &self.what {
+                FaultSpec::Clock(clock) if clock.change().is_none() => {
+                    Some("write one of ahead, back and drift")
+                }
+                _ => None,
+            },
+        }
+    }
+}

@@ -1,0 +1,508 @@
+//! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and everything on its way between them.
+//!
+//! The [`Fabric`] decides the fate of a packet, as in the simulator of the state machine. For a
+//! node, connections behave like those of Linux:
+//!
+//! * A cut holds segments back. They go on when the timer of the sender fires next. Its pause has
+//!   grown in the meantime.
+//! * A port without a listener refuses a connection at once. A cut path gives no answer.
+//! * If an end is closed while it has unread bytes, or receives more bytes later, the connection is
+//!   reset.
+//! * While a process is paused, its kernel still accepts connections, bytes and datagrams.
+//!
+//! TCP's windows and acknowledgements are not modelled. Therefore a cut of one direction holds back
+//! only that direction.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::{Sender, UnboundedSender};
+use tokio::time::Instant;
+
+use crate::engine::tcp::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
+use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
+use crate::model::fabric::Fabric;
+use crate::model::fault_rule::{FaultEffect, FaultRule, RuleId};
+use crate::model::link::LinkConfig;
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
+use crate::model::traffic::PacketKind;
+use crate::transcript::{PacketOutcome, ProcessState, SentPacket, Transcript, TranscriptDetail};
+use phalanx_gossip::member::MemberId;
+use phalanx_time::Timestamp;
+
+/// The date at which every run starts.
+const START: Timestamp = Timestamp::from_secs(1_800_000_000);
+/// The time for which the certificates of a testbed are valid.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
+/// The port of every member.
+const PORT: u16 = 26_502;
+/// The time for which a sender goes on without an acknowledgement. This is Linux's default.
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(924);
+
+/// The hosts, and everything on its way between them.
+pub(super) struct SimNet {
+    started: Instant,
+    authority: CertificateAuthority,
+    fabric: Fabric<InFlightPacket>,
+    pub(super) transcript: Transcript,
+    hosts: Vec<TestbedHost>,
+    /// The ends of each connection. The dialer's end is the first one.
+    connections: BTreeMap<u64, [SocketState; 2]>,
+    dialed: u64,
+    in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
+    sent: u64,
+    /// Notifies the runtime that something is due earlier than before.
+    pub(super) rescheduled: Arc<Notify>,
+}
+
+struct TestbedHost {
+    id: MemberId,
+    certificate: NodeCertificate,
+    random: SimRng,
+    last_port: u16,
+    listeners: BTreeMap<u16, UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>>,
+    udp_sockets: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
+    /// The ends that its process had when it was killed. The value is true if an end had unread
+    /// bytes.
+    pending_closes: Option<BTreeMap<SocketId, bool>>,
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SocketId(u64, usize);
+
+/// The state of an end, and of the segments on their way to it.
+struct SocketState {
+    node: NodeId,
+    reader: UnboundedSender<StreamChunk>,
+    is_closed: bool,
+    last_arrival: Timestamp,
+    /// The segments that cannot go on. `held_since` is the time since which they wait.
+    stalled: Vec<StreamChunk>,
+    stalled_since: Timestamp,
+}
+
+/// A part of a byte stream. Empty bytes end the stream, and an error resets the connection.
+pub(super) type StreamChunk = Result<Bytes, ErrorKind>;
+/// The segments that arrive at an end.
+pub(super) type ChunkReceiver = tokio::sync::mpsc::UnboundedReceiver<StreamChunk>;
+
+/// A datagram on its way.
+struct InFlightDatagram {
+    from: SocketAddr,
+    to: (NodeId, u16),
+    payload: Vec<u8>,
+}
+
+/// A datagram or a segment that arrives at a host.
+enum InFlightPacket {
+    Datagram(InFlightDatagram),
+    Segment(SocketId, StreamChunk),
+}
+
+// Hosts.
+impl SimNet {
+    /// Creates a network without hosts. The virtual time of the runtime is its time.
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            started: Instant::now(),
+            authority: CertificateAuthority::new(seed, "testbed", validity()),
+            fabric: Fabric::new(seed, LinkConfig::LAN),
+            transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
+            hosts: Vec::new(),
+            connections: BTreeMap::new(),
+            dialed: 0,
+            in_flight: BTreeMap::new(),
+            sent: 0,
+            rescheduled: Arc::default(),
+        }
+    }
+
+    /// Returns the host of a member. Creates it if the member is new.
+    pub(super) fn host(&mut self, id: &MemberId) -> NodeId {
+        if let Some(known) = self.find(id.as_str()) {
+            return known;
+        }
+        let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer hosts than 2^32"));
+        let ip = self.addr(node).ip().to_string();
+        self.hosts.push(TestbedHost {
+            id: id.clone(),
+            certificate: self.authority.issue(id.as_str(), validity(), &[&ip]),
+            random: SimRng::new(self.transcript.seed(), &format!("randomness of {id}")),
+            last_port: PORT,
+            listeners: BTreeMap::new(),
+            udp_sockets: BTreeMap::new(),
+            pending_closes: None,
+        });
+        self.transcript.add_node(id);
+        self.fabric.add_host(id.as_str());
+        node
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<NodeId> {
+        self.nodes()
+            .find(|node| self.hosts[node.index()].id.as_str() == id)
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        (0..).map(NodeId).take(self.hosts.len())
+    }
+
+    /// Returns the address of a host and the port of its member. The first address is 10.0.0.1.
+    pub(super) fn addr(&self, node: NodeId) -> SocketAddr {
+        let [_, b, c, d] = (node.0 + 1).to_be_bytes();
+        SocketAddr::from(([10, b, c, d], PORT))
+    }
+
+    pub(super) fn certificate(&self, node: NodeId) -> &NodeCertificate {
+        &self.hosts[node.index()].certificate
+    }
+
+    pub(super) fn random_bytes(&mut self, node: NodeId) -> [u8; 32] {
+        self.hosts[node.index()].random.bytes()
+    }
+
+    pub(super) fn record_activity(&mut self, node: NodeId, activity: ProcessState, text: &str) {
+        self.transcript
+            .record_node_event(self.now(), node, Some(activity), text);
+    }
+
+    /// Closes the ports of a process that is killed. The process sends nothing more.
+    pub(super) fn kill(&mut self, node: NodeId) {
+        self.record_activity(node, ProcessState::Down, "crashes");
+        let host = &mut self.hosts[node.index()];
+        host.listeners.clear();
+        host.udp_sockets.clear();
+        host.pending_closes = Some(BTreeMap::new());
+    }
+
+    /// Closes the connections of a process that was killed, in an order that is always the same.
+    pub(super) fn close_sockets(&mut self, node: NodeId) {
+        for (end, is_unread) in self.hosts[node.index()]
+            .pending_closes
+            .take()
+            .into_iter()
+            .flatten()
+        {
+            self.close(end, is_unread);
+        }
+    }
+
+    /// Returns the host that `from` reaches at an address.
+    fn host_at(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
+        let mut nodes = self.nodes();
+        nodes.find(|node| self.addr(*node).ip() == ip || ip.is_loopback() && *node == from)
+    }
+
+    /// Opens a port. Port 0 stands for any free port.
+    fn open_port(&mut self, node: NodeId, port: u16) -> SocketAddr {
+        let host = &mut self.hosts[node.index()];
+        host.last_port += u16::from(port == 0);
+        let port = if port == 0 { host.last_port } else { port };
+        SocketAddr::new(self.addr(node).ip(), port)
+    }
+}
+
+// Time and faults.
+impl SimNet {
+    /// Returns the time that the runtimes show. They agree on its milliseconds.
+    pub(super) fn now(&self) -> Timestamp {
+        let elapsed = self.started.elapsed().as_millis();
+        START + Duration::from_millis(u64::try_from(elapsed).unwrap_or(u64::MAX))
+    }
+
+    /// Delivers everything that has arrived by now. Returns when the next arrival is due.
+    pub(super) fn deliver(&mut self) -> Option<Instant> {
+        let now = self.now();
+        while let Some(entry) = self
+            .in_flight
+            .first_entry()
+            .filter(|entry| entry.key().0 <= now)
+        {
+            match entry.remove() {
+                InFlightPacket::Datagram(datagram) => {
+                    let (node, port) = datagram.to;
+                    if let Some(socket) = self.hosts[node.index()].udp_sockets.get(&port) {
+                        // The newest datagram is lost if there is no room, as in the kernel.
+                        let _ = socket.try_send((datagram.from, datagram.payload));
+                    }
+                }
+                InFlightPacket::Segment(to, segment) => self.arrive(to, segment),
+            }
+        }
+        let ((at, _), _) = self.in_flight.first_key_value()?;
+        Some(self.started + at.saturating_since(START))
+    }
+
+    pub(super) fn add_rule(&mut self, rule: FaultRule) -> RuleId {
+        let now = self.now();
+        self.fabric.add_rule(now, rule, &mut self.transcript)
+    }
+
+    pub(super) fn remove_rule(&mut self, rule: RuleId) {
+        let now = self.now();
+        let removed = self.fabric.remove_rule(now, rule, &mut self.transcript);
+        let Some((effect, datagrams)) = removed else {
+            return;
+        };
+        for (delay, arrival) in datagrams {
+            self.push(now + delay, arrival);
+        }
+        let connections: Vec<u64> = self.connections.keys().copied().collect();
+        for to in connections
+            .iter()
+            .flat_map(|id| [SocketId(*id, 0), SocketId(*id, 1)])
+        {
+            let Some((from, end)) = ends(&mut self.connections, to) else {
+                continue;
+            };
+            if end.stalled.is_empty() || self.fabric.is_stalled(from, end.node) {
+                continue;
+            }
+            if effect != FaultEffect::Hold {
+                let waited = now.saturating_since(end.stalled_since);
+                let late = self.fabric.draw_backoff(from, waited);
+                end.last_arrival = end.last_arrival.max(now + late);
+            }
+            for segment in std::mem::take(&mut end.stalled) {
+                self.send(to, segment);
+            }
+        }
+    }
+
+    fn push(&mut self, at: Timestamp, arrival: InFlightPacket) {
+        let first = self.in_flight.first_key_value();
+        if first.is_none_or(|((first, _), _)| at < *first) {
+            self.rescheduled.notify_one();
+        }
+        self.in_flight.insert((at, self.sent), arrival);
+        self.sent += 1;
+    }
+}
+
+// Datagrams.
+impl SimNet {
+    /// Gives a port a mailbox. Returns its address, unless the port is taken.
+    pub(super) fn bind(
+        &mut self,
+        node: NodeId,
+        port: u16,
+        socket: Sender<(SocketAddr, Vec<u8>)>,
+    ) -> Result<SocketAddr, ErrorKind> {
+        let addr = self.open_port(node, port);
+        let sockets = &mut self.hosts[node.index()].udp_sockets;
+        sockets.retain(|_, socket| !socket.is_closed());
+        if sockets.contains_key(&addr.port()) {
+            return Err(ErrorKind::AddrInUse);
+        }
+        sockets.insert(addr.port(), socket);
+        Ok(addr)
+    }
+
+    pub(super) fn send_datagram(
+        &mut self,
+        node: NodeId,
+        from: SocketAddr,
+        to: SocketAddr,
+        payload: &[u8],
+    ) {
+        // A process that was killed has no mailbox. Its node still tries to say that it leaves.
+        let is_open = self.hosts[node.index()]
+            .udp_sockets
+            .contains_key(&from.port());
+        let (now, host) = (self.now(), self.host_at(node, to.ip()));
+        let Some(recipient) = host.filter(|_| is_open) else {
+            return;
+        };
+        let (path, kind) = ((node, recipient), PacketKind::of_datagram(payload));
+        let datagram = (kind, payload.to_vec());
+        let (held_by, copies) =
+            self.fabric
+                .send_datagram(now, path, datagram, &mut self.transcript);
+        for (at, payload) in copies {
+            let datagram = InFlightDatagram {
+                from,
+                to: (recipient, to.port()),
+                payload,
+            };
+            let arrival = InFlightPacket::Datagram(datagram);
+            match held_by {
+                Some(rule) => self.fabric.hold(rule, at.saturating_since(now), arrival),
+                None => self.push(at, arrival),
+            }
+        }
+    }
+}
+
+// Connections.
+impl SimNet {
+    /// Gives a listener the connections to a port. Returns the address, unless the port is taken.
+    pub(super) fn listen(
+        &mut self,
+        node: NodeId,
+        port: u16,
+        listener: UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>,
+    ) -> Result<SocketAddr, ErrorKind> {
+        let addr = self.open_port(node, port);
+        let listeners = &mut self.hosts[node.index()].listeners;
+        listeners.retain(|_, listener| !listener.is_closed());
+        if listeners.contains_key(&addr.port()) {
+            return Err(ErrorKind::AddrInUse);
+        }
+        listeners.insert(addr.port(), listener);
+        Ok(addr)
+    }
+
+    /// Sends the first segment of a connection. Returns how long it and its answer take, or `None` if
+    /// one of them is lost.
+    pub(super) fn send_syn(
+        &mut self,
+        node: NodeId,
+        to: SocketAddr,
+    ) -> Result<Option<(Duration, Duration)>, ErrorKind> {
+        let now = self.now();
+        let Some(host) = self.host_at(node, to.ip()) else {
+            return Ok(None);
+        };
+        if self.fabric.rejects(node, host) {
+            return Err(ErrorKind::ConnectionRefused);
+        }
+        let mut delay = |from, to| {
+            // The dialer repeats the attempt, so the segment is sent only once here.
+            let once = (SYN_RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT);
+            let at = self.fabric.send_segment(now, (from, to), 0, once)?;
+            let is_stalled = self.fabric.is_stalled(from, to);
+            (!is_stalled).then(|| at.saturating_since(now))
+        };
+        Ok(delay(node, host).zip(delay(host, node)))
+    }
+
+    /// Makes a connection arrive at a port. Returns the dialer's end, or `None` if no process
+    /// listens.
+    pub(super) fn connect(
+        &mut self,
+        node: NodeId,
+        to: SocketAddr,
+    ) -> Option<(SocketId, ChunkReceiver)> {
+        let host = self.host_at(node, to.ip())?;
+        let from = self.open_port(node, 0);
+        let listener = self.hosts[host.index()].listeners.get(&to.port())?;
+        self.dialed += 1;
+        let (near, arriving) = SocketState::new(node);
+        let (far, accepted) = SocketState::new(host);
+        listener
+            .send((SocketId(self.dialed, 1), accepted, from))
+            .ok()?;
+        self.connections.insert(self.dialed, [near, far]);
+        Some((SocketId(self.dialed, 0), arriving))
+    }
+
+    /// Sends a segment from an end to the other end.
+    pub(super) fn send_from(&mut self, SocketId(connection, side): SocketId, segment: StreamChunk) {
+        self.send(SocketId(connection, 1 - side), segment);
+    }
+
+    /// Sends a segment to an end, or holds it back while it cannot pass.
+    fn send(&mut self, to: SocketId, segment: StreamChunk) {
+        let now = self.now();
+        let Some((from, end)) = ends(&mut self.connections, to) else {
+            return;
+        };
+        let (path, len) = ((from, end.node), segment.as_ref().map_or(0, Bytes::len));
+        let at = match end.stalled.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
+            true => {
+                self.fabric
+                    .send_segment(now, path, len, (RETRANSMIT_TIMEOUT, TCP_USER_TIMEOUT))
+            }
+            false => None,
+        };
+        let outcome = match at.map(|at| at.max(end.last_arrival)) {
+            Some(at) => {
+                end.last_arrival = at;
+                self.push(at, InFlightPacket::Segment(to, segment));
+                PacketOutcome::Arrives(at.saturating_since(now))
+            }
+            None => {
+                if end.stalled.is_empty() {
+                    end.stalled_since = now;
+                }
+                end.stalled.push(segment);
+                PacketOutcome::Held
+            }
+        };
+        self.transcript.record_sent(SentPacket {
+            at: now,
+            from: path.0,
+            to: path.1,
+            kind: PacketKind::Application,
+            len,
+            outcome,
+        });
+    }
+
+    fn arrive(&mut self, to: SocketId, segment: StreamChunk) {
+        let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
+        if let Some((_, end)) = ends(&mut self.connections, to)
+            && end.reader.send(segment).is_err()
+            && is_data
+        {
+            self.send_from(to, Err(ErrorKind::ConnectionReset));
+        }
+    }
+
+    /// Closes an end, as the kernel does after the last handle is closed.
+    pub(super) fn close(&mut self, id: SocketId, is_unread: bool) {
+        let Some((_, end)) = ends(&mut self.connections, id) else {
+            return;
+        };
+        if let Some(pending) = &mut self.hosts[end.node.index()].pending_closes {
+            pending.insert(id, is_unread);
+            return;
+        }
+        end.is_closed = true;
+        let last = match is_unread {
+            true => Err(ErrorKind::ConnectionReset),
+            false => Ok(Bytes::new()),
+        };
+        self.send_from(id, last);
+        if self.connections[&id.0].iter().all(|end| end.is_closed) {
+            self.connections.remove(&id.0);
+        }
+    }
+}
+
+impl SocketState {
+    fn new(node: NodeId) -> (Self, ChunkReceiver) {
+        let (reader, arriving) = tokio::sync::mpsc::unbounded_channel();
+        let end = Self {
+            node,
+            reader,
+            is_closed: false,
+            last_arrival: Timestamp::ZERO,
+            stalled: Vec::new(),
+            stalled_since: Timestamp::ZERO,
+        };
+        (end, arriving)
+    }
+}
+
+/// Returns an end, and the node at the other end.
+fn ends(
+    connections: &mut BTreeMap<u64, [SocketState; 2]>,
+    id: SocketId,
+) -> Option<(NodeId, &mut SocketState)> {
+    let ends = connections.get_mut(&id.0)?;
+    Some((ends[1 - id.1].node, &mut ends[id.1]))
+}
+
+/// Returns the validity of all certificates. It begins an hour early, because clocks may be slow by
+/// an hour.
+fn validity() -> CertValidity {
+    CertValidity::lasting(START - Duration::from_secs(3_600), CERTIFICATE_LIFETIME)
+}

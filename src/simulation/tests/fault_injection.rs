@@ -1,0 +1,418 @@
+//! [`Interference`]: faults between the core of a node and the virtual network, for tests only.
+//!
+//! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
+//! with a fault that it must notice. An interference causes this fault from outside. It sees the
+//! inputs and outputs of the core, and can drop, change, add or repeat them. The core itself is the
+//! one that is shipped.
+//!
+//! [`Network::interfere`] activates a list of interferences for all nodes. Each sees the result of
+//! the one before. The functions below are those that several tests need.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use crate::engine::input::{DriverResponse, NodeInput, ScheduledEvent};
+use crate::engine::network::Network;
+use crate::engine::world::World;
+use crate::model::nodes::NodeId;
+use crate::model::traffic::PacketKind;
+use phalanx_gossip::member::Lifecycle;
+use phalanx_gossip::swim::PortState;
+use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::Hello;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
+use phalanx_gossip::wire::update::UpdateRef;
+use phalanx_protocol::membership::{Event, Membership, Output};
+
+/// An address where no node ever is (RFC 5737).
+const UNREACHABLE_ADDR: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 26_502);
+
+/// One way to interfere.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Interference {
+    /// Breaks the core from inside. This is for faults that no change from outside can cause.
+    Core(phalanx_gossip::fault_injection::FaultSwitch),
+    /// Sees each input before the node receives it. `None` drops it.
+    Input(fn(&mut World, NodeId, NodeInput) -> Option<NodeInput>),
+    /// Sees each output of the core before the network carries it out. `None` drops it.
+    Output(fn(&mut World, NodeId, Output) -> Option<Output>),
+    /// Gives a node neither inputs nor time as soon as this function returns true for its core.
+    FreezeWhen(fn(&Membership) -> bool),
+}
+
+/// The active interferences, and their memory.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveInterference {
+    list: Vec<Interference>,
+    /// The addresses that each run of a node has dialled.
+    dialed: BTreeSet<(NodeId, u32, SocketAddr)>,
+}
+
+impl Network {
+    /// Interferes with all nodes from now on, in addition to the active interferences.
+    pub(crate) fn interfere(&mut self, list: &[Interference]) {
+        self.world.interference.list.extend(list);
+    }
+}
+
+impl World {
+    /// Returns the changed input for a node, or `None` if it is dropped.
+    pub(crate) fn interfere_with_input(
+        &mut self,
+        node: NodeId,
+        mut input: NodeInput,
+    ) -> Option<NodeInput> {
+        for index in 0..self.interference.list.len() {
+            input = match self.interference.list[index] {
+                Interference::Input(change) => change(self, node, input)?,
+                Interference::FreezeWhen(when) if self.membership(node).is_some_and(when) => {
+                    return None;
+                }
+                _ => input,
+            };
+        }
+        Some(input)
+    }
+
+    /// Returns the changed output of a node's core, or the next output if this one is dropped.
+    pub(crate) fn interfere_with_output(&mut self, node: NodeId, mut output: Output) -> Output {
+        loop {
+            if let Some(left) = self.change_output(node, output) {
+                return left;
+            }
+            output = match self.hosts.process_mut(node) {
+                Some(process) => process.membership.poll_output(),
+                None => return Output::Wait(None),
+            };
+        }
+    }
+
+    fn change_output(&mut self, node: NodeId, mut output: Output) -> Option<Output> {
+        for index in 0..self.interference.list.len() {
+            output = match (self.interference.list[index], output) {
+                (Interference::Core(switch), output) => {
+                    let process = self.hosts.process_mut(node)?;
+                    process.membership.inject_fault(switch);
+                    output
+                }
+                (Interference::Output(change), output) => change(self, node, output)?,
+                (Interference::FreezeWhen(when), Output::Wait(_))
+                    if self.membership(node).is_some_and(when) =>
+                {
+                    Output::Wait(None)
+                }
+                (_, output) => output,
+            };
+        }
+        Some(output)
+    }
+}
+
+// Faults in the inputs of a core.
+
+/// Loses the answers to all probes by datagram.
+pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<NodeInput> {
+    let is_ack = matches!(
+        input,
+        NodeInput::Datagram {
+            kind: PacketKind::Ack,
+            ..
+        }
+    );
+    (!is_ack).then_some(input)
+}
+
+// Faults in the outputs of a core.
+
+/// Answers the probes and port checks of members that do not run. This works only without TLS.
+pub(crate) fn forge_acks_for_dead(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
+    if let Output::CheckPort { check, addr } = output {
+        let host = world.hosts.node_at(addr);
+        let is_dead = host.is_some_and(|host| world.membership(host).is_none());
+        if is_dead {
+            respond_to_port_check(world, node, check, PortState::Open);
+            return None;
+        }
+    }
+    if let Output::Transmit { to, payload } = &output
+        && let Some(ack) = forged_ack(world, node, payload)
+    {
+        let ack = NodeInput::Datagram {
+            from: *to,
+            kind: PacketKind::Ack,
+            payload: ack,
+        };
+        let now = world.now();
+        world.queue.push(now, ScheduledEvent::Input(node, ack));
+    }
+    Some(output)
+}
+
+fn respond_to_port_check(world: &mut World, node: NodeId, seq: u64, state: PortState) {
+    let response = DriverResponse::PortChecked {
+        host: None,
+        seq,
+        state,
+    };
+    world.respond_after(node, Duration::ZERO, response);
+}
+
+fn forged_ack(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
+    let Datagram { header, body, .. } = datagram::parse(ping).ok()?;
+    let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).ok()?.message else {
+        return None;
+    };
+    let probed = world.hosts.find(header.recipient)?;
+    if world.membership(probed).is_some() {
+        return None;
+    }
+    let prober = world.membership(node)?;
+    let member = prober.swim().member(header.recipient)?;
+    let mut ack = Vec::new();
+    let ack_header = DatagramHeader {
+        sender: header.recipient,
+        generation: member.record().generation,
+        recipient: header.sender,
+        ..header
+    };
+    datagram::encode_header(&ack_header, &mut ack);
+    let message = GossipMessage::Ack {
+        probe,
+        generation: header.generation,
+        view: prober.swim().view().hash(),
+        mac: None,
+    };
+    encode_message(&message, &mut ack);
+    Some(ack)
+}
+
+/// Sends no requests for metadata.
+pub(crate) fn drop_metadata_requests(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Send(_, Frame::WantMetadata(_)))).then_some(output)
+}
+
+/// Sends no requests for indirect probes.
+pub(crate) fn drop_ping_reqs(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    let is_request = match &output {
+        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::PingReq,
+        _ => false,
+    };
+    (!is_request).then_some(output)
+}
+
+/// Hides from each member that others suspect it or have declared it dead, so that it cannot
+/// refute.
+pub(crate) fn hide_accusations(_: &mut World, _: NodeId, mut output: Output) -> Option<Output> {
+    match &mut output {
+        Output::Transmit { payload, .. } => (!accuses_recipient(payload)).then_some(output),
+        Output::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
+        Output::Send(_, Frame::Page { entries, .. }) => {
+            entries.retain(|entry| entry.accusation.is_none());
+            Some(output)
+        }
+        _ => Some(output),
+    }
+}
+
+/// Returns whether a datagram accuses the member that it goes to.
+pub(crate) fn accuses_recipient(payload: &[u8]) -> bool {
+    let datagram = datagram::parse(payload).ok();
+    datagram.is_some_and(|datagram| accuses(datagram.body, Some(datagram.header.recipient)))
+}
+
+/// Returns whether a body accuses this member, or any member if there is `None`.
+pub(crate) fn accuses(body: &[u8], member: Option<&str>) -> bool {
+    let updates = GossipBody::decode(body).ok().map(|body| body.updates());
+    updates.into_iter().flatten().any(|update| match update {
+        Ok(UpdateRef::Accusation(accusation)) => member.is_none_or(|id| id == accusation.id),
+        _ => false,
+    })
+}
+
+/// Changes the metadata of the first node every ten seconds.
+pub(crate) fn change_metadata_forever(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
+    let now = world.time_at(node);
+    let process = world.hosts.process_mut(node)?;
+    let since = process.membership.local().since();
+    let is_due = node == NodeId(0) && now >= since + Duration::from_secs(10);
+    if !is_due || !matches!(output, Output::Wait(_)) {
+        return Some(output);
+    }
+    let mood = Some(since.as_micros().to_string().into_bytes());
+    let changed = process.membership.set_metadata(now, "mood", mood);
+    changed.expect("a few bytes have room");
+    // The node has more outputs before it waits.
+    None
+}
+
+/// Sends gossip keys only to joining nodes.
+pub(crate) fn drop_key_frames(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Send(_, Frame::Keys(_)))).then_some(output)
+}
+
+/// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
+pub(crate) fn drop_gossip_updates(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    match output {
+        Output::Transmit { to, payload } => {
+            let payload = without_updates(&payload)?;
+            Some(Output::Transmit { to, payload })
+        }
+        Output::Send(_, Frame::Body(_) | Frame::Sync { .. }) => None,
+        other => Some(other),
+    }
+}
+
+/// Returns a plaintext datagram without its updates, or `None` if nothing else is in it.
+fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
+    let Datagram { header, body, .. } = datagram::parse(payload).ok()?;
+    assert!(
+        matches!(header.scope, DatagramScope::Plain(_)),
+        "a plaintext node"
+    );
+    let message = GossipBody::decode(body).ok()?.message;
+    let mut bare = Vec::new();
+    datagram::encode_header(&header, &mut bare);
+    encode_message(&message, &mut bare);
+    (message != GossipMessage::Gossip).then_some(bare)
+}
+
+/// Ends the process of a leaving node before it can tell that to another node.
+pub(crate) fn leave_silently(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let core = world.membership(node)?;
+    let is_leaving = core.local().record().lifecycle == Lifecycle::Left;
+    let sends = matches!(output, Output::Send(..) | Output::Transmit { .. });
+    (!is_leaving || !sends).then_some(output)
+}
+
+/// Sends no probes over connections.
+pub(crate) fn drop_tcp_probes(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Send(_, Frame::Probe { .. }))).then_some(output)
+}
+
+/// Dials each contact point once, and never again dials a member that was lost.
+pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let Output::Open {
+        link,
+        addr,
+        transport,
+    } = output
+    else {
+        return Some(output);
+    };
+    let entry = &world.hosts[node];
+    let process_number = entry.starts;
+    let process = world.hosts.process(node)?;
+    let had_peers = world.checker.views().live_max(node) > 0;
+    let mut members = process.membership.members();
+    let is_live = members.any(|entry| entry.state().is_live() && entry.record().addr == addr);
+    let is_first = world
+        .interference
+        .dialed
+        .insert((node, process_number, addr));
+    let addr = match is_live || is_first && !had_peers {
+        true => addr,
+        false => UNREACHABLE_ADDR,
+    };
+    Some(Output::Open {
+        link,
+        addr,
+        transport,
+    })
+}
+
+/// Claims in every hello that the node belongs to the cluster of the first node.
+pub(crate) fn claim_first_cluster_origin(
+    world: &mut World,
+    _: NodeId,
+    output: Output,
+) -> Option<Output> {
+    let Output::Send(link, Frame::Hello { hello, proof }) = output else {
+        return Some(output);
+    };
+    let mut hello = Hello::decode(&hello).expect("a core sends sound frames");
+    let first = world.hosts.process(NodeId(0));
+    hello.origin = first.and_then(|first| first.membership.joining().cluster().origin);
+    let hello = hello.encode();
+    Some(Output::Send(link, Frame::Hello { hello, proof }))
+}
+
+/// Refuses all connections that only test whether a process listens.
+pub(crate) fn refuse_port_checks(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
+    let Output::CheckPort { check, .. } = output else {
+        return Some(output);
+    };
+    respond_to_port_check(world, node, check, PortState::Refused);
+    None
+}
+
+/// Hides the deaths of members from the application.
+pub(crate) fn drop_death_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    (!matches!(output, Output::Event(Event::MemberDied { .. }))).then_some(output)
+}
+
+/// Reports members that have left as dead to the application.
+pub(crate) fn report_left_as_dead(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+    Some(match output {
+        Output::Event(Event::MemberLeft(record)) => Output::Event(Event::MemberDied {
+            by: record.id.clone(),
+            record,
+        }),
+        other => other,
+    })
+}
+
+/// Sends every datagram ten times.
+pub(crate) fn send_tenfold(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if let Output::Transmit { to, payload } = &output {
+        for _ in 1..10 {
+            world.transmit(node, *to, payload.clone());
+        }
+    }
+    Some(output)
+}
+
+/// Cuts off every node that was started again.
+pub(crate) fn isolate_restarted_nodes(
+    world: &mut World,
+    node: NodeId,
+    output: Output,
+) -> Option<Output> {
+    let is_restarted = world.hosts[node].starts > 1;
+    match output {
+        Output::Open {
+            link, transport, ..
+        } if is_restarted => Some(Output::Open {
+            link,
+            addr: UNREACHABLE_ADDR,
+            transport,
+        }),
+        Output::Send(..) | Output::Transmit { .. } if is_restarted => None,
+        other => Some(other),
+    }
+}
+
+/// Forwards datagrams that do not belong to the protocol to another node.
+pub(crate) fn forward_garbage(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    if let (Some(left @ 1..), None) = (world.checker.reply_budget(), world.checker.sender) {
+        let mut others = world.hosts.nodes();
+        let other = others.find(|other| *other != node)?;
+        let to = world.hosts[other].addr();
+        world.transmit(node, to, vec![0; left]);
+    }
+    Some(output)
+}

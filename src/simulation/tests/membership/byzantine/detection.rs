@@ -1,0 +1,297 @@
+//! A hostile member lies in order to delay the detection of a death. Each attack goes on before,
+//! during and after the death of a member. The others must notice the death about as soon as
+//! without the attack.
+
+use std::time::Duration;
+
+use crate::engine::input::NodeInput;
+use crate::engine::world::World;
+use crate::model::traffic::PacketKind;
+use crate::tests::fault_injection::{Interference, accuses, accuses_recipient};
+use crate::tests::membership::tls::{STEP, formed};
+use crate::{Network, NodeId, plain_options};
+use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
+use phalanx_gossip::wire::update::AccusationKind;
+use phalanx_protocol::membership::*;
+
+/// The number of the hostile member in every cluster.
+const ATTACKER: usize = 1;
+/// The time between two rounds of an attack.
+const ROUND: Duration = Duration::from_millis(100);
+/// The rounds before a member dies. They last longer than a suspicion, so that a slow attack on the
+/// local health of all members would show.
+const ROUNDS: u32 = 150;
+
+/// One way to delay the detection.
+struct DetectionAttack {
+    name: &'static str,
+    /// One round of the attack. It receives the member that will die.
+    round: fn(&mut ByzantineNode<'_>, &MemberId),
+    /// The changes to its answers when other members ask it something.
+    interference: &'static [Interference],
+    /// True if its connections are lost once a second.
+    resets: bool,
+}
+
+const NONE: DetectionAttack = DetectionAttack {
+    name: "does nothing",
+    round: |_, _| {},
+    interference: &[],
+    resets: false,
+};
+
+const ATTACKS: [DetectionAttack; 10] = [
+    DetectionAttack {
+        name: "accuses everybody of being suspect",
+        round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Suspect),
+        ..NONE
+    },
+    DetectionAttack {
+        name: "accuses everybody of being dead",
+        round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Dead),
+        ..NONE
+    },
+    DetectionAttack {
+        name: "provokes refutations and shows them later",
+        round: |liar, victim| liar.force_refutation(victim),
+        ..NONE
+    },
+    DetectionAttack {
+        name: "asks for too much",
+        round: |liar, _| liar.flood_ping_reqs(),
+        ..NONE
+    },
+    DetectionAttack {
+        name: "answers no ping",
+        interference: &[Interference::Output(drop_acks)],
+        ..NONE
+    },
+    DetectionAttack {
+        name: "is silent as a relay",
+        interference: &[Interference::Input(ignore_ping_reqs)],
+        ..NONE
+    },
+    DetectionAttack {
+        name: "says nothing of the dead",
+        interference: &[Interference::Output(drop_accusations)],
+        ..NONE
+    },
+    DetectionAttack {
+        name: "answers for the dead",
+        interference: &[Interference::Input(forge_indirect_acks)],
+        ..NONE
+    },
+    DetectionAttack {
+        name: "loses its connections",
+        resets: true,
+        ..NONE
+    },
+    DetectionAttack {
+        name: "does most of this",
+        round: |liar, victim| {
+            liar.accuse_all_but(victim, AccusationKind::Suspect);
+            liar.force_refutation(victim);
+            liar.flood_ping_reqs();
+        },
+        interference: &[
+            Interference::Output(drop_acks),
+            Interference::Input(forge_indirect_acks),
+        ],
+        ..NONE
+    },
+];
+
+fn is_attacker(node: NodeId) -> bool {
+    node.index() == ATTACKER
+}
+
+fn drop_acks(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let is_ack = match &output {
+        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::Ack,
+        _ => false,
+    };
+    (!(is_attacker(node) && is_ack)).then_some(output)
+}
+
+fn drop_accusations(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+    let does_accuse = match &output {
+        // Its pings to the dead member have the accusation too, and they hide nothing.
+        Output::Transmit { payload, .. } => {
+            let body = datagram::parse(payload).ok()?.body;
+            accuses(body, None) && !accuses_recipient(payload)
+        }
+        _ => false,
+    };
+    (!(is_attacker(node) && does_accuse)).then_some(output)
+}
+
+fn ignore_ping_reqs(_: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+    let is_request = match &input {
+        NodeInput::Datagram { payload, .. } => parse_ping_req(payload).is_some(),
+        _ => false,
+    };
+    (!(is_attacker(node) && is_request)).then_some(input)
+}
+
+/// Claims to have an answer as soon as a member asks for an indirect probe.
+fn forge_indirect_acks(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+    if let NodeInput::Datagram { payload, .. } = &input
+        && is_attacker(node)
+        && let Some((requester, probe)) = parse_ping_req(payload)
+    {
+        let now = world.time_at(node);
+        let core = &mut world.hosts.process_mut(node)?.membership;
+        let generation = core.member(&requester)?.record().generation;
+        let ack = |mac| GossipMessage::Ack {
+            probe,
+            generation,
+            view: 0,
+            mac,
+        };
+        for mac in [None, Some([7; 16])] {
+            ByzantineNode::new(core, now).send_message(&requester, &ack(mac), &[]);
+        }
+        return None;
+    }
+    Some(input)
+}
+
+/// Returns the member that asks for a probe, and the number of the probe.
+fn parse_ping_req(payload: &[u8]) -> Option<(MemberId, u64)> {
+    let datagram = datagram::parse(payload).ok()?;
+    let requester = MemberId::new(datagram.header.sender).ok()?;
+    match GossipBody::decode(datagram.body).ok()?.message {
+        GossipMessage::PingReq { probe, .. } => Some((requester, probe)),
+        _ => None,
+    }
+}
+
+/// Attacks a cluster for a while, and then silences its last member. Returns how long it takes
+/// until all honest members know that.
+fn detection_time(
+    attack: &DetectionAttack,
+    lose: fn(&mut Network, NodeId),
+    (count, seed): (u32, u64),
+    continues: bool,
+) -> Duration {
+    let (mut network, nodes) = formed(count, seed);
+    network
+        .run_for(Duration::from_millis(5_000 + seed * 370))
+        .unwrap();
+    network.interfere(attack.interference);
+    let (victim, attacker) = (*nodes.last().unwrap(), nodes[ATTACKER]);
+    let round = |network: &mut Network, number: u32| {
+        let act = |core: &mut Membership, now| {
+            (attack.round)(
+                &mut ByzantineNode::new(core, now),
+                &plain_options(count - 1).local.id,
+            );
+        };
+        network.command(attacker, act);
+        if attack.resets && number.is_multiple_of(10) {
+            network.reset_connections(attacker);
+        }
+    };
+    for number in 0..ROUNDS {
+        round(&mut network, number);
+        network.run_for(ROUND).unwrap();
+    }
+    lose(&mut network, victim);
+    let lost_at = network.now();
+    let is_known = |network: &Network| {
+        let mut honest = nodes
+            .iter()
+            .filter(|node| !is_attacker(**node) && **node != victim);
+        honest.all(|node| network.state_seen_by(*node, victim) == Some(MemberState::Dead))
+    };
+    for number in 0..600 {
+        if continues {
+            round(&mut network, number);
+        }
+        if network.run_until(ROUND, STEP, is_known).unwrap().is_some() {
+            return network.now().saturating_since(lost_at);
+        }
+    }
+    Duration::from_secs(60)
+}
+
+/// This test prints the median for every attack.
+#[test]
+fn byzantine_member_barely_delays_silent_host_detection() {
+    let measure = |attack: &DetectionAttack, count, continues| {
+        // Times differ by a second from seed to seed, and by less in larger clusters.
+        let seeds = if count == 4 { 11 } else { 5 };
+        let times = (1..=seeds).map(|seed| {
+            let took = detection_time(attack, Network::vanish, (count, seed), continues);
+            took.as_millis()
+        });
+        let mut times: Vec<_> = times.collect();
+        times.sort_unstable();
+        let median = times[times.len() / 2];
+        println!(
+            "figure {count} members, the liar {}, until the end {continues}: {median} ms",
+            attack.name
+        );
+        median
+    };
+    let last = &ATTACKS[ATTACKS.len() - 1];
+    let in_four = ATTACKS.iter().map(|attack| (attack, 4, true));
+    let others = [(&ATTACKS[0], 4, false), (last, 4, false), (last, 10, true)];
+    let baseline = [4, 10].map(|count| (count, measure(&NONE, count, false)));
+    for (attack, count, continues) in in_four.chain(others) {
+        let took = measure(attack, count, continues);
+        let (_, baseline) = baseline[usize::from(count == 10)];
+        assert!(
+            took <= baseline * 6 / 5,
+            "{count}, {}: {took} ms",
+            attack.name
+        );
+    }
+}
+
+#[test]
+fn crash_detection_stays_fast_despite_byzantine_member() {
+    for count in [4, 10] {
+        for attack in &ATTACKS {
+            let took = detection_time(attack, Network::crash, (count, 1), true);
+            assert!(
+                took < Duration::from_secs(1),
+                "{count}, {}: {took:?}",
+                attack.name
+            );
+        }
+    }
+}
+
+/// All members are accused ten times a second, in the names of several members. One member is
+/// paused, and cannot refute.
+#[test]
+fn false_accusations_do_not_kill_paused_member() {
+    let nobody = MemberId::new("nobody").unwrap();
+    for (verdict, count, seed) in [
+        (AccusationKind::Dead, 4, 1),
+        (AccusationKind::Suspect, 4, 2),
+        (AccusationKind::Dead, 10, 3),
+        (AccusationKind::Forgotten, 10, 4),
+    ] {
+        let (mut network, nodes) = formed(count, seed);
+        let paused = *nodes.last().unwrap();
+        for number in 0..ROUNDS + 60 {
+            match number {
+                ROUNDS => network.pause(paused),
+                _ if number == ROUNDS + 20 => network.resume(paused),
+                _ => {}
+            }
+            let accuse = |core: &mut Membership, now| {
+                ByzantineNode::new(core, now).accuse_all_but(&nobody, verdict);
+            };
+            network.command(nodes[ATTACKER], accuse);
+            network.run_for(ROUND).unwrap();
+        }
+        let mut changes = network.transcript().changes();
+        let death = changes.find(|change| change.to.state == MemberState::Dead);
+        assert_eq!(death, None, "{verdict:?}, {count} members, seed {seed}");
+    }
+}

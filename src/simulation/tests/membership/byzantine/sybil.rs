@@ -1,0 +1,431 @@
+//! A member with a valid certificate invents other members, names addresses of third parties, and
+//! makes nodes forget live members.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{ByzantineFixture, StopNode, accusation, claim_owner_id, verify_at_victims};
+use crate::engine::input::{NodeInput, ScheduledEvent};
+use crate::engine::world::World;
+use crate::model::traffic::PacketKind;
+use crate::tests::fault_injection::Interference;
+use crate::tests::membership::tls::{STEP, TestCa, add_nodes, cluster, formed};
+use crate::tests::secs;
+use crate::{Network, NodeId, plain_options};
+use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_gossip::wire::datagram::{self, Datagram};
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
+use phalanx_gossip::wire::update::AccusationKind;
+use phalanx_protocol::membership::{
+    ByzantineNode, Member, Membership, Output, SybilMember, UNVALIDATED_PER_KEY_MAX,
+};
+use phalanx_trust::TlsContext;
+
+/// The number of honest members.
+const HONEST: u32 = 6;
+/// The number of members that the hostile one invents.
+const SYBILS: u32 = 300;
+
+/// A cluster whose last member invents others.
+struct SybilAttack {
+    network: Network,
+    honest: Vec<NodeId>,
+    attacker: NodeId,
+    trust: TlsContext,
+    sybils: Vec<SybilMember>,
+}
+
+impl SybilAttack {
+    fn new(seed: u64) -> Self {
+        let (mut network, mut honest) = formed(HONEST + 1, seed);
+        // The invariants know nothing of members that do not exist.
+        network.world.checker.set_unchecked();
+        let attacker = honest.pop().unwrap();
+        Self {
+            network,
+            honest,
+            attacker,
+            trust: TestCa::new(1).trust(HONEST, 0),
+            sybils: Vec::new(),
+        }
+    }
+
+    /// Invents members at these addresses, and tells all members about them.
+    fn create_sybils(&mut self, count: u32, addr: impl Fn(u32) -> SocketAddr) {
+        for number in 0..count {
+            // Some ids come before all real ids, and some come after them.
+            let id = MemberId::new(&format!("{}nobody-{number}", number % 10)).unwrap();
+            let (trust, addr) = (self.trust.clone(), addr(number));
+            let create = |attacker: &mut Membership, now| {
+                ByzantineNode::new(attacker, now).create_sybil(&trust, &id, addr)
+            };
+            let sybil = self.network.command(self.attacker, create).unwrap();
+            self.sybils.push(sybil);
+        }
+        self.network.run_for(secs(3)).unwrap();
+        self.announce();
+    }
+
+    /// Claims once more that the invented members are alive.
+    fn announce(&mut self) {
+        let sybils = &mut self.sybils;
+        let announce = |attacker: &mut Membership, now| {
+            let mut attacker = ByzantineNode::new(attacker, now);
+            for sybil in sybils {
+                attacker.announce(sybil);
+            }
+            for number in 0..HONEST {
+                attacker.sync(&plain_options(number).local.id);
+            }
+        };
+        self.network.command(self.attacker, announce).unwrap();
+    }
+
+    /// Goes on with the attack for some time.
+    fn continue_for(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.network.run_for(secs(1)).unwrap();
+            self.announce();
+        }
+    }
+
+    /// Silences an honest member. Returns how long it takes until all others have declared it dead.
+    fn fail_honest_member(&mut self, lose: fn(&mut Network, NodeId)) -> Duration {
+        let victim = self.honest.pop().unwrap();
+        lose(&mut self.network, victim);
+        let honest = self.honest.clone();
+        let all_detected = |network: &Network| {
+            let state = |node: &NodeId| network.state_seen_by(*node, victim);
+            honest
+                .iter()
+                .all(|node| state(node) == Some(MemberState::Dead))
+        };
+        let known = self.network.run_until(secs(120), STEP, all_detected);
+        known.unwrap().unwrap_or(secs(120))
+    }
+
+    /// Returns how long it takes until all honest members and a newcomer see each other.
+    fn join(&mut self, number: u32) -> Duration {
+        let authority = TestCa::new(1);
+        let trust = |number| authority.trust(number, 0);
+        let joiner = add_nodes(&mut self.network, number..number + 1, trust, |_| {})[0];
+        self.network.start(joiner);
+        let honest = self.honest.clone();
+        let all_see = |network: &Network| {
+            let sees = |one, other| network.state_seen_by(one, other) == Some(MemberState::Alive);
+            let mut others = honest.iter();
+            others.all(|node| sees(*node, joiner) && sees(joiner, *node))
+        };
+        let seen = self.network.run_until(secs(60), STEP, all_see);
+        self.honest.push(joiner);
+        seen.unwrap().unwrap_or(secs(60))
+    }
+}
+
+fn unused_addr(number: u32) -> SocketAddr {
+    let [_, _, c, d] = number.to_be_bytes();
+    SocketAddr::from(([192, 0, c, d], 26_502))
+}
+
+fn median(mut all: Vec<Duration>) -> Duration {
+    all.sort_unstable();
+    all[all.len() / 2]
+}
+
+#[test]
+fn sybils_do_not_delay_silent_host_detection() {
+    let detect = |attack: fn(&mut SybilAttack)| {
+        let took = |seed| {
+            let mut sybil_attack = SybilAttack::new(seed);
+            attack(&mut sybil_attack);
+            sybil_attack.fail_honest_member(Network::vanish)
+        };
+        median((1..=7).map(took).collect())
+    };
+    let undisturbed = detect(|_| {});
+    let during = detect(|sybil_attack| sybil_attack.create_sybils(SYBILS, unused_addr));
+    let after = detect(|sybil_attack| {
+        sybil_attack.create_sybils(SYBILS, unused_addr);
+        sybil_attack.continue_for(5);
+        sybil_attack.network.run_for(secs(30)).unwrap();
+    });
+    println!("{undisturbed:?}, during the attack {during:?}, after it {after:?}");
+    assert!(
+        during <= undisturbed * 6 / 5,
+        "{during:?}, not {undisturbed:?}"
+    );
+    assert!(
+        after <= undisturbed * 6 / 5,
+        "{after:?}, not {undisturbed:?}"
+    );
+}
+
+thread_local! {
+    /// The liar, and the invented members for which it answers, by their numbers.
+    static ACKING_SYBILS: RefCell<Option<(NodeId, Vec<SybilMember>)>> = const { RefCell::new(None) };
+}
+
+/// Answers every ping to an invented member, whatever its address.
+const ACK_AS_SYBILS: Interference = Interference::Output(|world: &mut World, prober, output| {
+    if let Output::Transmit { to, payload } = &output
+        && let Some(payload) = sybil_ack(world, payload)
+    {
+        let ack = NodeInput::Datagram {
+            from: *to,
+            kind: PacketKind::Ack,
+            payload,
+        };
+        let at = world.now() + STEP;
+        world.queue.push(at, ScheduledEvent::Input(prober, ack));
+        return None;
+    }
+    Some(output)
+});
+
+fn sybil_ack(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
+    let Datagram { header, body, .. } = datagram::parse(ping).ok()?;
+    let (_, number) = header.recipient.split_once("nobody-")?;
+    let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).ok()?.message else {
+        return None;
+    };
+    let ack = GossipMessage::Ack {
+        probe,
+        generation: header.generation,
+        view: 0,
+        mac: None,
+    };
+    let prober = MemberId::new(header.sender).ok()?;
+    ACKING_SYBILS.with_borrow_mut(|answering| {
+        let (attacker, sybils) = answering.as_mut()?;
+        let sybil = sybils.get_mut(number.parse::<usize>().ok()?)?;
+        let now = world.time_at(*attacker);
+        let core = &mut world.hosts.process_mut(*attacker)?.membership;
+        let is_other = *core.local().id() != prober;
+        is_other.then(|| ByzantineNode::new(core, now).datagram_from(sybil, &prober, &ack))
+    })
+}
+
+/// All invented members share one UDP socket.
+#[test]
+fn acking_sybils_do_not_hide_failures() {
+    let detect = |lose: fn(&mut Network, NodeId), sybil_count: u32, runs| {
+        let took = |seed| {
+            let mut sybil_attack = SybilAttack::new(seed);
+            sybil_attack.network.interfere(&[ACK_AS_SYBILS]);
+            sybil_attack.create_sybils(sybil_count, |_| unused_addr(1));
+            ACKING_SYBILS.set(Some((sybil_attack.attacker, sybil_attack.sybils.clone())));
+            sybil_attack.continue_for(15);
+            let first = sybil_attack
+                .network
+                .membership(sybil_attack.honest[0])
+                .unwrap();
+            let validated = first.swim().view().validated_len();
+            assert!(
+                validated >= (HONEST + 1 + sybil_count / 3) as usize,
+                "{validated}"
+            );
+            sybil_attack.fail_honest_member(lose)
+        };
+        median((1..=runs).map(took).collect())
+    };
+    let silent = Network::vanish;
+    let (baseline, during) = (detect(silent, 0, 3), detect(silent, SYBILS, 3));
+    println!("figure a silent host: {baseline:?}, and {during:?} among invented members");
+    assert!(during <= baseline * 3 / 2);
+    let during = detect(Network::crash, SYBILS, 1);
+    println!("figure a killed process among invented members: {during:?}");
+    assert!(during <= Duration::from_millis(500));
+}
+
+#[test]
+fn joins_propagate_during_sybil_attack() {
+    let mut sybil_attack = SybilAttack::new(1);
+    sybil_attack.create_sybils(SYBILS, unused_addr);
+    let during = sybil_attack.join(HONEST + 1);
+    sybil_attack.continue_for(5);
+    let later = sybil_attack.join(HONEST + 2);
+    sybil_attack.network.run_for(secs(60)).unwrap();
+    let after = sybil_attack.join(HONEST + 3);
+    println!("{during:?}, {later:?}, {after:?}");
+    assert!(
+        during.max(later).max(after) < secs(5),
+        "{during:?}, {later:?}, {after:?}"
+    );
+}
+
+#[test]
+fn crash_detection_stays_fast_during_sybil_attack() {
+    let mut sybil_attack = SybilAttack::new(1);
+    sybil_attack.create_sybils(SYBILS, unused_addr);
+    let during = sybil_attack.fail_honest_member(Network::crash);
+    sybil_attack.continue_for(10);
+    let after = sybil_attack.fail_honest_member(Network::crash);
+    assert!(during.max(after) < secs(1), "{during:?}, {after:?}");
+}
+
+/// The traffic to one address.
+#[derive(Clone, Copy, Debug, Default)]
+struct SentTraffic {
+    datagrams: u32,
+    bytes: usize,
+    dials: u32,
+}
+
+thread_local! {
+    static SENT: RefCell<BTreeMap<(NodeId, SocketAddr), SentTraffic>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Counts the outputs of each node's core, by address.
+const COUNT_TRAFFIC: Interference = Interference::Output(|_: &mut World, node, output| {
+    let sent = match &output {
+        Output::Transmit { to, payload } => Some((*to, payload.len(), 1, 0)),
+        Output::CheckPort { addr, .. } | Output::Open { addr, .. } => Some((*addr, 0, 0, 1)),
+        _ => None,
+    };
+    if let Some((addr, bytes, datagrams, dials)) = sent {
+        SENT.with_borrow_mut(|all| {
+            let sent = all.entry((node, addr)).or_default();
+            sent.bytes += bytes;
+            sent.datagrams += datagrams;
+            sent.dials += dials;
+        });
+    }
+    Some(output)
+});
+
+/// Asserts that only the hostile node has sent more than a few packets to a third party that never
+/// answered.
+fn assert_not_flooded(attacker: NodeId, third_party: SocketAddr) {
+    SENT.with_borrow(|all| {
+        for ((node, addr), sent) in all {
+            let is_few = sent.datagrams <= 10 && sent.bytes <= 2_000 && sent.dials <= 5;
+            assert!(
+                is_few || *node == attacker || *addr != third_party,
+                "{node:?} has sent {sent:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn sybil_addresses_cannot_flood_third_party() {
+    let third_party = unused_addr(1);
+    let mut sybil_attack = SybilAttack::new(2);
+    sybil_attack.network.interfere(&[COUNT_TRAFFIC]);
+    sybil_attack.create_sybils(100, |_| third_party);
+    for _ in 0..60 {
+        sybil_attack.continue_for(1);
+        // All honest members are asked to answer the invented members, and to probe them for
+        // others.
+        for number in 0..HONEST {
+            let to = plain_options(number).local.id;
+            let victim = sybil_attack.honest[number as usize];
+            let sybils = &mut sybil_attack.sybils[..10];
+            let speak = |attacker: &mut Membership, now| {
+                let mut attacker = ByzantineNode::new(attacker, now);
+                let mut payloads = Vec::new();
+                for sybil in sybils {
+                    let ping = GossipMessage::Ping {
+                        probe: 1,
+                        view: 1,
+                        origin: None,
+                    };
+                    payloads.push(attacker.datagram_from(sybil, &to, &ping));
+                    payloads.push(attacker.datagram_from(sybil, &to, &GossipMessage::Gossip));
+                }
+                for target in ["0nobody-0", "1nobody-1"] {
+                    let mut body = Vec::new();
+                    encode_message(&GossipMessage::PingReq { probe: 1, target }, &mut body);
+                    payloads.push(attacker.seal_datagram(&to, &body));
+                }
+                payloads
+            };
+            let payloads = sybil_attack
+                .network
+                .command(sybil_attack.attacker, speak)
+                .unwrap();
+            let from = plain_options(HONEST).local.advertised;
+            for payload in payloads {
+                // The datagram is refused if its sender was given up or is unknown.
+                let _ = sybil_attack.network.inject(victim, from, &payload).unwrap();
+            }
+        }
+    }
+    assert_not_flooded(sybil_attack.attacker, third_party);
+    // Among the members with the hostile member's certificate, only that member itself was reached.
+    let count_max = HONEST as usize + 1 + UNVALIDATED_PER_KEY_MAX + 2;
+    for node in &sybil_attack.honest {
+        let count = sybil_attack
+            .network
+            .membership(*node)
+            .unwrap()
+            .members()
+            .count();
+        assert!(count <= count_max, "{count} members");
+    }
+}
+
+/// The limit on members with one key must not exclude members that really run.
+#[test]
+fn hundred_members_can_share_one_certificate() {
+    let trust = TestCa::new(1).trust(0, 0);
+    cluster(100, 4, |_| trust.clone(), |_| {});
+}
+
+/// The liar tells the victims that the owner is dead and forgotten. Then it claims the owner's id.
+#[test]
+fn forged_forget_cannot_steal_live_member_id() {
+    let mut fixture = ByzantineFixture::new();
+    for round in 0..20 {
+        let before = fixture.owner_seen_by(fixture.victims[0]);
+        fixture.send_updates(&[
+            accusation(&before, 0, AccusationKind::Dead),
+            accusation(&before, 0, AccusationKind::Forgotten),
+        ]);
+        fixture.run(100 * round);
+        let (identity, record) = claim_owner_id(&fixture, 1_000);
+        verify_at_victims(&mut fixture, &identity);
+        fixture.send_updates(&[record]);
+        for victim in fixture.victims {
+            let now = fixture.owner_seen_by(victim);
+            assert_eq!(now.record().generation, before.record().generation);
+        }
+    }
+    fixture.run(3_000);
+    for victim in fixture.victims {
+        assert_eq!(fixture.owner_seen_by(victim).state(), MemberState::Alive);
+    }
+}
+
+/// The member has crashed or left, and will start again. Its id still belongs to it.
+#[test]
+fn forged_forget_cannot_steal_restarting_member_id() {
+    let endings: [(StopNode, MemberState); 2] = [
+        (Network::crash, MemberState::Dead),
+        (Network::leave, MemberState::Left),
+    ];
+    for (end, gone) in endings {
+        let mut fixture = ByzantineFixture::new();
+        let before = fixture.owner_seen_by(fixture.victims[0]);
+        end(&mut fixture.network, fixture.owner);
+        fixture.run(3_000);
+        for _ in 0..37 {
+            let victim = fixture.membership(fixture.victims[0]);
+            let state = victim.member(&fixture.id(fixture.owner)).map(Member::state);
+            assert_eq!(state, Some(gone));
+            fixture.send_updates(&[accusation(&before, 9, AccusationKind::Forgotten)]);
+            fixture.run(300);
+            let (identity, record) = claim_owner_id(&fixture, 1_000);
+            verify_at_victims(&mut fixture, &identity);
+            fixture.send_updates(&[record]);
+        }
+        let owner = fixture.owner;
+        fixture.network.restart(owner);
+        fixture.run(3_000);
+        for victim in fixture.victims {
+            assert_eq!(fixture.owner_seen_by(victim).state(), MemberState::Alive);
+        }
+    }
+}

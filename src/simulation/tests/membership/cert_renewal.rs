@@ -1,0 +1,371 @@
+//! Certificates are renewed and trust changes while the cluster runs.
+
+use std::time::Duration;
+
+use super::tls::{STEP, TestCa, add_nodes, cluster, had_no_suspicions, options, two_authorities};
+use crate::engine::input::{DriverResponse, NodeInput};
+use crate::engine::world::World;
+use crate::tests::fault_injection::Interference;
+use crate::tests::secs;
+use crate::{Network, NetworkOptions, NodeId, plain_options};
+use phalanx_gossip::member::MemberState;
+use phalanx_gossip::wire::frame::PeerCheckFailure;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::DEFAULT_TRUST_OVERLAP;
+use phalanx_protocol::membership::*;
+use phalanx_trust::TlsContext;
+
+fn membership_of(network: &Network, node: NodeId) -> &Membership {
+    network.membership(node).unwrap()
+}
+
+/// Returns the numbers of failed probes and failed syncs at all nodes.
+fn failure_counts(network: &Network, nodes: &[NodeId]) -> (u64, u64) {
+    let stats = nodes
+        .iter()
+        .map(|node| membership_of(network, *node).stats());
+    stats.fold((0, 0), |(probes, syncs), stats| {
+        (
+            probes + stats.swim.probes_failed,
+            syncs + stats.syncs.failed,
+        )
+    })
+}
+
+/// Returns five nodes of `authority` that know each other, with one sync per second.
+fn fast_sync_cluster(authority: &TestCa, seed: u64) -> (Network, Vec<NodeId>) {
+    let trust = |number| authority.trust(number, 0);
+    cluster(5, seed, trust, |options| {
+        options.params.sync_interval = secs(1);
+    })
+}
+
+/// First all certificates are replaced, then the CA, then the gossip keys.
+#[test]
+fn full_credential_rotation_causes_no_failures() {
+    let authorities = [TestCa::new(1), TestCa::new(2)];
+    let [old, new] = &authorities;
+    let (mut network, nodes) = fast_sync_cluster(old, 24);
+    let before = network.transcript().entries().len();
+    let failed_before = failure_counts(&network, &nodes);
+    let steps: [&dyn Fn(u32) -> TlsContext; 4] = [
+        &|number| old.trust(number, 1),
+        &|number| old.trust_with(number, 1, &authorities),
+        &|number| new.trust_with(number, 2, &authorities),
+        &|number| new.trust(number, 2),
+    ];
+    for step in steps {
+        for (number, node) in (0..).zip(&nodes) {
+            network.renew_certificate(*node, step(number), DEFAULT_TRUST_OVERLAP);
+            network.run_for(secs(3)).unwrap();
+        }
+        assert!(network.views_are_complete(), "{}", network.transcript());
+    }
+    let rotate = |membership: &mut Membership, now| membership.rotate_keys(now);
+    network.command(nodes[3], rotate).unwrap().unwrap();
+    let is_rotated = |network: &Network| {
+        let keys = |node: &NodeId| membership_of(network, *node).keys().status().unwrap();
+        let mut keys = nodes.iter().map(keys);
+        keys.all(|keys| keys.active_epoch == 2 && keys.key_count == 1)
+    };
+    let rotated = network.run_until(secs(10), STEP, is_rotated).unwrap();
+    assert!(rotated.is_some());
+    network.run_for(secs(10)).unwrap();
+    assert_eq!(failure_counts(&network, &nodes), failed_before);
+    assert!(
+        had_no_suspicions(&network, before),
+        "{}",
+        network.transcript()
+    );
+    for node in &nodes {
+        assert!(membership_of(&network, *node).stats().syncs.completed > 30);
+        assert!(
+            membership_of(&network, *node)
+                .certificates()
+                .untrusted()
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn sync_with_vanished_member_counts_as_failed() {
+    let (mut network, nodes) = fast_sync_cluster(&TestCa::new(1), 25);
+    let (_, before) = failure_counts(&network, &nodes[..4]);
+    network.run_for(secs(10)).unwrap();
+    assert_eq!(failure_counts(&network, &nodes[..4]).1, before);
+    network.vanish(nodes[4]);
+    network.run_for(secs(10)).unwrap();
+    assert!(failure_counts(&network, &nodes[..4]).1 > before);
+}
+
+#[test]
+fn untrusted_member_is_dropped_until_trusted_again() {
+    let (mut network, nodes, authorities) = two_authorities(22);
+    network.run_for(secs(5)).unwrap();
+    let other = plain_options(2).local.id;
+    network.renew_certificate(nodes[0], authorities[0].trust(0, 0), Duration::ZERO);
+    network.run_for(secs(30)).unwrap();
+    let state = membership_of(&network, nodes[0])
+        .member(&other)
+        .map(Member::state);
+    assert_eq!(state, Some(MemberState::Dead), "in no view");
+    let untrusted = membership_of(&network, nodes[0]).certificates().untrusted();
+    assert_eq!(untrusted.len(), 1);
+    assert_eq!(
+        (&untrusted[0].record.id, untrusted[0].code),
+        (&other, RefusalCode::UnknownIssuer)
+    );
+    let hashes = hashes(&network, &nodes[..2]);
+    assert_eq!(hashes[0], hashes[1], "views do not seem to differ");
+    let own = Some(MemberState::Alive);
+    assert_eq!(
+        network.state_seen_by(nodes[1], nodes[2]),
+        own,
+        "others believe it"
+    );
+    assert_eq!(network.state_seen_by(nodes[1], nodes[0]), own);
+
+    // Neither a new record of that member nor a new check of the files changes the decision.
+    let set = |core: &mut Membership, now| core.set_metadata(now, "key", Some(vec![1]));
+    for _ in 0..2 {
+        network.command(nodes[2], set).unwrap().unwrap();
+        network.run_for(secs(30)).unwrap();
+        let state = membership_of(&network, nodes[0])
+            .member(&other)
+            .map(Member::state);
+        assert_eq!(state, Some(MemberState::Dead));
+        assert_eq!(
+            membership_of(&network, nodes[0])
+                .certificates()
+                .untrusted()
+                .len(),
+            1
+        );
+        network.renew_certificate(nodes[0], authorities[0].trust(0, 0), Duration::ZERO);
+    }
+
+    network.renew_certificate(
+        nodes[0],
+        authorities[0].trust_with(0, 0, &authorities),
+        DEFAULT_TRUST_OVERLAP,
+    );
+    let back = network.run_until(secs(15), STEP, Network::views_are_complete);
+    assert!(back.unwrap().is_some(), "{}", network.transcript());
+    assert!(
+        membership_of(&network, nodes[0])
+            .certificates()
+            .untrusted()
+            .is_empty()
+    );
+}
+
+#[test]
+fn joiner_tracks_untrusted_members() {
+    let (mut network, nodes, authorities) = two_authorities(23);
+    let trust = authorities[0].trust(3, 0);
+    let contact = plain_options(0).local.advertised;
+    let joiner = network.add_node(options(3, &trust), Some(trust), vec![contact.into()]);
+    network.start(joiner);
+    network.run_for(secs(40)).unwrap();
+    assert_eq!(network.live_members_seen_by(joiner), 3);
+    assert_eq!(
+        membership_of(&network, joiner)
+            .certificates()
+            .untrusted()
+            .len(),
+        1
+    );
+    assert_eq!(
+        membership_of(&network, joiner).certificates().untrusted()[0].code,
+        RefusalCode::UnknownIssuer
+    );
+    let hashes = hashes(&network, &[nodes[0], joiner]);
+    assert_eq!(hashes[0], hashes[1]);
+    let before = membership_of(&network, joiner).stats().records;
+    network.run_for(secs(60)).unwrap();
+    assert_eq!(
+        membership_of(&network, joiner).stats().records,
+        before,
+        "it is asked for once"
+    );
+    // The newcomer sees the member die like the others do.
+    network.crash(nodes[2]);
+    network.run_for(secs(40)).unwrap();
+    assert!(
+        membership_of(&network, joiner)
+            .certificates()
+            .untrusted()
+            .is_empty()
+    );
+}
+
+fn hashes(network: &Network, nodes: &[NodeId]) -> Vec<u64> {
+    let hash = |node: &NodeId| membership_of(network, *node).swim().view().hash();
+    nodes.iter().map(hash).collect()
+}
+
+#[test]
+fn lone_node_renews_signed_identity() {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let trust = |number| TestCa::new(1).trust(number, 0);
+    let alone = add_nodes(&mut network, 0..1, trust, |_| {});
+    network.start_all();
+    network.renew_certificate(alone[0], TestCa::new(1).trust(0, 1), DEFAULT_TRUST_OVERLAP);
+    network.run_for(secs(1)).unwrap();
+    assert!(signed_identity_of(membership_of(&network, alone[0])).is_some());
+}
+
+/// The files change again before the last change is complete. At the end, they are the same as at
+/// the beginning.
+#[test]
+fn last_of_rapid_certificate_reloads_wins() {
+    let authorities = [TestCa::new(1), TestCa::new(2)];
+    let (mut network, nodes) = fast_sync_cluster(&authorities[0], 26);
+    let before = network.transcript().entries().len();
+    for (authority, serial) in [(1, 1), (0, 0), (1, 2), (0, 3), (1, 4)] {
+        for (number, node) in (0..).zip(&nodes) {
+            let trust = authorities[authority].trust(number, serial);
+            network.renew_certificate(*node, trust, DEFAULT_TRUST_OVERLAP);
+            network.run_for(Duration::from_millis(50)).unwrap();
+        }
+    }
+    network.run_for(secs(60)).unwrap();
+    assert!(network.views_are_complete());
+    assert!(
+        had_no_suspicions(&network, before),
+        "{}",
+        network.transcript()
+    );
+    let leaf = |trust: &TlsContext| *trust.leaf_sha256().as_bytes();
+    for (number, node) in (0..).zip(&nodes) {
+        let own = membership_of(&network, *node).certificates();
+        assert_eq!(own.pending(), None);
+        let presented = network.world.hosts[*node].trust();
+        assert_eq!(leaf(presented), leaf(&authorities[1].trust(number, 4)));
+        assert_eq!(presented.previous_anchors().count(), 0, "they have ended");
+    }
+}
+
+/// The files list another CA than the one that has signed the certificates, or none.
+#[test]
+fn ca_in_use_stays_trusted_after_overlap() {
+    let [old, new] = [TestCa::new(1), TestCa::new(2)];
+    let without_ca: [&dyn Fn(u32) -> TlsContext; 3] = [
+        &|number| old.trust_without(number, 0, Some(&new)),
+        &|number| old.trust_without(number, 1, None),
+        &|number| match number {
+            0 | 1 => new.trust(number, 1),
+            _ => old.trust_without(number, 0, Some(&new)),
+        },
+    ];
+    for (seed, files) in (27..).zip(without_ca) {
+        let (mut network, nodes) = fast_sync_cluster(&old, seed);
+        let before = network.transcript().entries().len();
+        for (number, node) in (0..).zip(&nodes) {
+            network.renew_certificate(*node, files(number), secs(60));
+        }
+        network.run_for(secs(200)).unwrap();
+        let is_healthy =
+            |network: &Network| network.views_are_complete() && had_no_suspicions(network, before);
+        assert!(is_healthy(&network), "{seed}: {}", network.transcript());
+
+        // The operator corrects the files, one node after the other.
+        for (number, node) in (0..).zip(&nodes) {
+            network.renew_certificate(*node, new.trust(number, 2), secs(60));
+            network.run_for(secs(5)).unwrap();
+        }
+        network.run_for(secs(200)).unwrap();
+        assert!(is_healthy(&network), "{seed}: {}", network.transcript());
+        for node in &nodes {
+            assert_eq!(
+                network.world.hosts[*node]
+                    .trust()
+                    .previous_anchors()
+                    .count(),
+                0
+            );
+        }
+    }
+}
+
+/// The owner of a leaked CA is a member, and reports every new certificate as untrusted.
+#[test]
+fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
+    let [old, new] = [TestCa::new(1), TestCa::new(2)];
+    for seed in 31..36 {
+        let (mut network, nodes) = fast_sync_cluster(&old, seed);
+        network.run_for(secs(5)).unwrap();
+        let (thief, healthy) = nodes.split_last().unwrap();
+        for (number, node) in (0..).zip(healthy) {
+            network.renew_certificate(*node, new.trust(number, 1), DEFAULT_TRUST_OVERLAP);
+        }
+        network.run_for(secs(30)).unwrap();
+        assert!(network.views_are_complete(), "{}", network.transcript());
+        network.renew_certificate(healthy[0], new.trust(0, 1), Duration::ZERO);
+        network.run_for(secs(15)).unwrap();
+        let alive = Some(MemberState::Alive);
+        for node in healthy {
+            for other in healthy.iter().filter(|other| *other != node) {
+                let seen = network.state_seen_by(*node, *other);
+                assert_eq!(seen, alive, "{seed}: {}", network.transcript());
+            }
+        }
+        assert_ne!(network.state_seen_by(healthy[0], *thief), alive);
+    }
+}
+
+#[test]
+fn pending_renewal_retries_after_peer_renews() {
+    let [old, new] = [TestCa::new(1), TestCa::new(2)];
+    let (mut network, nodes) = fast_sync_cluster(&old, 36);
+    for (number, node) in (0..).zip(&nodes) {
+        network.renew_certificate(*node, new.trust(number, 1), DEFAULT_TRUST_OVERLAP);
+        network.run_for(Duration::from_millis(100)).unwrap();
+    }
+    network.run_for(secs(3)).unwrap();
+    for node in &nodes {
+        let waiting = membership_of(&network, *node).certificates().pending();
+        assert_eq!(waiting, None, "{}", network.transcript());
+    }
+}
+
+/// Makes all nodes except the first three report every certificate as untrusted.
+fn distrust_all_chains(_: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+    Some(match input {
+        NodeInput::Response(process_number, DriverResponse::ChainVerified(id, _))
+            if node.index() >= 3 =>
+        {
+            let fault = PeerCheckFailure::new(RefusalCode::UnknownIssuer, "");
+            NodeInput::Response(
+                process_number,
+                DriverResponse::ChainVerified(id, Some(fault)),
+            )
+        }
+        input => input,
+    })
+}
+
+#[test]
+fn distrusting_member_delays_renewal_only_ten_minutes() {
+    let authority = TestCa::new(1);
+    // The members that report this share a certificate.
+    for count in [4, 9] {
+        let trust = |number: u32| authority.trust(number.min(3), 0);
+        let (mut network, nodes) = cluster(count, 37, trust, |_| {});
+        network.interfere(&[Interference::Input(distrust_all_chains)]);
+        network.renew_certificate(nodes[0], authority.trust(0, 1), DEFAULT_TRUST_OVERLAP);
+        network.run_for(secs(60)).unwrap();
+        let waiting = |network: &Network| {
+            membership_of(network, nodes[0])
+                .certificates()
+                .pending()
+                .cloned()
+        };
+        let distrusted_by = waiting(&network).unwrap().rejected_by;
+        assert_eq!(distrusted_by.len(), nodes.len() - 3);
+        network.run_for(secs(600)).unwrap();
+        assert_eq!(waiting(&network), None, "{count} members");
+        assert!(network.views_are_complete(), "{}", network.transcript());
+    }
+}

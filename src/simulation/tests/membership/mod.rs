@@ -1,0 +1,33 @@
+//! Tests with several nodes, some of which lie.
+
+mod byzantine;
+mod cert_expiry;
+mod cert_renewal;
+mod flapping;
+mod impostor;
+mod key_rotation;
+mod messages;
+mod partition_healing;
+mod shared_certificates;
+mod tls;
+
+use std::time::Duration;
+
+/// Twenty nodes join one after the other. Each node checks every version that it records only once.
+#[test]
+fn record_signatures_are_verified_only_once() {
+    let (mut network, nodes) = tls::formed(20, 3);
+    network.run_for(Duration::from_secs(60)).unwrap();
+    assert!(network.views_are_complete());
+    for node in nodes {
+        let adopted = network.transcript().changes().filter(|change| {
+            change.observer == node && change.to.state == phalanx_gossip::member::MemberState::Alive
+        });
+        let records = network.membership(node).unwrap().stats().records;
+        assert!(records.verified <= adopted.count() as u64, "{records:?}");
+        assert_eq!(
+            (records.forged, records.other_key, records.waiting),
+            (0, 0, 0)
+        );
+    }
+}

@@ -1,0 +1,34 @@
+//! Nodes whose clocks are wrong.
+
+use crate::tests::*;
+use crate::{ClockChange, ClockSelection};
+
+/// A node whose clock stands still answers others, but does nothing by itself.
+#[test]
+fn probe_timers_follow_monotonic_clock() {
+    let probes = |change| {
+        let (mut network, nodes) = formed(2, NetworkOptions::default(), 5);
+        network.set_clock(nodes[0], ClockSelection::Both, change);
+        let started = |network: &Network| {
+            let stats = network.membership(nodes[0]).unwrap().stats();
+            stats.swim.probes_started
+        };
+        let before = started(&network);
+        network.run_for(secs(100)).unwrap();
+        assert!(network.views_are_complete(), "{}", network.transcript());
+        started(&network) - before
+    };
+    let baseline = probes(ClockChange::Drift(0));
+    for (change, percent) in [
+        (ClockChange::Drift(200), 100),
+        (ClockChange::Drift(500_000), 150),
+        (ClockChange::Drift(-500_000), 50),
+        (ClockChange::Freeze, 0),
+    ] {
+        let (seen, expected) = (probes(change), baseline * percent / 100);
+        assert!(
+            seen.abs_diff(expected) <= 1 + baseline / 50,
+            "{change}: {seen}"
+        );
+    }
+}

@@ -1,0 +1,142 @@
+//! Tests of how connections are opened, and of how that fails.
+
+use crate::tests::*;
+use crate::{FaultEffect, FaultRule, LossModel, SentPacket};
+
+/// Returns the first packets of a run's first connection. Each has the time at which it was sent,
+/// in milliseconds, and the sender.
+fn first_packets(network: &Network, count: usize) -> Vec<(u64, usize)> {
+    let start = network.transcript().start();
+    let sent = network
+        .transcript()
+        .entries()
+        .iter()
+        .filter_map(|entry| match entry {
+            TranscriptEntry::Sent(SentPacket { at, from, .. }) => Some((*at, from.index())),
+            _ => None,
+        });
+    let in_millis = |(at, from): (Timestamp, usize)| {
+        let after = at.saturating_since(start).as_millis();
+        (u64::try_from(after).unwrap(), from)
+    };
+    sent.map(in_millis).take(count).collect()
+}
+
+#[test]
+fn plaintext_handshake_takes_one_round_trip() {
+    let mut network = Network::new(options(IDEAL_LINK), 1);
+    let listener = network.add_node(plain_options(0), None, Vec::new());
+    let contact = plain_options(0).local.advertised;
+    network.add_node(plain_options(1), None, vec![contact.into()]);
+    network.start(listener);
+    network.start_all();
+    network.run_for(secs(1)).unwrap();
+    // SYN, SYN-ACK, ACK and the hello after it.
+    let expected = [(0, 1), (10, 0), (20, 1), (20, 1)];
+    assert_eq!(first_packets(&network, 4), expected);
+}
+
+#[cfg(feature = "scenarios")]
+#[test]
+fn tls_handshake_has_expected_flights() {
+    use crate::TlsFlights;
+    let constant = NetworkOptions {
+        signing: Latency::constant(Duration::ZERO),
+        ..options(IDEAL_LINK)
+    };
+    let (mut network, _) = with_tls(2, constant, 1, valid_for(3_600));
+    network.start_all();
+    network.run_for(secs(1)).unwrap();
+    // SYN, SYN-ACK, ClientHello, the listener's flight, Finished and the hello after it.
+    let expected = [(0, 1), (10, 0), (20, 1), (30, 0), (40, 1), (40, 1)];
+    assert_eq!(first_packets(&network, 6), expected);
+    let lens: Vec<_> = network
+        .transcript()
+        .entries()
+        .iter()
+        .filter_map(|entry| match entry {
+            TranscriptEntry::Sent(sent) => Some(sent.len),
+            _ => None,
+        })
+        .take(5)
+        .collect();
+    let flights = TlsFlights::of(network.world.hosts[network.nodes()[0]].trust());
+    let expected = [
+        0,
+        0,
+        flights.client_hello,
+        flights.server,
+        flights.client_finished,
+    ];
+    assert_eq!(lens, expected);
+}
+
+/// Each row has a fault of a node's only contact point, and the time after which the node knows
+/// that it is alone.
+#[test]
+fn failed_dial_is_refused_or_times_out() {
+    type InjectFault = fn(&mut Network, NodeId);
+    let faults: [(&str, InjectFault, Duration); 6] = [
+        ("no process", |_, _| {}, 2 * TEN_MS),
+        (
+            "no host",
+            |network, listener| {
+                network.start(listener);
+                network.vanish(listener);
+            },
+            secs(5),
+        ),
+        (
+            "a cut",
+            |network, listener| {
+                network.start(listener);
+                network.add_rule(FaultRule::partition(&[&[listener]]));
+            },
+            secs(5),
+        ),
+        (
+            "a firewall that rejects",
+            |network, listener| {
+                network.start(listener);
+                network.add_rule(FaultRule::everywhere(None, FaultEffect::Reject));
+            },
+            Duration::ZERO,
+        ),
+        (
+            "nothing passes",
+            |network, listener| {
+                network.start(listener);
+                network.add_rule(FaultRule::everywhere(
+                    None,
+                    FaultEffect::Lose(LossModel::percent(100)),
+                ));
+            },
+            secs(5),
+        ),
+        (
+            "answers do not pass",
+            |network, listener| {
+                network.start(listener);
+                let links = crate::LinkSet::OutOf(listener.into());
+                network.add_rule(FaultRule {
+                    links,
+                    protocol: None,
+                    effect: FaultEffect::Cut,
+                });
+            },
+            secs(5),
+        ),
+    ];
+    for (name, fault, expected) in faults {
+        let mut network = Network::new(options(IDEAL_LINK), 1);
+        let listener = network.add_node(plain_options(0), None, Vec::new());
+        let contact = plain_options(0).local.advertised;
+        let dialer = network.add_node(plain_options(1), None, vec![contact.into()]);
+        fault(&mut network, listener);
+        network.start(dialer);
+        network.run_for(secs(10)).unwrap();
+        let alone = first_event_time(&network, dialer, &Event::Alone).expect(name);
+        let after = alone.saturating_since(network.transcript().start());
+        assert_eq!(after, expected, "{name}");
+    }
+}

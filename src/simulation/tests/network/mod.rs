@@ -1,0 +1,9 @@
+//! Tests of the simulated network itself: packets, connections, clocks and hosts.
+
+mod clocks;
+mod handshakes;
+mod node_changes;
+mod packets;
+mod port_check;
+mod slow_nodes;
+mod streams;

@@ -1,0 +1,243 @@
+//! Nodes get new addresses, new ids and new certificates.
+
+use crate::tests::*;
+use crate::{FaultRule, PacketKind};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::Membership;
+
+fn cluster(count: u32) -> (Network, Vec<NodeId>) {
+    formed(count, NetworkOptions::default(), 5)
+}
+
+fn complete_within(network: &mut Network, limit: Duration) {
+    let complete = network.run_until(limit, TEN_MS, Network::views_are_complete);
+    assert!(complete.unwrap().is_some(), "{}", network.transcript());
+}
+
+#[test]
+fn forgotten_member_is_removed_but_can_rejoin() {
+    let (mut network, nodes) = cluster(5);
+    let id = MemberId::new("2").unwrap();
+    network.vanish(nodes[2]);
+    network.run_for(secs(30)).unwrap();
+    let forget = |membership: &mut Membership, now| membership.forget(now, &id);
+    network.command(nodes[0], forget).unwrap().unwrap();
+    let others = [0, 1, 3, 4].map(|other| nodes[other]);
+    let is_gone = |network: &Network| {
+        let member = |node| network.membership(node).unwrap().member(&id);
+        others.iter().all(|node| member(*node).is_none())
+    };
+    let took = network.run_until(secs(10), TEN_MS, is_gone).unwrap();
+    assert!(took.is_some(), "{}", network.transcript());
+    network.run_for(secs(60)).unwrap();
+    assert!(is_gone(&network), "a push-pull brought it back");
+    network.start(nodes[2]);
+    complete_within(&mut network, secs(30));
+}
+
+/// While the node is cut off, it and the others declare each other dead. After the others have
+/// forgotten it, they no longer dial it, but it dials them.
+#[test]
+fn member_forgotten_during_partition_rejoins() {
+    let (mut network, nodes) = cluster(4);
+    let id = MemberId::new("3").unwrap();
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[3..], &nodes[..3]]));
+    network.run_for(secs(30)).unwrap();
+    let forget = |membership: &mut Membership, now| membership.forget(now, &id);
+    network.command(nodes[1], forget).unwrap().unwrap();
+    network.run_for(secs(10)).unwrap();
+    assert!(network.membership(nodes[0]).unwrap().member(&id).is_none());
+    network.remove_rule(cut);
+    complete_within(&mut network, secs(60));
+}
+
+/// The members already know each other.
+#[test]
+fn joiner_does_not_regossip_existing_members() {
+    let (mut network, nodes) = cluster(30);
+    network.run_for(secs(20)).unwrap();
+    let joiner = network.add_node(
+        plain_options(30),
+        None,
+        vec![plain_options(0).local.advertised.into()],
+    );
+    let received = |network: &Network| -> u64 {
+        let swim = |node: &NodeId| network.membership(*node).unwrap().stats().swim;
+        nodes.iter().map(|node| swim(node).updates_received).sum()
+    };
+    let before = received(&network);
+    network.start(joiner);
+    complete_within(&mut network, secs(5));
+    network.run_for(secs(5)).unwrap();
+    // The update about the joiner is sent at most 3 · ⌈ln 32⌉ = 12 times by each node.
+    let updates = received(&network) - before;
+    assert!(updates <= 12 * 31, "{updates} updates");
+    let sent = network.traffic(joiner).sent(PacketKind::Sync);
+    assert!(sent.bytes < 200, "{sent:?}");
+}
+
+#[cfg(feature = "scenarios")]
+mod with_tls {
+    use super::*;
+    use crate::{ClockChange, ClockSelection, FaultRule, LinkSet, NodeCertificate};
+
+    /// Certificates are often only minutes old. If a clock is set back, they seem not to be valid
+    /// yet. If it is set ahead, they seem to have expired.
+    #[test]
+    fn wall_clock_step_loses_no_tls_member() {
+        let hours = secs(7_200);
+        for (change, back) in [
+            (ClockChange::Back(hours), ClockChange::Ahead(hours)),
+            (ClockChange::Ahead(hours), ClockChange::Back(hours)),
+        ] {
+            let (mut network, nodes) = with_tls(3, NetworkOptions::default(), 5, valid_for(3_600));
+            network.start_all();
+            complete_within(&mut network, secs(30));
+            network.set_clock(nodes[1], ClockSelection::Wall, change);
+            let before = network.transcript().changes_len();
+            network.run_for(secs(60)).unwrap();
+            network.set_clock(nodes[1], ClockSelection::Wall, back);
+            network.run_for(secs(60)).unwrap();
+            let has_changed = network.transcript().changes_len() > before;
+            assert!(!has_changed, "{change}: {}", network.transcript());
+        }
+    }
+
+    /// Returns the certificates of three nodes, made with openssl as in Zeebe's instructions. They
+    /// have RSA keys, version 1 and one common subject, and are valid from 25 November 2026 for a
+    /// year.
+    fn openssl_certificates() -> [NodeCertificate; 3] {
+        let files = [
+            (
+                include_str!("../../fixtures/chainNodeA.pem"),
+                include_str!("../../fixtures/nodeA.key"),
+            ),
+            (
+                include_str!("../../fixtures/chainNodeB.pem"),
+                include_str!("../../fixtures/nodeB.key"),
+            ),
+            (
+                include_str!("../../fixtures/chainNodeC.pem"),
+                include_str!("../../fixtures/nodeC.key"),
+            ),
+        ];
+        files.map(|(chain, key)| NodeCertificate {
+            chain: chain.to_owned(),
+            key: key.to_owned(),
+        })
+    }
+
+    /// RSA signatures are random. Nevertheless, the transcripts of two runs must be equal.
+    #[test]
+    fn rsa_certificate_cluster_runs_deterministically() {
+        let run = || {
+            let options = NetworkOptions {
+                detail: TranscriptDetail::Packets,
+                ..NetworkOptions::default()
+            };
+            let mut network = Network::new(options, 5);
+            let now = network.now();
+            for (certificate, number) in openssl_certificates().into_iter().zip(0..) {
+                let trust = certificate.load(None, now).unwrap();
+                let contact = plain_options(0).local.advertised;
+                let options = tls_options(number, &trust);
+                network.add_node(options, Some(trust), vec![contact.into()]);
+            }
+            network.start_all();
+            complete_within(&mut network, secs(30));
+            let cut = network.add_rule(FaultRule {
+                links: LinkSet::Into(network.nodes()[2].into()),
+                protocol: None,
+                effect: crate::FaultEffect::Cut,
+            });
+            network.run_for(secs(30)).unwrap();
+            network.remove_rule(cut);
+            complete_within(&mut network, secs(60));
+            network.transcript().to_string()
+        };
+        assert_eq!(run(), run());
+    }
+}
+
+/// A member that was cut off has declared others dead, and closes its connections to them. The
+/// others learn that after the cut has ended.
+#[test]
+fn graceful_close_is_not_protocol_violation() {
+    let (mut network, nodes) = formed(5, options(IDEAL_LINK), 6);
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[..2], &nodes[2..]]));
+    network.run_for(secs(15)).unwrap();
+    network.remove_rule(cut);
+    network.run_for(secs(60)).unwrap();
+    assert!(network.views_are_complete(), "{}", network.transcript());
+    network.leave(nodes[4]);
+    network.run_for(secs(5)).unwrap();
+    let refusals: Vec<_> = network
+        .transcript()
+        .entries()
+        .iter()
+        .filter(|entry| {
+            matches!(entry, TranscriptEntry::Refusal(refusal) if refusal.code == RefusalCode::ProtocolViolation)
+        })
+        .collect();
+    assert!(refusals.is_empty(), "{refusals:#?}");
+}
+
+/// Returns a network of nodes that differ only in their cluster names. Each has all nodes as
+/// contact points.
+fn clusters(names: &[&str]) -> (Network, Vec<NodeId>) {
+    let mut network = Network::new(options(IDEAL_LINK), 1);
+    let numbers = 0..u32::try_from(names.len()).unwrap();
+    let contacts = numbers
+        .clone()
+        .map(|number| plain_options(number).local.advertised.into());
+    let contacts: Vec<_> = contacts.collect();
+    let nodes = numbers.zip(names).map(|(number, name)| {
+        let mut options = plain_options(number);
+        options.cluster = (*name).to_owned();
+        network.add_node(options, None, contacts.clone())
+    });
+    let nodes = nodes.collect();
+    (network, nodes)
+}
+
+#[test]
+fn ready_node_survives_joiner_from_other_cluster() {
+    let (mut network, nodes) = clusters(&["blue", "red"]);
+    network.start(nodes[0]);
+    network.run_for(secs(3)).unwrap();
+    assert!(network.membership(nodes[0]).unwrap().joining().is_ready());
+    network.start(nodes[1]);
+    network.run_for(secs(60)).unwrap();
+    let running = [0, 1].map(|node| network.is_running(nodes[node]));
+    assert_eq!(running, [true, false], "{}", network.transcript());
+    let refusals = network
+        .membership(nodes[0])
+        .unwrap()
+        .connections()
+        .refusals();
+    let codes: Vec<_> = refusals.iter().map(|refusal| refusal.code).collect();
+    assert_eq!(
+        codes,
+        [RefusalCode::ClusterNameMismatch],
+        "it counts and says it"
+    );
+}
+
+/// The node that starts first finds no other node, and is ready. If its cluster name differs, it
+/// must end all the same.
+#[test]
+fn node_with_minority_cluster_name_stops_at_startup() {
+    for (late, is_running) in [(secs(4), false), (secs(40), true)] {
+        let (mut network, nodes) = clusters(&["blue", "red", "red", "red"]);
+        network.start(nodes[0]);
+        network.run_for(late).unwrap();
+        assert!(network.membership(nodes[0]).unwrap().joining().is_ready());
+        for node in &nodes[1..] {
+            network.start(*node);
+        }
+        network.run_for(secs(30)).unwrap();
+        assert_eq!(network.is_running(nodes[0]), is_running, "{late:?}");
+        assert!(nodes[1..].iter().all(|node| network.is_running(*node)));
+    }
+}

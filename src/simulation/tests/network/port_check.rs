@@ -1,0 +1,116 @@
+//! The answers of hosts to a connection that only shows whether a process listens.
+
+use crate::engine::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
+use crate::tests::*;
+use crate::{FaultEffect, FaultRule, LinkSet, LossModel, PacketKind};
+use phalanx_gossip::swim::PortState;
+
+const SLOW: Latency = Latency::constant(Duration::from_millis(600));
+
+/// Prepares the network for the check, in which the first node asks about the second one.
+type PrepareNetwork = fn(&mut Network, [NodeId; 2]);
+
+/// Checks the port of `to`. Returns the answer, and the time that it took in milliseconds.
+fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
+    let (now, addr) = (network.now(), network.world.hosts[to].addr());
+    let (_, mut net) = network.world.tcp();
+    PortCheckSyn::begin(&mut net, from, 7, addr);
+    while let Some((at, event)) = network.world.queue.pop(Timestamp::MAX) {
+        match event {
+            ScheduledEvent::PortCheck(check) => check.arrive(&mut network.world.tcp().1),
+            ScheduledEvent::Input(
+                node,
+                NodeInput::Response(_, DriverResponse::PortChecked { seq, state, .. }),
+            ) => {
+                assert_eq!((node, seq), (from, 7));
+                return (state, at.saturating_since(now).as_millis());
+            }
+            _ => {}
+        }
+    }
+    panic!("every check has an answer");
+}
+
+/// Applies this effect to all packets on these paths.
+fn add_rule(network: &mut Network, links: LinkSet, effect: FaultEffect) {
+    network.add_rule(FaultRule {
+        links,
+        protocol: None,
+        effect,
+    });
+}
+
+#[test]
+fn port_check_reports_open_refused_or_silent() {
+    use PortState::{NoResponse, Open, Refused};
+    let cases: [(&str, PrepareNetwork, (PortState, u128)); 10] = [
+        ("a process listens", |_, _| {}, (Open, 20)),
+        ("it stands still", |net, [_, to]| net.pause(to), (Open, 20)),
+        ("it was killed", |net, [_, to]| net.crash(to), (Refused, 20)),
+        (
+            "its host has vanished",
+            |net, [_, to]| net.vanish(to),
+            (NoResponse, 1_000),
+        ),
+        (
+            "the way there is cut",
+            |net, [_, to]| add_rule(net, LinkSet::Into(to.into()), FaultEffect::Cut),
+            (NoResponse, 1_000),
+        ),
+        (
+            "the way back is cut",
+            |net, [_, to]| add_rule(net, LinkSet::OutOf(to.into()), FaultEffect::Cut),
+            (NoResponse, 1_000),
+        ),
+        (
+            "packets are held",
+            |net, _| add_rule(net, LinkSet::All, FaultEffect::Hold),
+            (NoResponse, 1_000),
+        ),
+        (
+            "the network is slower than the timeout",
+            |net, _| add_rule(net, LinkSet::All, FaultEffect::Delay(SLOW)),
+            (NoResponse, 1_000),
+        ),
+        (
+            "a firewall rejects it",
+            |net, [_, to]| add_rule(net, LinkSet::Into(to.into()), FaultEffect::Reject),
+            (Refused, 0),
+        ),
+        (
+            "a firewall rejects it, and the host has vanished",
+            |net, [_, to]| {
+                net.vanish(to);
+                add_rule(net, LinkSet::All, FaultEffect::Reject);
+            },
+            (Refused, 0),
+        ),
+    ];
+    for (name, set, expected) in cases {
+        let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
+        set(&mut network, nodes);
+        assert_eq!(check(&mut network, nodes), expected, "{name}");
+    }
+    // A lost packet is sent again after a second, which is too late.
+    let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
+    network.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(50)),
+    ));
+    let results = (0..400).map(|_| check(&mut network, nodes));
+    let silent = results
+        .filter(|result| *result == (NoResponse, 1_000))
+        .count();
+    assert!((260..340).contains(&silent), "{silent} of 400");
+}
+
+#[test]
+fn port_check_segments_count_as_traffic() {
+    let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
+    let sent =
+        |network: &Network| nodes.map(|node| network.traffic(node).sent(PacketKind::Control));
+    let before = sent(&network).map(|count| count.packets);
+    check(&mut network, nodes);
+    let after = sent(&network).map(|count| count.packets);
+    assert_eq!(after, before.map(|packets| packets + 1));
+}

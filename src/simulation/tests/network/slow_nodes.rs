@@ -1,0 +1,69 @@
+//! Nodes that are slow, paused or blocked.
+
+use std::time::Duration;
+
+use crate::engine::input::NodeInput;
+use crate::{Network, NetworkOptions, NodeId, PacketKind};
+use phalanx_gossip::member::MemberState;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn formed(count: u32) -> (Network, Vec<NodeId>) {
+    let mut network = Network::new(NetworkOptions::default(), 3);
+    let nodes = network.add_plain_nodes(count);
+    network.start_all();
+    network.run_for(10 * SECOND).unwrap();
+    assert!(network.views_are_complete());
+    (network, nodes)
+}
+
+fn datagram(number: u8) -> NodeInput {
+    NodeInput::Datagram {
+        from: ([10, 0, 0, number], 26_502).into(),
+        kind: PacketKind::Malformed,
+        payload: vec![number; 96],
+    }
+}
+
+fn probes_started(network: &Network, node: NodeId) -> u64 {
+    let membership = network.membership(node).unwrap();
+    membership.stats().swim.probes_started
+}
+
+#[test]
+fn service_time_serializes_message_processing() {
+    let (mut network, nodes) = formed(2);
+    network.world.hosts[nodes[0]].service_time.per_message = SECOND / 2;
+    let start = network.now();
+    network.world.enqueue_input(nodes[0], datagram(1));
+    network.world.enqueue_input(nodes[0], datagram(2));
+    let processor = &network.world.hosts.process(nodes[0]).unwrap().processor;
+    assert_eq!(processor.waiting(), 2);
+    assert!(processor.is_done(start + SECOND / 2));
+    network.run_for(SECOND / 2).unwrap();
+    let processor = &network.world.hosts.process(nodes[0]).unwrap().processor;
+    assert!(processor.is_done(start + SECOND));
+}
+
+#[test]
+fn blocked_node_stops_probing_and_declaring_deaths() {
+    let (mut network, nodes) = formed(3);
+    network.vanish(nodes[2]);
+    let suspects =
+        |network: &Network| network.state_seen_by(nodes[0], nodes[2]) == Some(MemberState::Suspect);
+    let suspected = network.run_until(10 * SECOND, SECOND / 100, suspects);
+    suspected.unwrap().expect("suspected within 10 s");
+    let before = probes_started(&network, nodes[0]);
+    network.block(nodes[0]);
+    network.run_for(12 * SECOND).unwrap();
+    let stuck = probes_started(&network, nodes[0]);
+    assert!(stuck <= before + 1);
+    let state = network.state_seen_by(nodes[0], nodes[2]);
+    assert_eq!(state, Some(MemberState::Suspect));
+    network.unblock(nodes[0]);
+    network.run_for(SECOND * 3 / 2).unwrap();
+    assert!(probes_started(&network, nodes[0]) > stuck);
+    network.run_for(15 * SECOND).unwrap();
+    assert_eq!(network.live_members_seen_by(nodes[0]), 2);
+    assert_eq!(network.live_members_seen_by(nodes[1]), 2);
+}

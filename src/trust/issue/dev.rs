@@ -1,0 +1,222 @@
+//! Certificates for a cluster on one machine. Their CA exists only while they are made.
+//!
+//! They are for development and demonstrations. Their organization is [`DEV_ORGANIZATION`], and nodes
+//! that start with them log a warning. The CA's key is never written, so nobody can add a node to
+//! such a cluster later. To add one, make new certificates for all nodes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::{
+    Ca, CaRequest, IssueError, IssuedCertificate, KeyKind, NewFiles, NodeCertRequest, NodeKey,
+    self_signed,
+};
+use crate::store::options::{InlinePem, TlsConfig};
+use crate::x509::certificate::DEV_ORGANIZATION;
+use phalanx_time::Timestamp;
+
+/// A development CA, in memory.
+pub struct DevCertificates {
+    ca: Ca,
+    lifetime: Duration,
+    now: Timestamp,
+}
+
+/// The paths of a node's files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DevNodeFiles {
+    /// The path for `certificateChainPath`. The file has the node's certificate, followed by the
+    /// CA's.
+    pub certificate_chain: PathBuf,
+    /// The path for `privateKeyPath`.
+    pub private_key: PathBuf,
+}
+
+impl DevCertificates {
+    /// Creates a CA. It is valid from an hour before `now`, for 30 days.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError::Generate`].
+    pub fn new(now: Timestamp) -> Result<Self, IssueError> {
+        Self::with_lifetime(DEFAULT_LIFETIME, now)
+    }
+
+    /// Like [`DevCertificates::new`], but the CA is valid for `lifetime`.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError::Generate`].
+    pub fn with_lifetime(lifetime: Duration, now: Timestamp) -> Result<Self, IssueError> {
+        let request = CaRequest {
+            common_name: "Phalanx development authority".to_owned(),
+            organization: Some(DEV_ORGANIZATION.to_owned()),
+            lifetime,
+            key: KeyKind::default(),
+        };
+        let ca = Ca::create(&request, now)?;
+        Ok(Self { ca, lifetime, now })
+    }
+
+    /// Creates a certificate and its key for one node, in memory. It has the same hosts as one from
+    /// [`DevCertificates::write_node`]. Pass the result to the builder of the node.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError`].
+    pub fn tls_config(&self, name: &str) -> Result<TlsConfig, IssueError> {
+        let issued = self.issue(name)?;
+        Ok(TlsConfig {
+            inline: InlinePem {
+                certificate_chain: Some(issued.chain_pem),
+                private_key: issued.key_pem.map(|key| key.as_str().into()),
+            },
+            ..TlsConfig::default()
+        })
+    }
+
+    /// Writes `NAME.pem` and `NAME.key` below `directory`, and creates the directory if it does not
+    /// exist. The certificate has the hosts 127.0.0.1, ::1 and localhost, and can be used by
+    /// dialers and listeners. Only its owner can read the key.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError`]. Existing files stay unchanged.
+    pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNodeFiles, IssueError> {
+        let mut nodes = self.write_nodes(directory, &[name.to_owned()])?;
+        Ok(nodes.pop().expect("one was asked for"))
+    }
+
+    /// Like [`DevCertificates::write_node`], but for several nodes. Either all files are written,
+    /// or none.
+    ///
+    /// # Errors
+    ///
+    /// As [`DevCertificates::write_node`].
+    pub fn write_nodes(
+        &self,
+        directory: &Path,
+        names: &[String],
+    ) -> Result<Vec<DevNodeFiles>, IssueError> {
+        let mut files = NewFiles::default();
+        let mut nodes = Vec::with_capacity(names.len());
+        for name in names {
+            nodes.push(add(&mut files, self.issue(name)?, directory, name));
+        }
+        files.write()?;
+        Ok(nodes)
+    }
+
+    fn issue(&self, name: &str) -> Result<IssuedCertificate, IssueError> {
+        let key = NodeKey::New(KeyKind::default());
+        self.ca.issue(&request(name, self.lifetime), key, self.now)
+    }
+}
+
+/// Writes `NAME.pem` and `NAME.key` below `directory`. They have one self-signed certificate, which
+/// all nodes share. It is valid from an hour before `now`, for `lifetime`, and cannot sign others.
+///
+/// # Errors
+///
+/// [`IssueError`]. Existing files stay unchanged.
+pub fn write_shared(
+    directory: &Path,
+    name: &str,
+    lifetime: Duration,
+    now: Timestamp,
+) -> Result<DevNodeFiles, IssueError> {
+    let issued = self_signed(&request(name, lifetime), KeyKind::default(), now)?;
+    let mut files = NewFiles::default();
+    let node = add(&mut files, issued, directory, name);
+    files.write()?;
+    Ok(node)
+}
+
+fn request(name: &str, lifetime: Duration) -> NodeCertRequest {
+    NodeCertRequest {
+        common_name: name.to_owned(),
+        organization: Some(DEV_ORGANIZATION.to_owned()),
+        lifetime,
+        ..NodeCertRequest::default()
+    }
+}
+
+fn add(
+    files: &mut NewFiles,
+    issued: IssuedCertificate,
+    directory: &Path,
+    name: &str,
+) -> DevNodeFiles {
+    let node = DevNodeFiles {
+        certificate_chain: directory.join(format!("{name}.pem")),
+        private_key: directory.join(format!("{name}.key")),
+    };
+    let key = issued.key_pem.expect("the key is new");
+    files.add_secret(node.private_key.clone(), key);
+    files.add(node.certificate_chain.clone(), issued.chain_pem);
+    node
+}
+
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::ServerName;
+
+    use super::*;
+    use crate::{AnchorOrigin, PeerRole, TlsConfig, TlsContext, TlsWarning};
+
+    const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
+
+    /// Starts a node with these files. It must warn that they are for development.
+    fn load(node: DevNodeFiles) -> TlsContext {
+        let options = TlsConfig {
+            certificate_chain: node.certificate_chain,
+            private_key: node.private_key,
+            ..TlsConfig::default()
+        };
+        let (context, warnings) = TlsContext::load(&options, NOW).unwrap();
+        assert!(
+            matches!(&warnings[..], [TlsWarning::ForDevelopment { .. }]),
+            "{warnings:?}"
+        );
+        context
+    }
+
+    #[test]
+    fn dev_nodes_trust_only_their_own_ca() {
+        let directory = tempfile::tempdir().unwrap();
+        let make = |certificates: &DevCertificates, name| {
+            let made = directory.path().join("made");
+            load(certificates.write_node(&made, name).unwrap())
+        };
+        let certificates = DevCertificates::new(NOW).unwrap();
+        let (one, two) = (make(&certificates, "one"), make(&certificates, "two"));
+        let outsider = make(&DevCertificates::new(NOW).unwrap(), "stranger");
+        for role in [PeerRole::Client, PeerRole::Server] {
+            let peer = one.verify_peer(two.chain(), role, NOW).unwrap();
+            assert!(peer.subject().contains("CN=two"), "{}", peer.subject());
+            assert_eq!(peer.anchor().origin, AnchorOrigin::ChainFile);
+            let refused = one.verify_peer(outsider.chain(), role, NOW);
+            assert_eq!(refused.unwrap_err().reason(), "bad-signature");
+        }
+        let leaf = webpki::EndEntityCert::try_from(&one.chain()[0]).unwrap();
+        for name in ["127.0.0.1", "::1", "localhost"] {
+            leaf.verify_is_valid_for_subject_name(&ServerName::try_from(name).unwrap())
+                .unwrap();
+        }
+    }
+
+    #[test]
+    fn shared_dev_certificate_trusts_only_itself() {
+        let directory = tempfile::tempdir().unwrap();
+        let make =
+            |name| load(write_shared(directory.path(), name, DEFAULT_LIFETIME, NOW).unwrap());
+        let (one, other) = (make("one"), make("other"));
+        for role in [PeerRole::Client, PeerRole::Server] {
+            let peer = one.verify_peer(one.chain(), role, NOW).unwrap();
+            assert!(peer.anchor().is_pinned);
+            let refused = one.verify_peer(other.chain(), role, NOW);
+            assert_eq!(refused.unwrap_err().reason(), "unknown-issuer");
+        }
+    }
+}

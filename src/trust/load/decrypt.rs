@@ -1,0 +1,122 @@
+//! Private keys that need a passphrase. They are in encrypted PKCS#8 (RFC 5958 §3), or in PKCS#12
+//! files (RFC 7292), which Zeebe calls key stores.
+//!
+//! The supported encryption is PBES2 (RFC 8018 §6.2) with AES-CBC, and with keys that are derived
+//! by PBKDF2 or scrypt. openssl 3 and Java write it. Older encryption (PBES1, 3DES, RC2,
+//! `Proc-Type: 4,ENCRYPTED`) is too weak and not supported. The error has the command that converts
+//! it. The work that a file can cause is limited.
+
+use p12_keystore::{Pkcs12Archive, error::Error as StoreError};
+use pkcs8::EncryptedPrivateKeyInfoRef;
+use pkcs8::pkcs5::pbes2::Kdf;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use zeroize::Zeroizing;
+
+use super::error::CertLoadErrorKind;
+use crate::store::credentials::belongs_to;
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::pem;
+
+/// Decrypts a PKCS#8 key.
+///
+/// # Errors
+///
+/// [`CertLoadErrorKind::UnsupportedEncryption`] or [`CertLoadErrorKind::WrongPassphrase`].
+pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    let unsupported = |form: &str| CertLoadErrorKind::UnsupportedEncryption {
+        form: form.to_owned(),
+    };
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der)
+        .map_err(|_| unsupported("neither PBKDF2 nor scrypt with AES-CBC"))?;
+    match encrypted.encryption_algorithm.pbes2() {
+        None => return Err(unsupported("PBES1")),
+        Some(scheme) if is_costly(&scheme.kdf) => {
+            return Err(unsupported("its key derivation takes too long"));
+        }
+        Some(_) => {}
+    }
+    match encrypted.decrypt(passphrase) {
+        Ok(key) => Ok(Zeroizing::new(key.as_bytes().to_vec())),
+        Err(pkcs8::Error::EncryptedPrivateKey(
+            error @ pkcs8::pkcs5::Error::UnsupportedAlgorithm { .. },
+        )) => Err(unsupported(&error.to_string())),
+        // One wrong passphrase in 256 seems to be right, but the result is not a key.
+        Err(_) => Err(CertLoadErrorKind::WrongPassphrase),
+    }
+}
+
+/// Opens a PKCS#12 file. Returns its private key and its certificates in PEM. The certificate of
+/// the key comes first, because such files have no fixed order.
+///
+/// # Errors
+///
+/// [`CertLoadErrorKind`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly one
+/// private key.
+pub(crate) fn pkcs12(
+    bytes: &[u8],
+    passphrase: &str,
+) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    let archive = Pkcs12Archive::from_pkcs12(bytes, passphrase).map_err(key_store_error)?;
+    let key = match &archive.keys[..] {
+        [bag] => bag.key.as_der(),
+        [] => {
+            let found = "it is a trust store, which has certificates only".to_owned();
+            return Err(CertLoadErrorKind::NoKey { found });
+        }
+        keys => return Err(CertLoadErrorKind::AmbiguousKey { count: keys.len() }),
+    };
+    let signer = any_supported_type(&PrivatePkcs8KeyDer::from(key).into()).ok();
+    let is_own = |der: &[u8]| {
+        let certificate = ParsedCertificate::from_der(der).ok();
+        let signer = signer.as_deref();
+        certificate.is_some_and(|own| signer.is_some_and(|key| belongs_to(key, &own)))
+    };
+    let mut certificates: Vec<&[u8]> = archive.certs.iter().map(|bag| bag.cert.as_der()).collect();
+    certificates.sort_by_key(|der| !is_own(der));
+    let certificates: String = certificates
+        .into_iter()
+        .map(|der| pem::encode("CERTIFICATE", der).to_string())
+        .collect();
+    let key = pem::encode("PRIVATE KEY", key);
+    Ok(Zeroizing::new(
+        [certificates.as_bytes(), key.as_bytes()].concat(),
+    ))
+}
+
+fn key_store_error(error: StoreError) -> CertLoadErrorKind {
+    match error {
+        StoreError::MacError(_) | StoreError::Pkcs5Error(_) | StoreError::UnpadError => {
+            CertLoadErrorKind::WrongPassphrase
+        }
+        StoreError::UnsupportedEncryptionScheme | StoreError::UnsupportedMacAlgorithm => {
+            CertLoadErrorKind::UnsupportedEncryption {
+                form: error.to_string(),
+            }
+        }
+        error => CertLoadErrorKind::BadKeyStore {
+            found: error.to_string(),
+        },
+    }
+}
+
+/// Returns whether the derivation of the key needs more work than any common tool asks for. It
+/// could take seconds, or more memory than a node can spare.
+fn is_costly(kdf: &Kdf) -> bool {
+    match kdf {
+        Kdf::Pbkdf2(params) => params.iteration_count > ITERATIONS_MAX,
+        Kdf::Scrypt(params) => {
+            let (size, parallel) = (u64::from(params.block_size), params.parallelization);
+            let memory = params
+                .cost_parameter
+                .saturating_mul(128)
+                .saturating_mul(size);
+            memory > SCRYPT_MEMORY_MAX || parallel > SCRYPT_PARALLEL_MAX
+        }
+        _ => true,
+    }
+}
+
+const ITERATIONS_MAX: u32 = 10_000_000;
+const SCRYPT_MEMORY_MAX: u64 = 256 << 20;
+const SCRYPT_PARALLEL_MAX: u16 = 16;

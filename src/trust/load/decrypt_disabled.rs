@@ -1,0 +1,17 @@
+//! Replaces `decrypt` in a build without the feature `pkcs12`, and refuses every encrypted key.
+
+use zeroize::Zeroizing;
+
+use super::error::CertLoadErrorKind;
+
+pub(crate) fn pkcs8(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    Err(refused())
+}
+
+pub(crate) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+    Err(refused())
+}
+
+fn missing_feature() -> CertLoadErrorKind {
+    CertLoadErrorKind::MissingFeature { feature: "pkcs12" }
+}

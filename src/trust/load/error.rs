@@ -1,0 +1,352 @@
+//! [`CertLoadError`]: the reason why certificates or keys could not be loaded, with the file, the
+//! setting and the remedy.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+pub(crate) use super::input::CertInput;
+use crate::verify::error::VerifyError;
+use crate::verify::identity::{IdentityRuleError, IdentityRuleKind};
+use crate::x509::certificate::CertificateError;
+use crate::x509::pem::PemError;
+
+/// The reason why certificates or keys could not be loaded. Nothing has changed, and a node that is
+/// starting ends.
+#[non_exhaustive]
+pub struct CertLoadError {
+    /// The input with the problem.
+    pub cert_source: CertSource,
+    /// Its file as an absolute path, or `None` for bytes in memory.
+    pub file: Option<PathBuf>,
+    /// The problem.
+    pub kind: CertLoadErrorKind,
+}
+
+/// The inputs from which trust is loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum CertSource {
+    /// The node's certificate, followed by its chain.
+    CertificateChain,
+    /// Certificates that a command reads.
+    Certificates,
+    /// The PKCS#12 file that has certificate and key.
+    KeyStore,
+    /// The passphrase of the private key.
+    Passphrase,
+    /// An identity rule.
+    PeerIdentity(IdentityRuleKind),
+    /// The key that belongs to that certificate.
+    PrivateKey,
+    /// Certificates that are refused.
+    RevokedCertificates,
+    /// A certificate signing request, which no setting names.
+    SigningRequest,
+    /// The machine's root certificates.
+    SystemRoots,
+    /// Further trusted certificates.
+    TrustedCertificates,
+}
+
+/// The problem with a file of certificates or keys.
+#[derive(Error)]
+#[non_exhaustive]
+pub enum CertLoadErrorKind {
+    /// The key file has more than one private key.
+    #[error("it has {count} private keys. Keep only the one that belongs to the certificate")]
+    AmbiguousKey {
+        /// The number of keys.
+        count: usize,
+    },
+    /// The file is not PKCS#12.
+    #[error("it cannot be read as PKCS#12: {found}. Set the path of a PKCS#12 file")]
+    BadKeyStore {
+        /// The format that was found, or the fault.
+        found: String,
+    },
+    /// The text is neither PEM nor PEM in base64.
+    #[error("it is neither PEM nor PEM in base64. Set the variable to the whole text of the file")]
+    BadText,
+    /// A block has the label of a certificate, but is not a valid one.
+    #[error(
+        "certificate {position}, which begins in line {line}, cannot be used, because {problem}. Replace it"
+    )]
+    BadCertificate {
+        /// Its place among the certificates of the file, from 1.
+        position: usize,
+        /// The line of its `BEGIN`, from 1.
+        line: usize,
+        /// The problem.
+        problem: CertificateError,
+    },
+    /// The file is not PEM.
+    #[error(transparent)]
+    BadPem(#[from] PemError),
+    /// A line of a revocation file is not a valid entry.
+    #[error(
+        "line {line} is neither a certificate in PEM nor the SHA-256 of a public key in 64 hexadecimal digits. `phalanx certs revoke node.pem` prints the right line"
+    )]
+    BadRevocation {
+        /// The line, counted from 1.
+        line: usize,
+    },
+    /// An identity rule cannot be used.
+    #[error("`{rule}` cannot be used: {cause}")]
+    BadRule {
+        /// The rule.
+        rule: String,
+        /// The problem.
+        cause: IdentityRuleError,
+    },
+    /// The private key is encrypted, and there is no passphrase.
+    #[error(
+        "it is encrypted. Set privateKeyPassword or privateKeyPasswordFile (for a command, its option for a password file)"
+    )]
+    EncryptedKey,
+    /// Others may read the file of a private key, and the settings do not permit that.
+    #[error("others can read or change it (mode {mode:o}). {}", PERMISSIONS_HINT)]
+    ExposedKey {
+        /// The permissions.
+        mode: u32,
+    },
+    /// The path belongs to a directory.
+    #[error(
+        "it is a directory, not a file. Docker makes an empty directory if the source of a mount does not exist"
+    )]
+    IsDirectory,
+    /// The private key does not belong to the first certificate of the chain file.
+    #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyOwner(.owner))]
+    KeyMismatch {
+        /// The certificate file.
+        chain: String,
+        /// The subject of its first certificate.
+        subject: String,
+        /// The certificate of the chain file to which the key belongs, with its number from 1 and
+        /// its subject.
+        owner: Option<(usize, String)>,
+    },
+    /// This program was built without the feature that reads such files.
+    #[error("this program was built without the feature `{feature}` of phalanx, which can read it")]
+    MissingFeature {
+        /// The feature to build with.
+        feature: &'static str,
+    },
+    /// The file does not exist.
+    #[error(
+        "the file does not exist. Set the path of an existing file (a relative one starts from the working directory)"
+    )]
+    MissingFile,
+    /// The setting has no path.
+    #[error("no file is set. Set the path of a PEM file")]
+    MissingSetting,
+    /// The file has no certificate.
+    #[error("it has no certificate in PEM: {found}; {}", WRONG_FILE_HINT)]
+    NoCertificate {
+        /// The format that was found.
+        found: String,
+    },
+    /// The file has no private key.
+    #[error("it has no private key in PEM: {found}; {}", WRONG_FILE_HINT)]
+    NoKey {
+        /// The format that was found.
+        found: String,
+    },
+    /// System roots are switched on, but the machine has none that can be read.
+    #[error(
+        "no system root certificate could be loaded ({detail}); install them, or list the CA of the cluster in the chain file"
+    )]
+    NoSystemRoots {
+        /// The error of the system.
+        detail: String,
+    },
+    /// With system roots, strangers could join, because there is neither an identity rule nor the
+    /// host name of a contact point.
+    #[error(
+        "anybody can get a certificate of the system's CAs, so nodes need an identity rule or the host of a contact point, but there is neither. Set peerIdentity or initialContactPoints, or list the CA of the cluster in the chain file"
+    )]
+    SystemRootsWithoutContactPoints,
+    /// The file exists, but cannot be read.
+    #[error("this process cannot read it")]
+    UnreadableFile(#[source] io::Error),
+    /// Every other node would refuse the node's own certificate.
+    #[error(
+        "every peer would refuse it: {0}. Correct the clock if it is wrong. Otherwise, issue a certificate for a new key"
+    )]
+    Unusable(VerifyError),
+    /// The encryption of the key is too weak, or would need too much work.
+    #[error("it is encrypted in a way that is not supported ({form})")]
+    UnsupportedEncryption {
+        /// The kind of encryption.
+        form: String,
+    },
+    /// The private key cannot sign a TLS 1.3 handshake.
+    #[error(
+        "it is {kind}, which cannot be used. Nodes need RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+    )]
+    UnsupportedKey {
+        /// The kind of the key.
+        kind: String,
+    },
+    /// The passphrase does not open the key.
+    #[error("the passphrase is wrong, or the key is damaged")]
+    WrongPassphrase,
+}
+
+phalanx_time::debug_as_text! { CertLoadError; CertLoadErrorKind; }
+
+impl CertLoadError {
+    /// Creates an error for bytes that are not from a file.
+    pub(crate) const fn new(cert_source: CertSource, kind: CertLoadErrorKind) -> Self {
+        Self {
+            cert_source,
+            file: None,
+            kind,
+        }
+    }
+
+    /// Creates the error of a node whose own certificate every other node would refuse.
+    #[must_use]
+    pub const fn unusable(cause: VerifyError) -> Self {
+        Self::new(
+            CertSource::CertificateChain,
+            CertLoadErrorKind::Unusable(cause),
+        )
+    }
+
+    /// Returns the fixed name of this cause, for logs, metrics and tests.
+    #[must_use]
+    pub const fn reason(&self) -> &'static str {
+        self.kind.reason()
+    }
+
+    /// Returns whether the files could be read, but nodes do not start with their contents.
+    #[must_use]
+    pub const fn is_unusable(&self) -> bool {
+        matches!(
+            self.kind,
+            CertLoadErrorKind::KeyMismatch { .. }
+                | CertLoadErrorKind::SystemRootsWithoutContactPoints
+                | CertLoadErrorKind::Unusable(_)
+                | CertLoadErrorKind::UnsupportedKey { .. }
+        )
+    }
+}
+
+impl fmt::Display for CertLoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(file) = &self.file else {
+            return write!(f, "{}: {}", self.cert_source, self.kind);
+        };
+        let file = file.display();
+        write!(f, "{} {file}: {}", self.cert_source, self.kind)?;
+        match (&self.kind, self.cert_source) {
+            (CertLoadErrorKind::UnsupportedEncryption { .. }, CertSource::KeyStore) => write!(
+                f,
+                "; convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
+                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`"
+            ),
+            (CertLoadErrorKind::UnsupportedEncryption { .. }, _) => write!(
+                f,
+                "; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in '{file}' -out new.key`"
+            ),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl StdError for CertLoadError {
+    /// Returns the cause of the problem. The text already has the problem itself.
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.kind.source()
+    }
+}
+
+impl CertSource {
+    /// Returns the key of the setting in the `security` section.
+    #[must_use]
+    pub const fn setting(self) -> &'static str {
+        match self {
+            Self::CertificateChain | Self::Certificates => "certificateChainPath",
+            Self::KeyStore => "keyStore.filePath",
+            Self::Passphrase => "privateKeyPasswordFile",
+            Self::PeerIdentity(kind) => kind.setting(),
+            Self::PrivateKey => "privateKeyPath",
+            Self::RevokedCertificates => "revokedCertificatesPath",
+            Self::SigningRequest => "--request",
+            Self::SystemRoots => "systemRoots",
+            Self::TrustedCertificates => "trustedCertificatesPath",
+        }
+    }
+}
+
+impl fmt::Display for CertSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::CertificateChain => "certificate chain",
+            Self::Certificates => "certificates",
+            Self::KeyStore => "key store",
+            Self::Passphrase => "passphrase",
+            Self::PeerIdentity(_) => "identity rule",
+            Self::PrivateKey => "private key",
+            Self::RevokedCertificates => "revoked certificates",
+            Self::SigningRequest => "signing request",
+            Self::SystemRoots => "system roots",
+            Self::TrustedCertificates => "trusted certificates",
+        })
+    }
+}
+
+impl CertLoadErrorKind {
+    /// Returns the fixed name of this cause.
+    #[must_use]
+    pub const fn reason(&self) -> &'static str {
+        match self {
+            Self::AmbiguousKey { .. } => "ambiguous-key",
+            Self::BadCertificate { .. } => "bad-certificate",
+            Self::BadKeyStore { .. } => "bad-key-store",
+            Self::BadPem(_) => "bad-pem",
+            Self::BadRevocation { .. } => "bad-revocation",
+            Self::BadRule { .. } => "bad-rule",
+            Self::BadText => "bad-text",
+            Self::EncryptedKey => "encrypted-key",
+            Self::ExposedKey { .. } => "exposed-key",
+            Self::KeyMismatch { .. } => "key-mismatch",
+            Self::MissingFeature { .. } => "missing-feature",
+            Self::MissingFile => "missing-file",
+            Self::MissingSetting => "missing-setting",
+            Self::NoCertificate { .. } => "no-certificate",
+            Self::NoKey { .. } => "no-key",
+            Self::NoSystemRoots { .. } => "no-system-roots",
+            Self::SystemRootsWithoutContactPoints => "system-roots-without-contact-points",
+            Self::IsDirectory | Self::UnreadableFile(_) => "unreadable-file",
+            Self::Unusable(cause) => cause.reason(),
+            Self::UnsupportedEncryption { .. } => "unsupported-encryption",
+            Self::UnsupportedKey { .. } => "unsupported-key",
+            Self::WrongPassphrase => "wrong-passphrase",
+        }
+    }
+}
+
+/// The end of the text of a key mismatch. It names the certificate to which the key belongs.
+struct KeyOwner<'a>(&'a Option<(usize, String)>);
+
+impl fmt::Display for KeyOwner<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some((position, subject)) => write!(
+                f,
+                ", but to certificate {position}, {subject}. The node's own certificate must be the first one"
+            ),
+            None => f.write_str(". Use the key of the certificate's request"),
+        }
+    }
+}
+
+/// The remedy for a file of another kind.
+const WRONG_FILE_HINT: &str = "set the path of the right file, or convert this one to PEM";
+/// The remedy for a private key that others can read.
+pub(crate) const PERMISSIONS_HINT: &str = "Allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";

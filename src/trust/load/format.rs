@@ -1,0 +1,72 @@
+//! Describes a file whose format differs from the one that its setting needs.
+
+use x509_parser::asn1_rs::Tag;
+
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::der::DerFields;
+use crate::x509::pem;
+
+/// Describes a file that should be PEM with a certain block, or PKCS#12.
+pub(crate) fn describe_format(bytes: &[u8]) -> String {
+    let blocks = pem::blocks(bytes).unwrap_or_default();
+    let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
+    let format = match bytes {
+        _ if bytes.trim_ascii().is_empty() => "it is empty",
+        _ if !labels.is_empty() => {
+            return format!(
+                "it is PEM with {}, so two paths may be swapped",
+                labels.join(", ")
+            );
+        }
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+            "it is a key store of Java (JKS), which keytool converts to PKCS#12"
+        }
+        [0xfe, 0xff, ..] | [0xff, 0xfe, ..] => UTF16,
+        [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
+        _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => "it is PEM in base64",
+        _ => der_format(bytes).unwrap_or("it has no BEGIN line"),
+    };
+    format.to_owned()
+}
+
+/// Returns the kind of a value in DER, or `None` if it is not a sequence of at least two values.
+fn der_format(der: &[u8]) -> Option<&'static str> {
+    if ParsedCertificate::from_der_with_trailer(der).is_ok() {
+        return Some(
+            "it is a certificate in DER, which `openssl x509 -inform DER` converts to PEM",
+        );
+    }
+    // Windows writes PKCS#12 in BER. Such a file does not have its length at the beginning.
+    if let [0x30, 0x80, 0x02, 0x01, 0x03, ..] = der {
+        return Some(PKCS12);
+    }
+    let mut fields = DerFields::of(der)?;
+    let (first, second) = (fields.next()?, fields.next()?);
+    Some(match (first.tag(), second.tag()) {
+        (Tag::Integer, Tag::Sequence) if first.data == [3] => PKCS12,
+        (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => {
+            "it is a private key in DER, which `openssl pkey -inform DER` converts to PEM"
+        }
+        (Tag::Oid, _) => "it is PKCS#7 in DER",
+        _ => "it is DER of another kind",
+    })
+}
+
+/// Returns whether a file is PKCS#12.
+pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
+    der_format(bytes) == Some(PKCS12)
+}
+
+/// Returns whether `text` is itself the content of a file of certificates or keys, possibly in
+/// base64, and not the path of such a file.
+#[must_use]
+pub fn is_inline_pem_or_der(text: &str) -> bool {
+    text.contains("-----BEGIN ")
+        || text.contains("LS0tLS1CRUdJTi")
+        || pem::decode_base64(text.as_bytes()).is_some_and(|bytes| {
+            bytes.windows(11).any(|window| window == b"-----BEGIN ") || der_format(&bytes).is_some()
+        })
+}
+
+const PKCS12: &str = "it is PKCS#12";
+const UTF16: &str = "it is text in UTF-16, as some programs of Windows write it";

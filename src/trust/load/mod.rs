@@ -1,0 +1,12 @@
+//! Reads certificates and private keys from files or inline text, and decrypts protected keys.
+
+#[cfg(feature = "pkcs12")]
+mod decrypt;
+#[cfg(not(feature = "pkcs12"))]
+#[path = "decrypt_disabled.rs"]
+mod decrypt;
+pub(crate) mod error;
+pub(crate) mod format;
+mod input;
+pub(crate) mod key;
+pub(crate) mod secret;

@@ -1,0 +1,71 @@
+//! [`CandidateChain`]: a new chain file that is tested before a node uses it.
+
+use std::fmt;
+
+use rustls::pki_types::CertificateDer;
+
+use super::credentials::presented_chain;
+use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use crate::verify::error::{PeerRole, VerifyError};
+use crate::verify::identity::PeerClaims;
+use crate::verify::path::{check_end_entity, verify};
+use crate::verify::truststore::Truststore;
+use crate::x509::certificate::ParsedCertificate;
+use phalanx_time::Timestamp;
+
+/// A chain file that is not in use yet. It takes the place of the present one in the checks.
+pub struct CandidateChain {
+    path: Vec<CertificateDer<'static>>,
+    truststore: Truststore,
+}
+
+impl CandidateChain {
+    /// Reads a chain file. It replaces the certificates that `current` has from the present chain
+    /// file, and keeps all others.
+    pub(crate) fn new(
+        current: &Truststore,
+        pem: &[u8],
+        now: Timestamp,
+    ) -> Result<Self, CertLoadError> {
+        let input = CertInput::from_bytes(CertSource::CertificateChain, pem);
+        let chain: Vec<ParsedCertificate> = input.certificates()?;
+        let leaf = chain
+            .first()
+            .expect("a chain file has yielded at least one certificate");
+        check_end_entity(leaf, PeerRole::Server, now)
+            .map_err(|cause| input.error(CertLoadErrorKind::Unusable(cause)))?;
+        Ok(Self {
+            path: presented_chain(&chain),
+            truststore: current.with_chain_file(chain),
+        })
+    }
+
+    /// Returns the certificates that the node would send. See [`crate::Trust::chain`].
+    #[must_use]
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.path
+    }
+
+    /// Checks whether the node would trust these certificates of a member that makes this claim.
+    ///
+    /// # Errors
+    ///
+    /// [`VerifyError`] if the node would not trust them.
+    pub fn verify(
+        &self,
+        chain: &[CertificateDer<'_>],
+        claims: &PeerClaims<'_>,
+        now: Timestamp,
+    ) -> Result<(), VerifyError> {
+        verify(&self.truststore, chain, PeerRole::Server, claims, now).map(|_| ())
+    }
+}
+
+impl fmt::Debug for CandidateChain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Candidate")
+            .field("path_len", &self.path.len())
+            .field("anchors", &self.truststore.anchors().len())
+            .finish()
+    }
+}

@@ -1,0 +1,187 @@
+//! Trust while certificate files change. The [`TlsContext`] of the new files also has the trusted
+//! certificates of former ones.
+
+use std::sync::Arc;
+
+use rustls::pki_types::CertificateDer;
+
+use super::warning;
+use crate::verify::truststore::check_v3_ca;
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::signature;
+use crate::{Fingerprint, PeerRole, TlsContext, TlsContextInner};
+use phalanx_time::Timestamp;
+
+/// The number of shown certificates that are searched for the next one.
+const NEXT_SEARCH_MAX: usize = 8;
+
+/// A trusted certificate that is no longer in the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousAnchor {
+    /// Its subject, for people.
+    pub subject: String,
+    /// The fingerprint of the certificate.
+    pub fingerprint: Fingerprint,
+}
+
+impl TlsContext {
+    /// Returns the same trust, but with the trusted certificates of `previous` too. The rules of the
+    /// present files apply to them, and they are tried last.
+    #[must_use]
+    pub fn with_previous(&self, previous: &Self) -> Self {
+        let truststore = self
+            .inner
+            .truststore
+            .with_previous(&previous.inner.truststore);
+        Self {
+            inner: Arc::new(TlsContextInner {
+                truststore: Arc::new(truststore),
+                ..TlsContextInner::clone(&self.inner)
+            }),
+        }
+    }
+
+    /// Returns the same trust, but with the certificate and key of `other`. TLS shows to peers that
+    /// the certificate of these files is the next one.
+    #[must_use]
+    pub fn with_credentials_of(&self, other: &Self) -> Self {
+        let files = &self.inner.credentials;
+        let next = Some(files).filter(|_| self.leaf_sha256() != other.leaf_sha256());
+        Self {
+            inner: Arc::new(TlsContextInner {
+                credentials: other.inner.credentials.with_next(next),
+                ..TlsContextInner::clone(&self.inner)
+            }),
+        }
+    }
+
+    /// Returns the certificates that the node shows in TLS. These are [`TlsContext::chain`], followed by
+    /// the next ones.
+    #[must_use]
+    pub fn tls_chain(&self) -> &[CertificateDer<'static>] {
+        self.inner.credentials.tls_chain()
+    }
+
+    /// Returns whether a peer that is not trusted shows that its next certificate would be trusted.
+    /// This proves nothing, but a node may wait for it.
+    #[must_use]
+    pub fn would_trust_next(
+        &self,
+        tls_chain: &[CertificateDer<'_>],
+        role: PeerRole,
+        now: Timestamp,
+    ) -> bool {
+        let is_leaf = |der: &CertificateDer<'_>| {
+            ParsedCertificate::from_der(der).is_ok_and(|one| check_v3_ca(&one).is_err())
+        };
+        let mut others = 1..tls_chain.len().min(NEXT_SEARCH_MAX);
+        // Only one certificate is verified, because a hostile peer may show many.
+        let next = others.find(|at| is_leaf(&tls_chain[*at]));
+        next.is_some_and(|at| self.verify_peer(&tls_chain[at..], role, now).is_ok())
+    }
+
+    /// Returns whether `other` has the same own certificate and the same trusted certificates.
+    #[must_use]
+    pub fn has_same_certificates(&self, other: &Self) -> bool {
+        let anchors = |context: &Self| -> Vec<CertificateDer<'static>> {
+            let anchors = context.inner.truststore.anchors().iter();
+            anchors
+                .map(|anchor| anchor.certificate().der().clone())
+                .collect()
+        };
+        self.chain() == other.chain() && anchors(self) == anchors(other)
+    }
+
+    /// Returns whether the files list a CA of their own certificate. If not, other nodes with such
+    /// files do not trust this node, and this node does not trust them.
+    #[must_use]
+    pub fn lists_own_issuer(&self, now: Timestamp) -> bool {
+        warning::lists_issuer(&self.inner.truststore, self.inner.credentials.leaf(), now)
+    }
+
+    /// Returns the trusted certificates that [`TlsContext::with_previous`] has added.
+    pub fn previous_anchors(&self) -> impl Iterator<Item = PreviousAnchor> {
+        let anchors = self.inner.truststore.anchors().iter();
+        let previous = anchors.filter(|anchor| anchor.is_previous());
+        previous.map(|anchor| PreviousAnchor {
+            subject: anchor.certificate().subject().to_string(),
+            fingerprint: Fingerprint::of(anchor.certificate().der()),
+        })
+    }
+
+    /// Returns when the presented path expires. This is the earliest end of the node's own
+    /// certificate, the CAs on the path, and the trusted certificate if it is known here.
+    #[must_use]
+    pub fn path_not_after(&self) -> Timestamp {
+        let read = |der: &CertificateDer<'_>| ParsedCertificate::from_der(der).ok();
+        let path: Vec<ParsedCertificate> = self.chain().iter().filter_map(read).collect();
+        let issuers = path.last().into_iter().flat_map(|last| {
+            let anchors = self.inner.truststore.find_by_subject(last.issuer());
+            let anchors = anchors.map(|anchor| anchor.certificate());
+            anchors.filter(|issuer| signature::verify_issued(last, issuer).is_ok())
+        });
+        let ends = path
+            .iter()
+            .map(|certificate| certificate.validity().not_after);
+        let issuer = issuers.map(|issuer| issuer.validity().not_after).max();
+        ends.chain(issuer).min().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::cert_builder::{CertBuilder, NOW, TestKey, node};
+
+    /// Returns a node with a CA and a certificate of this CA.
+    fn issued(ca_name: &'static str, name: &'static str) -> TlsContext {
+        let (ca_key, key) = (TestKey::new(), TestKey::new());
+        let ca = CertBuilder::ca(ca_name, ca_name).self_signed(&ca_key);
+        let leaf = CertBuilder::v3(name, ca_name).sign(&key, &ca_key);
+        node(&[&leaf, &ca], &key)
+    }
+
+    fn trusts(context: &TlsContext, peer: &TlsContext) -> bool {
+        let verified = context.verify_peer(peer.chain(), PeerRole::Server, NOW);
+        verified.is_ok()
+    }
+
+    #[test]
+    fn previous_anchors_are_trusted_during_rotation() {
+        let (old, new) = (issued("old", "a"), issued("new", "a"));
+        let both = new.with_previous(&old);
+        assert!(trusts(&both, &old) && trusts(&both, &new));
+        assert!(!trusts(&new, &old), "what is in force does not change");
+        let previous: Vec<_> = both.previous_anchors().map(|one| one.subject).collect();
+        assert_eq!(previous, ["CN=a", "CN=old"]);
+        assert_eq!(both.with_previous(&old).anchor_count(), both.anchor_count());
+        assert_eq!(new.previous_anchors().count(), 0);
+    }
+
+    /// A node that has only new files meets a node that has them too, but still presents its former
+    /// certificate.
+    #[test]
+    fn tls_chain_announces_next_certificate() {
+        let (old, new) = (issued("old", "a"), issued("new", "a"));
+        let both = new.with_previous(&old);
+        let waiting = both.with_credentials_of(&old);
+        assert_eq!(waiting.chain(), old.chain());
+        assert!(!trusts(&new, &waiting));
+        let sees_next = |tls_chain| new.would_trust_next(tls_chain, PeerRole::Server, NOW);
+        assert!(sees_next(waiting.tls_chain()));
+        assert!(!sees_next(old.tls_chain()), "it shows no other");
+        let renewed = both.with_credentials_of(&new);
+        assert_eq!(renewed.tls_chain(), renewed.chain());
+    }
+
+    #[test]
+    fn path_expires_with_earliest_certificate() {
+        let (ca_key, key) = (TestKey::new(), TestKey::new());
+        let mut ca = CertBuilder::ca("old", "old");
+        ca.not_after = "260201000000Z";
+        let ca = ca.self_signed(&ca_key);
+        let leaf = CertBuilder::v3("a", "old").sign(&key, &ca_key);
+        let context = node(&[&leaf, &ca], &key);
+        assert!(context.path_not_after() < context.not_after());
+    }
+}

@@ -1,0 +1,272 @@
+//! [`TlsWarning`]: a problem with certificates that does not stop a node.
+
+use std::fmt;
+use std::time::Duration;
+
+use thiserror::Error;
+
+use super::credentials::NodeCredentials;
+use crate::load::error::PERMISSIONS_HINT;
+use crate::verify::error::VerifyError;
+use crate::verify::identity::IdentityRules;
+use crate::verify::path::check_issuer;
+use crate::verify::truststore::{AnchorOrigin, Truststore, is_self_signed};
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::fingerprint::Fingerprint;
+use phalanx_time::{Timestamp, UtcDateTime};
+
+/// A problem with loaded certificates that an operator should know.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum TlsWarning {
+    /// A trusted certificate has expired or is not valid yet.
+    #[error("the certificate of {subject} in the {origin} is not valid now (until {}), so it is not trusted", UtcDateTime(*.not_after))]
+    AnchorNotValid {
+        /// The subject of the certificate.
+        subject: String,
+        /// The source of the certificate.
+        origin: AnchorOrigin,
+        /// The last second at which it is valid.
+        not_after: Timestamp,
+    },
+    /// A revocation file has a CA together with a certificate that it has issued.
+    #[error(
+        "the revocation file has {subject} together with a certificate that it has signed, as in a chain file, so {subject} \
+         stays trusted. To refuse it and all its certificates, add the line {key}"
+    )]
+    CaNotRevoked {
+        /// The CA.
+        subject: String,
+        /// The SHA-256 of its public key.
+        key: Fingerprint,
+    },
+    /// Others can read or change the file of a private key.
+    #[error(
+        "others can read or change {file} (mode {mode:o}), which has the private key. {}",
+        PERMISSIONS_HINT
+    )]
+    ExposedKey {
+        /// The file.
+        file: String,
+        /// Its permissions.
+        mode: u32,
+    },
+    /// The node's own certificate, or another one on its path, expires soon.
+    #[error("the certificate of {subject} expires at {}. Renew it", UtcDateTime(*.not_after))]
+    ExpiresSoon {
+        /// The subject of the certificate.
+        subject: String,
+        /// The last second at which it is valid.
+        not_after: Timestamp,
+    },
+    /// The node's certificate, or one that it trusts, was made for development.
+    #[error(
+        "a certificate in the {origin} was made for development ({subject}). For production, make a CA \
+         with `phalanx certs ca new-ca`, keep its key off the nodes, and make certificates with \
+         `phalanx certs node nodes --ca new-ca/ca.pem --id 0,1,2`"
+    )]
+    ForDevelopment {
+        /// The subject of the certificate.
+        subject: String,
+        /// The source of the certificate.
+        origin: AnchorOrigin,
+    },
+    /// Some identity rules bind certificates to member ids, and others do not.
+    #[error(
+        "some rules of peerIdentity do not have {{memberId}}, so a certificate that matches them can take any free \
+         member id. Add {{memberId}} to all of them"
+    )]
+    IdsPartiallyBound,
+    /// A pattern with a dot that matches any character.
+    #[error(
+        "the pattern `{pattern}` in peerIdentity.commonName has a dot that matches any character. Write \\. for a dot"
+    )]
+    UnescapedDot {
+        /// The pattern.
+        pattern: String,
+    },
+    /// The revocation file has no entry.
+    #[error(
+        "{file} revokes nothing, because it is empty. `phalanx certs revoke node.pem` prints a line for it"
+    )]
+    NothingRevoked {
+        /// The file.
+        file: String,
+    },
+    /// The node's own certificate, or a CA on its path, is revoked.
+    #[error(
+        "nodes with the same revocation file refuse this node's certificate: {0}. Issue one for a new key"
+    )]
+    Revoked(VerifyError),
+    /// Anybody can get a certificate like the node's own, and nothing shows that this one belongs
+    /// to a node.
+    #[error(
+        "the node's own certificate ({subject}) comes from a public CA and has the host of no contact point, so nodes \
+         with the same settings refuse it. List the names of all nodes in peerIdentity.dns"
+    )]
+    OwnCertificatePubliclyTrusted {
+        /// The subject of the certificate.
+        subject: String,
+    },
+    /// The node does not trust the CA of its own certificate.
+    #[error(
+        "this node does not trust {issuer}, which signed its own certificate, so it refuses other nodes of this CA. Add the CA \
+         to the chain file"
+    )]
+    OwnIssuerNotListed {
+        /// The issuer of the node's certificate.
+        issuer: String,
+    },
+    /// Public CAs have signed CAs that the node trusts.
+    #[error(
+        "public CAs of this system have signed {}{}, so others than your nodes may have certificates of {}. List the names of your nodes in peerIdentity",
+        authorities.join(" and "),
+        AndMoreSuffix(*.more),
+        if authorities.len() + *.more > 1 { "them" } else { "it" }
+    )]
+    PubliclySignedAnchors {
+        /// Their subjects, each with the file that lists it.
+        authorities: Vec<String>,
+        /// The number of others.
+        more: usize,
+    },
+    /// The node should trust the system's roots, but cannot.
+    #[error("the node does not trust the system's CAs: {cause}")]
+    SystemRootsSkipped {
+        /// The reason.
+        cause: String,
+    },
+    /// The node trusts the system's roots.
+    #[error(
+        "the node trusts {count} CAs of the system, but only for peers that match an identity rule or, without rules, for those \
+         whose subjectAltName is the host of a contact point"
+    )]
+    SystemRootsUsed {
+        /// The number of CAs.
+        count: usize,
+    },
+}
+
+impl TlsWarning {
+    /// Returns whether the warning concerns the certificates of other nodes. A program that only
+    /// presents its own certificate can ignore such a warning.
+    #[must_use]
+    pub const fn is_about_peers(&self) -> bool {
+        matches!(
+            self,
+            Self::OwnCertificatePubliclyTrusted { .. }
+                | Self::OwnIssuerNotListed { .. }
+                | Self::PubliclySignedAnchors { .. }
+                | Self::SystemRootsSkipped { .. }
+                | Self::SystemRootsUsed { .. }
+        )
+    }
+}
+
+/// The end of a shortened list.
+struct AndMoreSuffix(usize);
+
+impl fmt::Display for AndMoreSuffix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+/// Returns whether the truststore has a CA for the node's own certificate, if it needs one.
+pub(crate) fn lists_issuer(
+    truststore: &Truststore,
+    leaf: &ParsedCertificate,
+    now: Timestamp,
+) -> bool {
+    let is_unlisted = matches!(
+        check_issuer(truststore, leaf, now),
+        Err(VerifyError::UnknownIssuer { .. } | VerifyError::BadSignature { .. })
+    );
+    is_self_signed(leaf) || !is_unlisted
+}
+
+/// Returns the warnings about the node's own certificate. Other nodes with the same files would
+/// have these problems with it.
+pub(crate) fn own_issuer_warnings(
+    credentials: &NodeCredentials,
+    truststore: &Truststore,
+    now: Timestamp,
+) -> Vec<TlsWarning> {
+    let leaf = credentials.leaf();
+    let is_unlisted = !lists_issuer(truststore, leaf, now);
+    let unlisted = is_unlisted.then(|| TlsWarning::OwnIssuerNotListed {
+        issuer: leaf.issuer().to_string(),
+    });
+    let is_public = leaf.extensions().is_publicly_trusted
+        && truststore.identity().is_empty()
+        && !truststore.has_contact_point_host(leaf.der());
+    let public = is_public.then(|| TlsWarning::OwnCertificatePubliclyTrusted {
+        subject: leaf.subject().to_string(),
+    });
+    unlisted.into_iter().chain(public).collect()
+}
+
+/// Returns the warnings about identity rules.
+pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {
+    let partial = rules.binds_ids_partially();
+    let loose = rules.unescaped_dot_patterns();
+    let loose = loose.map(|pattern| TlsWarning::UnescapedDot {
+        pattern: pattern.to_owned(),
+    });
+    let partial = partial.then_some(TlsWarning::IdsPartiallyBound);
+    partial.into_iter().chain(loose).collect()
+}
+
+/// Returns the warning about certificates for development. One warning is enough.
+pub(crate) fn development_warning(truststore: &Truststore) -> Option<TlsWarning> {
+    let mut anchors = truststore.anchors().iter();
+    let found = anchors.find(|anchor| anchor.certificate().is_for_development())?;
+    Some(TlsWarning::ForDevelopment {
+        subject: found.certificate().subject().to_string(),
+        origin: found.origin(),
+    })
+}
+
+/// Returns the warnings about dates, first for the node's own certificate and then for the trusted
+/// ones.
+pub(crate) fn expiry_warnings(
+    credentials: &NodeCredentials,
+    truststore: &Truststore,
+    now: Timestamp,
+) -> Vec<TlsWarning> {
+    let own_path = credentials.chain();
+    let mut warnings = Vec::new();
+    for anchor in truststore.anchors() {
+        let certificate = anchor.certificate();
+        let (subject, not_after) = (
+            certificate.subject().to_string(),
+            certificate.validity().not_after,
+        );
+        if own_path.contains(certificate.der()) && expires_soon(certificate, now) {
+            warnings.push(TlsWarning::ExpiresSoon { subject, not_after });
+        } else if anchor.origin() != AnchorOrigin::SystemRoots
+            && !certificate.validity().contains(now)
+        {
+            warnings.push(TlsWarning::AnchorNotValid {
+                subject,
+                origin: anchor.origin(),
+                not_after,
+            });
+        }
+    }
+    warnings
+}
+
+/// Returns whether a certificate expires within 30 days. If its whole life is shorter than 90 days,
+/// the last third of its life counts instead.
+fn expires_soon(certificate: &ParsedCertificate, now: Timestamp) -> bool {
+    let validity = certificate.validity();
+    let lifetime = validity.not_after.saturating_since(validity.not_before);
+    validity.contains(now)
+        && validity.not_after.saturating_since(now) <= EXPIRY_WARNING_PERIOD.min(lifetime / 3)
+}
+
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);

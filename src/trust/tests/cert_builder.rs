@@ -1,0 +1,284 @@
+//! Certificates for tests, written byte by byte. Some have version 1, errors or hostile contents
+//! that no library would write.
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
+use rustls::pki_types::CertificateDer;
+
+use crate::x509::der::{SEQUENCE, tlv};
+use crate::{CertLoadError, TlsContext, TlsPem, TlsWarning};
+use phalanx_time::Timestamp;
+
+/// 2026-01-01, the present time in these tests.
+pub(crate) const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
+
+/// A P-256 key.
+pub(crate) struct TestKey {
+    pair: EcdsaKeyPair,
+    pkcs8: Vec<u8>,
+}
+
+impl TestKey {
+    pub(crate) fn new() -> Self {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
+        let pkcs8 = pair.to_pkcs8v1().unwrap().as_ref().to_vec();
+        Self { pair, pkcs8 }
+    }
+
+    pub(crate) fn pem(&self) -> String {
+        pem("PRIVATE KEY", &self.pkcs8)
+    }
+
+    fn spki(&self) -> Vec<u8> {
+        let algorithm = sequence(&[&EC_PUBLIC_KEY[..], &P256[..]]);
+        let point = [&[0][..], self.pair.public_key().as_ref()].concat();
+        sequence(&[&algorithm, &tlv(0x03, &point)])
+    }
+}
+
+/// The contents of a certificate. [`CertBuilder::sign`] signs it.
+#[derive(Clone)]
+pub(crate) struct CertBuilder {
+    pub(crate) version: u8,
+    pub(crate) subject: &'static str,
+    pub(crate) issuer: &'static str,
+    /// The first date, as UTCTime. The default dates are in 2025 and 2026.
+    pub(crate) not_before: &'static str,
+    pub(crate) not_after: &'static str,
+    pub(crate) extensions: Vec<Vec<u8>>,
+    /// The inner algorithm, if it is not ecdsa-with-SHA256.
+    pub(crate) inner_algorithm: &'static [u8],
+    /// The outer algorithm, if it is not ecdsa-with-SHA256.
+    pub(crate) outer_algorithm: &'static [u8],
+    pub(crate) serial: u8,
+}
+
+impl CertBuilder {
+    /// Returns a version 3 certificate without extensions.
+    pub(crate) fn v3(subject: &'static str, issuer: &'static str) -> Self {
+        Self {
+            version: 3,
+            subject,
+            issuer,
+            not_before: "250101000000Z",
+            not_after: "261231235959Z",
+            extensions: Vec::new(),
+            inner_algorithm: ECDSA_SHA256,
+            outer_algorithm: ECDSA_SHA256,
+            serial: 1,
+        }
+    }
+
+    /// Returns a version 1 certificate, like those of `openssl x509 -req`.
+    pub(crate) fn v1(subject: &'static str, issuer: &'static str) -> Self {
+        Self {
+            version: 1,
+            ..Self::v3(subject, issuer)
+        }
+    }
+
+    /// Returns a version 3 CA.
+    pub(crate) fn ca(subject: &'static str, issuer: &'static str) -> Self {
+        Self::v3(subject, issuer).with(ca_constraints(None))
+    }
+
+    pub(crate) const fn with_issuer(mut self, issuer: &'static str) -> Self {
+        self.issuer = issuer;
+        self
+    }
+
+    pub(crate) const fn valid_from(mut self, not_before: &'static str) -> Self {
+        self.not_before = not_before;
+        self
+    }
+
+    pub(crate) const fn valid_until(mut self, not_after: &'static str) -> Self {
+        self.not_after = not_after;
+        self
+    }
+
+    pub(crate) const fn serial(mut self, serial: u8) -> Self {
+        self.serial = serial;
+        self
+    }
+
+    pub(crate) const fn version(mut self, version: u8) -> Self {
+        self.version = version;
+        self
+    }
+
+    pub(crate) fn with(mut self, extension: Vec<u8>) -> Self {
+        self.extensions.push(extension);
+        self
+    }
+
+    /// Returns the certificate of `key`, signed by `issuer_key`.
+    pub(crate) fn sign(&self, key: &TestKey, issuer_key: &TestKey) -> CertificateDer<'static> {
+        let name = |text: &str| {
+            let attribute = sequence(&[&[0x06, 3, 0x55, 4, 3], &tlv(0x0c, text.as_bytes())]);
+            sequence(&[&tlv(0x31, &attribute)])
+        };
+        let validity = sequence(&[
+            &tlv(0x17, self.not_before.as_bytes()),
+            &tlv(0x17, self.not_after.as_bytes()),
+        ]);
+        let version = match self.version {
+            1 => Vec::new(),
+            version => tlv(0xa0, &tlv(0x02, &[version - 1])),
+        };
+        let extensions = match &self.extensions[..] {
+            [] => Vec::new(),
+            list => tlv(
+                0xa3,
+                &sequence(&list.iter().map(Vec::as_slice).collect::<Vec<_>>()),
+            ),
+        };
+        let tbs = sequence(&[
+            &version,
+            &tlv(0x02, &[self.serial]),
+            &sequence(&[self.inner_algorithm]),
+            &name(self.issuer),
+            &validity,
+            &name(self.subject),
+            &key.spki(),
+            &extensions,
+        ]);
+        let signature = issuer_key.pair.sign(&SystemRandom::new(), &tbs).unwrap();
+        let bits = [&[0][..], signature.as_ref()].concat();
+        CertificateDer::from(sequence(&[
+            &tbs,
+            &sequence(&[self.outer_algorithm]),
+            &tlv(0x03, &bits),
+        ]))
+    }
+
+    pub(crate) fn self_signed(&self, key: &TestKey) -> CertificateDer<'static> {
+        self.sign(key, key)
+    }
+}
+
+/// Returns an extension, which may be critical.
+pub(crate) fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
+    let critical: &[u8] = if critical { &[0x01, 1, 0xff] } else { &[] };
+    sequence(&[&tlv(0x06, oid), critical, &tlv(0x04, value)])
+}
+
+/// Returns basicConstraints with `CA:TRUE`, with or without a path length.
+pub(crate) fn ca_constraints(path_len: Option<u8>) -> Vec<u8> {
+    let path_len = path_len.map_or_else(Vec::new, |len| tlv(0x02, &[len]));
+    extension(
+        &[0x55, 0x1d, 19],
+        true,
+        &sequence(&[&[0x01, 1, 0xff], &path_len]),
+    )
+}
+
+/// Returns basicConstraints with `CA:FALSE`.
+pub(crate) fn not_ca_constraints() -> Vec<u8> {
+    extension(&[0x55, 0x1d, 19], true, &sequence(&[]))
+}
+
+/// Returns a key usage. `bits` is the first byte of the bit string. digitalSignature is 0x80, and
+/// keyCertSign is 0x04.
+pub(crate) fn key_usage(bits: u8) -> Vec<u8> {
+    let unused = u8::try_from(bits.trailing_zeros()).unwrap();
+    extension(&[0x55, 0x1d, 15], true, &[0x03, 2, unused, bits])
+}
+
+/// Returns an extended key usage. 1 is serverAuth, 2 is clientAuth, 4 is emailProtection, and 0
+/// stands for any usage.
+pub(crate) fn extended_key_usage(usages: &[u8]) -> Vec<u8> {
+    let usages: Vec<Vec<u8>> = usages
+        .iter()
+        .map(|usage| match usage {
+            0 => tlv(0x06, &[0x55, 0x1d, 37, 0]),
+            usage => tlv(0x06, &[0x2b, 6, 1, 5, 5, 7, 3, *usage]),
+        })
+        .collect();
+    extension(
+        &[0x55, 0x1d, 37],
+        false,
+        &sequence(&usages.iter().map(Vec::as_slice).collect::<Vec<_>>()),
+    )
+}
+
+/// Returns critical certificate policies. Each value is the encoded contents of an object
+/// identifier.
+pub(crate) fn policies(policies: &[&[u8]]) -> Vec<u8> {
+    let policies: Vec<Vec<u8>> = policies
+        .iter()
+        .map(|policy| sequence(&[&tlv(0x06, policy)]))
+        .collect();
+    let policies: Vec<&[u8]> = policies.iter().map(Vec::as_slice).collect();
+    extension(&[0x55, 0x1d, 32], true, &sequence(&policies))
+}
+
+/// Returns a subjectAltName with one DNS name.
+pub(crate) fn dns_name(name: &str) -> Vec<u8> {
+    extension(
+        &[0x55, 0x1d, 17],
+        false,
+        &sequence(&[&tlv(0x82, name.as_bytes())]),
+    )
+}
+
+/// Returns a subjectAltName with one IP address.
+pub(crate) fn ip_address(address: &[u8]) -> Vec<u8> {
+    extension(&[0x55, 0x1d, 17], false, &sequence(&[&tlv(0x87, address)]))
+}
+
+/// Returns name constraints that permit one DNS name and all names below it.
+pub(crate) fn permitted_dns(name: &str) -> Vec<u8> {
+    name_constraint(0xa0, name)
+}
+
+/// Returns name constraints that exclude one DNS name and all names below it.
+pub(crate) fn excluded_dns(name: &str) -> Vec<u8> {
+    name_constraint(0xa1, name)
+}
+
+fn name_constraint(subtrees: u8, name: &str) -> Vec<u8> {
+    let subtrees = tlv(subtrees, &sequence(&[&tlv(0x82, name.as_bytes())]));
+    extension(&[0x55, 0x1d, 30], true, &sequence(&[&subtrees]))
+}
+
+/// Returns the text of a chain file.
+pub(crate) fn chain_file(certificates: &[&CertificateDer<'_>]) -> String {
+    certificates
+        .iter()
+        .map(|der| pem("CERTIFICATE", der))
+        .collect()
+}
+
+/// Returns a node whose chain file has these certificates.
+pub(crate) fn node(certificates: &[&CertificateDer<'_>], key: &TestKey) -> TlsContext {
+    load(&chain_file(certificates), &key.pem()).unwrap().0
+}
+
+/// Loads a chain file and a key file, at the present time of these tests.
+pub(crate) fn load(chain: &str, key: &str) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        ..TlsPem::default()
+    };
+    TlsContext::from_pem(&pem, NOW)
+}
+
+pub(crate) fn pem(label: &str, der: &[u8]) -> String {
+    crate::x509::pem::encode(label, der).to_string()
+}
+
+fn sequence(parts: &[&[u8]]) -> Vec<u8> {
+    tlv(SEQUENCE, &parts.concat())
+}
+
+/// 2.23.140.1.2.1, the policy of a CA that has checked only the domain.
+pub(crate) const PUBLIC_POLICY: &[u8] = &[0x67, 0x81, 0x0c, 1, 2, 1];
+/// 2.5.29.32.0, which stands for any policy.
+pub(crate) const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
+pub(crate) const ECDSA_SHA256: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
+pub(crate) const ECDSA_SHA1: &[u8] = &[0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 1];
+pub(crate) const ECDSA_SHA384: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3];
+const EC_PUBLIC_KEY: [u8; 9] = [0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
+const P256: [u8; 10] = [0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];

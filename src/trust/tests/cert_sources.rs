@@ -1,0 +1,224 @@
+//! Certificates and keys from other sources than two plain files.
+
+use std::fs;
+
+use super::*;
+use crate::x509::pem;
+
+/// Returns a node's certificate and key. The certificate is self-signed.
+fn own() -> (String, String) {
+    let key = TestKey::new();
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
+    (chain_file(&[&own]), key.pem())
+}
+
+/// The texts of variables are PEM, or PEM in base64.
+#[test]
+fn inline_pem_accepts_base64_and_escaped_newlines() {
+    let (chain, key) = own();
+    let load = |chain: &str, key: &str| {
+        let options = TlsConfig {
+            inline: InlinePem {
+                certificate_chain: Some(chain.to_owned()),
+                private_key: Some(key.into()),
+            },
+            ..TlsConfig::default()
+        };
+        TlsContext::load(&options, NOW).map(|(context, _)| context.subject())
+    };
+    let encoded = |text: &str| pem::encode_base64(text.as_bytes()).to_string();
+    for (chain, key) in [
+        (chain.clone(), key.clone()),
+        (encoded(&chain), encoded(&key)),
+        (chain.clone(), encoded(&key)),
+        // Kubernetes encodes a value that somebody has already encoded.
+        (encoded(&encoded(&chain)), encoded(&encoded(&key))),
+        // In YAML and in JSON, a line end within quotes may stay as it was written.
+        (chain.replace('\n', "\\n"), key.replace('\n', "\\r\\n")),
+        (format!("\"{}\"", chain.replace('\n', "\\n")), key.clone()),
+        (chain.replace('\n', " "), key.replace('\n', " ")),
+    ] {
+        assert_eq!(load(&chain, &key).unwrap(), "CN=own");
+    }
+    let error = load("not base64!", &key).unwrap_err();
+    assert_eq!(
+        (error.cert_source, error.reason()),
+        (CertSource::CertificateChain, "bad-text")
+    );
+}
+
+/// The passphrase is the first line of a file, with any line end.
+#[test]
+fn passphrase_is_read_from_first_line_of_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("passphrase");
+    for content in ["open sesame", "open sesame\n", "open sesame\r\nmore\n"] {
+        fs::write(&file, content).unwrap();
+        let options = TlsConfig {
+            passphrase: Some(Passphrase::File(file.clone())),
+            ..TlsConfig::default()
+        };
+        let passphrase = options.passphrase().unwrap().unwrap();
+        assert_eq!(passphrase.expose(), "open sesame");
+        assert_eq!(format!("{passphrase:?} {passphrase}"), "****** ******");
+        assert!(!format!("{options:?}").contains("sesame"));
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn readable_key_file_follows_permission_policy() {
+    use std::os::unix::fs::PermissionsExt;
+    let directory = tempfile::tempdir().unwrap();
+    let (chain, key) = own();
+    let path = |name| directory.path().join(name);
+    fs::write(path("own.pem"), chain).unwrap();
+    fs::write(path("own.key"), key).unwrap();
+    for (mode, is_exposed) in [
+        (0o600, false),
+        (0o640, false),
+        (0o400, false),
+        (0o644, true),
+        (0o660, true),
+        (0o602, true),
+    ] {
+        fs::set_permissions(path("own.key"), fs::Permissions::from_mode(mode)).unwrap();
+        let load = |key_permissions| {
+            let options = TlsConfig {
+                certificate_chain: path("own.pem"),
+                private_key: path("own.key"),
+                key_permissions,
+                ..TlsConfig::default()
+            };
+            TlsContext::load(&options, NOW).map(|(_, warnings)| warnings)
+        };
+        let warned = load(KeyPermissionPolicy::Warn).unwrap();
+        let is_warning = |warning: &TlsWarning| matches!(warning, TlsWarning::ExposedKey { .. });
+        assert_eq!(warned.iter().any(is_warning), is_exposed, "{mode:o}");
+        assert_eq!(load(KeyPermissionPolicy::Ignore).unwrap(), []);
+        let refused = load(KeyPermissionPolicy::Refuse).map_err(|error| error.reason());
+        assert_eq!(refused.is_err(), is_exposed, "{mode:o}");
+        assert!(refused.is_ok() || refused == Err("exposed-key"));
+    }
+}
+
+/// The error names the actual format of a file that should have a certificate, a key or a key
+/// store.
+#[test]
+fn load_error_names_actual_file_format() {
+    let directory = tempfile::tempdir().unwrap();
+    let (key, path) = (TestKey::new(), |name: &str| directory.path().join(name));
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
+    let chain = chain_file(&[&own]);
+    fs::write(path("own.pem"), &chain).unwrap();
+    fs::write(path("own.key"), key.pem()).unwrap();
+    let files = || TlsConfig {
+        certificate_chain: path("own.pem"),
+        private_key: path("own.key"),
+        key_permissions: KeyPermissionPolicy::Ignore,
+        ..TlsConfig::default()
+    };
+    let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let encoded = pem::encode_base64(chain.as_bytes());
+    let request = pem("CERTIFICATE REQUEST", &[0x30, 3, 2, 1, 0]);
+    for (content, format) in [
+        (&b""[..], "it is empty"),
+        (b"\n", "it is empty"),
+        (b"<html>", "it has no BEGIN line"),
+        (request.as_bytes(), "it is PEM with CERTIFICATE REQUEST"),
+        (
+            &own,
+            "it is a certificate in DER, which `openssl x509 -inform DER`",
+        ),
+        (&[0x30, 0x80, 2, 1, 3], "it is PKCS#12"),
+        (
+            &[0xfe, 0xed, 0xfe, 0xed, 0],
+            "(JKS), which keytool converts",
+        ),
+        (&utf16, "UTF-16"),
+        (encoded.as_bytes(), "it is PEM in base64"),
+        (
+            format!("tls.crt: {}", *encoded).as_bytes(),
+            "it is PEM in base64",
+        ),
+    ] {
+        fs::write(path("it"), content).unwrap();
+        let store = KeyStore {
+            file: path("it"),
+            password: "x".into(),
+        };
+        let [mut as_chain, mut as_key, mut as_store] = [files(), files(), files()];
+        as_chain.certificate_chain = path("it");
+        as_key.private_key = path("it");
+        as_store.key_store = Some(store).filter(|_| format != "it is PKCS#12");
+        for (options, reason) in [
+            (as_chain, "no-certificate"),
+            (as_key, "no-key"),
+            (as_store, "bad-key-store"),
+        ] {
+            if let Err(error) = TlsContext::load(&options, NOW) {
+                assert_eq!(error.reason(), reason, "{error}");
+                assert!(error.to_string().contains(format), "{format}: {error}");
+            } else {
+                assert_eq!((reason, format), ("bad-key-store", "it is PKCS#12"));
+            }
+        }
+    }
+    // Docker creates a directory if the file to be mounted does not exist.
+    let mut options = files();
+    options.certificate_chain = directory.path().to_owned();
+    let error = TlsContext::load(&options, NOW).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("Docker makes an empty directory")
+    );
+}
+
+/// These keys exist, but no node can use them.
+#[test]
+fn unusable_key_error_states_reason() {
+    let (chain, _) = own();
+    let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAEC\n-----END RSA PRIVATE KEY-----\n";
+    for (key, reason, text) in [
+        (legacy.to_owned(), "encrypted-key", "Set privateKeyPassword"),
+        (pem("DSA PRIVATE KEY", &[0]), "unsupported-key", "DSA"),
+        (
+            pem("OPENSSH PRIVATE KEY", &[0]),
+            "unsupported-key",
+            "OPENSSH",
+        ),
+        (
+            pem("PRIVATE KEY", &[0x30, 3, 2, 1, 0]),
+            "unsupported-key",
+            "damaged",
+        ),
+    ] {
+        let error = load(&chain, &key).unwrap_err();
+        assert_eq!(error.reason(), reason, "{error}");
+        assert!(error.to_string().contains(text), "{error}");
+    }
+    let unset = TlsContext::load(&TlsConfig::default(), NOW).unwrap_err();
+    assert_eq!(unset.reason(), "missing-setting");
+}
+
+/// JSON has such line ends, and people copy them.
+#[test]
+fn pem_files_accept_escaped_newlines() {
+    let directory = tempfile::tempdir().unwrap();
+    let (chain, key) = own();
+    for line_end in ["\\n", "\\r\\n"] {
+        let write = |name: &str, text: &str| {
+            let file = directory.path().join(name);
+            fs::write(&file, text.replace('\n', line_end)).unwrap();
+            file
+        };
+        let options = TlsConfig {
+            certificate_chain: write("own.pem", &chain),
+            private_key: write("own.key", &key),
+            key_permissions: KeyPermissionPolicy::Ignore,
+            ..TlsConfig::default()
+        };
+        TlsContext::load(&options, NOW).unwrap();
+    }
+}

@@ -1,0 +1,665 @@
+//! Tests of the single rules with forged certificates. If a rule accepts more than stock webpki,
+//! its test shows that and the limits.
+
+use proptest::prelude::*;
+use rustls::NamedGroup;
+use rustls::pki_types::CertificateDer;
+
+use super::*;
+use crate::x509::certificate::ParsedCertificate;
+use cert_builder::*;
+
+pub(crate) mod cert_builder;
+mod cert_sources;
+mod differential;
+mod identity;
+mod loading;
+mod path_building;
+mod public_ca;
+mod revocation;
+mod signed_identity;
+mod system_roots;
+
+fn verify_chain(
+    verifier: &TlsContext,
+    chain: &[&CertificateDer<'_>],
+    role: PeerRole,
+) -> Result<VerifiedPeer, VerifyError> {
+    let chain: Vec<CertificateDer<'_>> = chain.iter().map(|der| (*der).clone()).collect();
+    verifier.verify_peer(&chain, role, NOW)
+}
+
+#[track_caller]
+fn assert_accepted(verifier: &TlsContext, chain: &[&CertificateDer<'_>]) -> VerifiedPeer {
+    verify_chain(verifier, chain, PeerRole::Client).unwrap();
+    verify_chain(verifier, chain, PeerRole::Server).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(
+    verifier: &TlsContext,
+    chain: &[&CertificateDer<'_>],
+    reason: &str,
+) -> VerifyError {
+    let error = verify_chain(verifier, chain, PeerRole::Server).unwrap_err();
+    assert_eq!(error.reason(), reason, "{error}");
+    error
+}
+
+/// A CA, and the certificate of the node that verifies.
+struct TestPki {
+    root_key: TestKey,
+    root: CertificateDer<'static>,
+    own_key: TestKey,
+    own: CertificateDer<'static>,
+}
+
+impl TestPki {
+    fn new(root: &CertBuilder) -> Self {
+        let (root_key, own_key) = (TestKey::new(), TestKey::new());
+        let own = CertBuilder::v3("own", root.subject).sign(&own_key, &root_key);
+        Self {
+            root: root.self_signed(&root_key),
+            root_key,
+            own_key,
+            own,
+        }
+    }
+
+    fn verifier(&self) -> TlsContext {
+        node(&[&self.own, &self.root], &self.own_key)
+    }
+
+    /// Returns the same node with identity rules.
+    fn verifier_with_rules(&self, identity: PeerIdentityConfig) -> TlsContext {
+        let (chain, key) = (chain_file(&[&self.own, &self.root]), self.own_key.pem());
+        let pem = TlsPem {
+            certificate_chain: chain.as_bytes(),
+            private_key: key.as_bytes(),
+            identity,
+            ..TlsPem::default()
+        };
+        TlsContext::from_pem(&pem, NOW).unwrap().0
+    }
+}
+
+/// webpki refuses end-entity certificates of version 1. They have no extensions, and therefore no
+/// subjectAltName and no usages.
+#[test]
+fn v1_leaf_signed_by_ca_is_accepted() {
+    for root in [
+        CertBuilder::ca("root", "root"),
+        CertBuilder::v1("root", "root"),
+    ] {
+        let pki = TestPki::new(&root);
+        let leaf = CertBuilder::v1("peer", "root").sign(&TestKey::new(), &pki.root_key);
+        let peer = assert_accepted(&pki.verifier(), &[&leaf]);
+        assert_eq!(peer.anchor().subject, "CN=root");
+        assert_eq!(peer.anchor().origin, AnchorOrigin::ChainFile);
+    }
+}
+
+/// If a certificate is in the truststore, its owner is accepted, even if it has `CA:TRUE`, is
+/// self-signed, or has no subjectAltName.
+#[test]
+fn pinned_certificate_is_accepted_as_peer() {
+    for shared in [
+        CertBuilder::ca("shared", "shared"),
+        CertBuilder::v1("shared", "shared"),
+        CertBuilder::v3("shared", "shared"),
+        CertBuilder::v3("shared", "an authority nobody lists"),
+    ] {
+        let key = TestKey::new();
+        let shared = shared.self_signed(&key);
+        let peer = assert_accepted(&node(&[&shared], &key), &[&shared]);
+        assert!(peer.anchor().is_pinned);
+    }
+}
+
+#[test]
+fn pinned_certificate_must_match_byte_for_byte() {
+    let key = TestKey::new();
+    for shared in [
+        CertBuilder::v1("shared", "shared").with_issuer("other"),
+        CertBuilder::v3("shared", "shared"),
+    ] {
+        let verifier = node(&[&shared.self_signed(&key)], &key);
+        let twin = shared.serial(2).self_signed(&key);
+        let error = verify_chain(&verifier, &[&twin], PeerRole::Server).unwrap_err();
+        assert!(
+            ["not-a-ca", "unknown-issuer"].contains(&error.reason()),
+            "{error}"
+        );
+    }
+}
+
+/// anyExtendedKeyUsage includes both roles.
+#[test]
+fn extended_key_usage_must_allow_role() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier();
+    for (usages, as_server, as_client) in [
+        (&[0_u8][..], true, true),
+        (&[1], true, false),
+        (&[2], false, true),
+        (&[1, 2], true, true),
+        (&[4], false, false),
+    ] {
+        let leaf = CertBuilder::v3("peer", "root")
+            .with(extended_key_usage(usages))
+            .sign(&TestKey::new(), &pki.root_key);
+        for (role, expected) in [(PeerRole::Server, as_server), (PeerRole::Client, as_client)] {
+            match verify_chain(&verifier, &[&leaf], role) {
+                Ok(_) => assert!(expected, "{usages:?} as {role}"),
+                Err(error) => {
+                    assert!(!expected, "{usages:?} as {role}: {error}");
+                    assert_eq!(error.reason(), "wrong-usage");
+                    assert!(error.to_string().contains(role.usage()), "{error}");
+                }
+            }
+        }
+    }
+}
+
+/// An intermediate without its root can be a trusted certificate, as in webpki.
+#[test]
+fn intermediate_without_root_can_be_anchor() {
+    let (int_key, own_key) = (TestKey::new(), TestKey::new());
+    let int = CertBuilder::ca("int", "root").sign(&int_key, &TestKey::new());
+    let own = CertBuilder::v3("own", "int").sign(&own_key, &int_key);
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+    assert_accepted(&node(&[&own, &int], &own_key), &[&leaf]);
+}
+
+/// Unlike in webpki, a trusted certificate may sign others only if it is a CA.
+#[test]
+fn certificate_signed_by_leaf_is_rejected() {
+    for version in [CertBuilder::v1, CertBuilder::v3] {
+        // In the certificates of the common instructions, the CA and all nodes have the same name.
+        let pki = TestPki::new(&CertBuilder::v1("same", "same"));
+        let own_key = TestKey::new();
+        let own = version("same", "same").sign(&own_key, &pki.root_key);
+        let minted = CertBuilder::v1("same", "same").sign(&TestKey::new(), &own_key);
+        let verifier = node(&[&own, &pki.root], &own_key);
+        assert_accepted(&verifier, &[&own, &pki.root]);
+        assert_refused(&verifier, &[&minted, &own, &pki.root], "not-a-ca");
+        // This is the same case with another node's certificate, which only the peer has.
+        let other_key = TestKey::new();
+        let other = version("same", "same").sign(&other_key, &pki.root_key);
+        let minted = CertBuilder::v3("same", "same").sign(&TestKey::new(), &other_key);
+        assert_refused(&verifier, &[&minted, &other, &pki.root], "not-a-ca");
+    }
+}
+
+/// Returns copies of a certificate with one error each, and the reason of the refusal. The place in
+/// the path does not matter.
+fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
+    let with = |extension| valid.clone().with(extension);
+    let critical = extension(&[0x2a, 3], true, &[5, 0]);
+    [
+        (valid.clone().valid_until("251231235959Z"), "expired"),
+        (valid.clone().valid_from("260101000001Z"), "not-yet-valid"),
+        (with(extended_key_usage(&[4])), "wrong-usage"),
+        (with(critical), "unknown-critical-extension"),
+    ]
+}
+
+/// Unlike in webpki, keyCertSign, dates, usages, path length and unknown critical extensions of
+/// trusted certificates count.
+#[test]
+fn anchor_dates_and_extensions_are_enforced() {
+    let valid = CertBuilder::ca("root", "root");
+    let not_a_ca = [
+        CertBuilder::v3("root", "root"),
+        CertBuilder::v3("root", "root").with(not_ca_constraints()),
+        valid.clone().with(key_usage(0x80)),
+    ];
+    let not_a_ca = not_a_ca.map(|root| (root, "not-a-ca"));
+    for (root, reason) in invalid_variants(&valid).into_iter().chain(not_a_ca) {
+        let pki = TestPki::new(&root);
+        let leaf = CertBuilder::v3("peer", "root").sign(&TestKey::new(), &pki.root_key);
+        assert_refused(&pki.verifier(), &[&leaf], reason);
+    }
+    let pki = TestPki::new(&CertBuilder::v3("root", "root").with(ca_constraints(Some(0))));
+    let int_key = TestKey::new();
+    let int = CertBuilder::ca("int", "root").sign(&int_key, &pki.root_key);
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+    assert_refused(&pki.verifier(), &[&leaf, &int], "path-length");
+}
+
+#[test]
+fn intermediate_dates_and_extensions_are_enforced() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier();
+    let sign = |int: CertBuilder| {
+        let int_key = TestKey::new();
+        let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+        [leaf, int.sign(&int_key, &pki.root_key)]
+    };
+    let plain = CertBuilder::ca("int", "root");
+    let with = |extension| plain.clone().with(extension);
+    for int in [
+        plain.clone(),
+        with(key_usage(0x04)),
+        with(extended_key_usage(&[1, 2])),
+        with(extension(&[0x2a, 3], false, &[5, 0])),
+    ] {
+        assert_accepted(&verifier, &sign(int).each_ref());
+    }
+    let others = [
+        (CertBuilder::v1("int", "root"), "not-a-ca"),
+        (CertBuilder::v3("int", "root"), "not-a-ca"),
+        (with(key_usage(0x80)), "not-a-ca"),
+        (CertBuilder::v3("int", "root").version(2), "bad-certificate"),
+    ];
+    for (int, reason) in invalid_variants(&plain).into_iter().chain(others) {
+        assert_refused(&verifier, &sign(int).each_ref(), reason);
+    }
+}
+
+/// Unlike in Java, a trusted certificate must obey all rules.
+#[test]
+fn pinned_certificate_dates_and_extensions_are_enforced() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let valid = CertBuilder::v3("peer", "peer");
+    let no_signer = (valid.clone().with(key_usage(0x04)), "not-for-handshake");
+    for (peer, reason) in invalid_variants(&valid).into_iter().chain([no_signer]) {
+        let peer = peer.self_signed(&TestKey::new());
+        let verifier = node(&[&pki.own, &pki.root, &peer], &pki.own_key);
+        assert_refused(&verifier, &[&peer], reason);
+    }
+}
+
+/// The first and the last second belong to the period.
+#[test]
+fn validity_period_is_inclusive() {
+    let key = TestKey::new();
+    for peer in [
+        CertBuilder::v3("peer", "peer").valid_until("260101000000Z"),
+        CertBuilder::v3("peer", "peer").valid_from("260101000000Z"),
+    ] {
+        let peer = peer.self_signed(&key);
+        assert_accepted(&node(&[&peer], &key), &[&peer]);
+    }
+}
+
+/// Every trusted certificate with the right name is tried, because subjects and serial numbers may
+/// be equal.
+#[test]
+fn all_anchors_with_issuer_name_are_tried() {
+    let pki = TestPki::new(&CertBuilder::v1("same", "same"));
+    let decoys: Vec<_> = (0..5)
+        .map(|_| CertBuilder::v1("same", "same").self_signed(&TestKey::new()))
+        .collect();
+    let mut listed = vec![&pki.own];
+    listed.extend(&decoys);
+    listed.push(&pki.root);
+    let leaf = CertBuilder::v1("same", "same").sign(&TestKey::new(), &pki.root_key);
+    let peer = assert_accepted(&node(&listed, &pki.own_key), &[&leaf]);
+    assert_eq!(peer.anchor().fingerprint, Fingerprint::of(&pki.root));
+    let outsider = CertBuilder::v1("same", "same").sign(&TestKey::new(), &TestKey::new());
+    assert_refused(&node(&listed, &pki.own_key), &[&outsider], "bad-signature");
+}
+
+#[test]
+fn path_building_skips_bad_candidates() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let int_key = TestKey::new();
+    let int = CertBuilder::ca("int", "root").sign(&int_key, &pki.root_key);
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+    let expired = CertBuilder::ca("int", "root")
+        .valid_until("251231000000Z")
+        .sign(&int_key, &pki.root_key);
+    let impostor = CertBuilder::ca("int", "root").sign(&TestKey::new(), &TestKey::new());
+    let junk = CertificateDer::from(vec![1, 2, 3]);
+    assert_accepted(
+        &pki.verifier(),
+        &[
+            &leaf, &junk, &impostor, &expired, &leaf, &int, &int, &pki.root,
+        ],
+    );
+    let error = assert_refused(
+        &pki.verifier(),
+        &[&leaf, &junk, &impostor, &expired],
+        "expired",
+    );
+    assert!(error.to_string().contains("CN=int"), "{error}");
+    assert_refused(&pki.verifier(), &[&leaf, &junk], "bad-certificate");
+    assert_refused(&pki.verifier(), &[&leaf], "unknown-issuer");
+}
+
+#[test]
+fn path_allows_at_most_eight_intermediates() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let names = ["i0", "i1", "i2", "i3", "i4", "i5", "i6", "i7", "i8", "i9"];
+    let (mut issuer, mut issuer_key) = ("root", &pki.root_key);
+    let keys: Vec<TestKey> = names.iter().map(|_| TestKey::new()).collect();
+    let mut chain = Vec::new();
+    for (count, (name, key)) in names.iter().zip(&keys).enumerate() {
+        chain.push(CertBuilder::ca(name, issuer).sign(key, issuer_key));
+        (issuer, issuer_key) = (name, key);
+        let leaf = CertBuilder::v3("peer", name).sign(&TestKey::new(), key);
+        let sent: Vec<_> = [&leaf].into_iter().chain(&chain).collect();
+        match count + 1 {
+            0..=8 => drop(assert_accepted(&pki.verifier(), &sent)),
+            _ => drop(assert_refused(&pki.verifier(), &sent, "path-length")),
+        }
+    }
+}
+
+/// A peer cannot make the search longer, or make the node read more.
+#[test]
+fn path_building_work_is_bounded() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    // Two CAs have signed each other many times. Therefore the number of paths multiplies at each
+    // step.
+    let (left, right) = (TestKey::new(), TestKey::new());
+    let mut sent = vec![CertBuilder::v3("peer", "left").sign(&TestKey::new(), &left)];
+    for serial in 2..25 {
+        sent.push(
+            CertBuilder::ca("left", "right")
+                .serial(serial)
+                .sign(&left, &right),
+        );
+        sent.push(
+            CertBuilder::ca("right", "left")
+                .serial(serial)
+                .sign(&right, &left),
+        );
+    }
+    let error = assert_refused(
+        &pki.verifier(),
+        &sent.iter().collect::<Vec<_>>(),
+        "path-length",
+    );
+    assert!(error.to_string().contains("8 intermediates"), "{error}");
+    let impostors: Vec<_> = (0..47)
+        .map(|_| CertBuilder::ca("a", "a").self_signed(&TestKey::new()))
+        .collect();
+    let leaf = CertBuilder::v3("peer", "a").sign(&TestKey::new(), &TestKey::new());
+    assert_refused(
+        &pki.verifier(),
+        &[&leaf].into_iter().chain(&impostors).collect::<Vec<_>>(),
+        "bad-signature",
+    );
+    let many: Vec<_> = std::iter::repeat_n(&leaf, 49).collect();
+    assert_refused(&pki.verifier(), &many, "too-many-certificates");
+    assert_refused(&pki.verifier(), &[], "no-certificate");
+}
+
+/// If a CA has constraints, webpki checks the names. A version 1 certificate is refused there,
+/// because webpki cannot read it.
+#[test]
+fn name_constraints_are_enforced() {
+    for root in [
+        CertBuilder::ca("root", "root"),
+        CertBuilder::ca("root", "root").with(permitted_dns("good.example")),
+    ] {
+        let pki = TestPki::new(&root);
+        let int_key = TestKey::new();
+        let int = CertBuilder::ca("int", "root")
+            .with(permitted_dns("good.example"))
+            .sign(&int_key, &pki.root_key);
+        let leaf = |builder: CertBuilder| builder.sign(&TestKey::new(), &int_key);
+        let verifier = pki.verifier();
+        assert_accepted(
+            &verifier,
+            &[
+                &leaf(CertBuilder::v3("peer", "int").with(dns_name("a.good.example"))),
+                &int,
+            ],
+        );
+        assert_refused(
+            &verifier,
+            &[
+                &leaf(CertBuilder::v3("peer", "int").with(dns_name("bad.example"))),
+                &int,
+            ],
+            "name-constraint",
+        );
+        assert_refused(
+            &verifier,
+            &[&leaf(CertBuilder::v1("peer", "int")), &int],
+            "name-constraint",
+        );
+    }
+}
+
+/// A CA with constraints must not be able to add members by the common name alone. On the other
+/// hand, a common name must not exclude a member if no rule uses it. OpenSSL checks the common name
+/// unless there is a DNS name in the subjectAltName.
+#[test]
+fn name_constraints_cover_common_name_used_by_rule() {
+    let (permitted, excluded) = (permitted_dns("a.test"), excluded_dns("b.test"));
+    // The last two values tell whether it matches a rule for common names, and whether OpenSSL
+    // accepts it.
+    let rows = [
+        ("node-1.a.test", None, &permitted, true, true),
+        ("NODE-1.A.test", None, &permitted, true, true),
+        ("a.test", None, &permitted, true, true),
+        ("node-1.b.test", None, &permitted, false, false),
+        ("node-1.ba.test", None, &permitted, false, false),
+        ("node-1.b.test", Some("x.a.test"), &permitted, false, true),
+        ("node-1.a.test", Some("x.b.test"), &permitted, false, false),
+        // These are not host names.
+        ("node-1", None, &permitted, true, true),
+        ("Example Inc. node 1", None, &permitted, true, true),
+        ("node-1.a.test", None, &excluded, true, true),
+        ("node-1.b.test", None, &excluded, false, false),
+        ("NODE-1.B.test", None, &excluded, false, false),
+    ];
+    for (name, alternative, constraint, passes_rule, openssl) in rows {
+        let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+        let key = TestKey::new();
+        let narrow = CertBuilder::ca("narrow", "root").with(constraint.to_vec());
+        let narrow = narrow.sign(&key, &pki.root_key);
+        let leaf = CertBuilder::v3(name, "narrow");
+        let leaf = alternative
+            .into_iter()
+            .map(dns_name)
+            .fold(leaf, CertBuilder::with);
+        let leaf = leaf.sign(&TestKey::new(), &key);
+        let case = format!("CN={name}, subjectAltName {alternative:?}");
+        let chain = [leaf.clone(), narrow.clone()];
+        let verdict = |common_name: &[&str], dns: &[&str]| {
+            let texts = |rules: &[&str]| rules.iter().map(ToString::to_string).collect();
+            let identity = PeerIdentityConfig {
+                common_name: texts(common_name),
+                dns: texts(dns),
+                ..PeerIdentityConfig::default()
+            };
+            let verdict = pki.verifier_with_rules(identity);
+            let verdict = verdict.verify_peer(&chain, PeerRole::Client, NOW);
+            verdict.map_err(|error| error.reason())
+        };
+        let is_permitted = alternative != Some("x.b.test");
+        assert_eq!(verdict(&[], &[]).is_ok(), is_permitted, "{case}");
+        let by_common_name = verdict(&[".*"], &[]).map(drop);
+        let expected = if passes_rule {
+            Ok(())
+        } else {
+            Err("name-constraint")
+        };
+        assert_eq!(by_common_name, expected, "{case}");
+        let is_listed = alternative == Some("x.a.test");
+        let by_either = verdict(&[".*"], &["x.a.test"]);
+        assert_eq!(by_either.is_ok(), passes_rule || is_listed, "{case}");
+        // If the peer matches another rule, its common name is still not trusted.
+        let names = by_either.map(|peer| peer.names().common_names().len());
+        assert!(!is_listed || names == Ok(0), "{case}: {names:?}");
+        if let Some(verdict) = openssl_verifies(&leaf, &narrow, &pki.root) {
+            assert_eq!(verdict, openssl, "OpenSSL: {case}");
+        }
+    }
+}
+
+/// Returns the result of `openssl verify`, or `None` if openssl is not installed.
+fn openssl_verifies(
+    leaf: &CertificateDer<'_>,
+    intermediate: &CertificateDer<'_>,
+    root: &CertificateDer<'_>,
+) -> Option<bool> {
+    let directory = tempfile::tempdir().unwrap();
+    let files = [
+        ("leaf", leaf),
+        ("intermediate", intermediate),
+        ("root", root),
+    ];
+    let [leaf, intermediate, root] = files.map(|(name, der)| {
+        let file = directory.path().join(name);
+        std::fs::write(&file, chain_file(&[der])).unwrap();
+        file
+    });
+    let mut command = std::process::Command::new("openssl");
+    command.args(["verify", "-attime", &NOW.as_secs().to_string()]);
+    command
+        .arg("-CAfile")
+        .arg(root)
+        .arg("-untrusted")
+        .arg(intermediate)
+        .arg(leaf);
+    let Ok(output) = command.output() else {
+        eprintln!("openssl is not installed: its verdicts are not compared");
+        return None;
+    };
+    Some(output.status.success())
+}
+
+#[test]
+fn malformed_certificates_are_rejected() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier();
+    let sign = |builder: CertBuilder| builder.sign(&TestKey::new(), &pki.root_key);
+    let trailing = {
+        let good = sign(CertBuilder::v3("peer", "root"));
+        CertificateDer::from([good.as_ref(), &[0]].concat())
+    };
+    for (case, leaf) in [
+        ("trailing", trailing),
+        (
+            "version 2",
+            sign(CertBuilder::v3("peer", "root").version(2)),
+        ),
+        (
+            "version 4",
+            sign(CertBuilder::v3("peer", "root").version(4)),
+        ),
+        (
+            "extensions in version 1",
+            sign(CertBuilder::v1("peer", "root").with(not_ca_constraints())),
+        ),
+        (
+            "repeated",
+            sign(
+                CertBuilder::v3("peer", "root")
+                    .with(not_ca_constraints())
+                    .with(ca_constraints(None)),
+            ),
+        ),
+        (
+            "algorithms differ",
+            sign(CertBuilder {
+                inner_algorithm: ECDSA_SHA384,
+                ..CertBuilder::v3("peer", "root")
+            }),
+        ),
+        (
+            "malformed",
+            sign(CertBuilder::v3("peer", "root").with(extension(
+                &[0x55, 0x1d, 15],
+                true,
+                &[0x30, 0],
+            ))),
+        ),
+        (
+            "bytes behind",
+            sign(CertBuilder::v3("peer", "root").with(extension(
+                &[0x55, 0x1d, 19],
+                true,
+                &[0x30, 0, 0],
+            ))),
+        ),
+    ] {
+        let error = verify_chain(&verifier, &[&leaf], PeerRole::Server).expect_err(case);
+        assert_eq!(error.reason(), "bad-certificate", "{case}: {error}");
+    }
+}
+
+/// Each bit is changed, even outside the signed part. Otherwise one certificate could have many
+/// fingerprints.
+#[test]
+fn certificate_with_any_flipped_bit_is_rejected() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier();
+    let leaf = CertBuilder::v3("peer", "root")
+        .with(not_ca_constraints())
+        .sign(&TestKey::new(), &pki.root_key);
+    for bit in 0..leaf.len() * 8 {
+        let mut altered = leaf.to_vec();
+        altered[bit / 8] ^= 1 << (bit % 8);
+        let altered = CertificateDer::from(altered);
+        assert!(
+            verify_chain(&verifier, &[&altered], PeerRole::Server).is_err(),
+            "bit {bit}"
+        );
+    }
+}
+
+proptest! {
+    #[test]
+    fn certificate_parsing_never_panics(
+        edits in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
+        len in any::<prop::sample::Index>(),
+    ) {
+        let key = TestKey::new();
+        let mut bytes = CertBuilder::v3("peer", "peer").with(not_ca_constraints()).with(dns_name("a.b")).self_signed(&key).to_vec();
+        for (at, byte) in edits {
+            let at = at.index(bytes.len());
+            bytes[at] = byte;
+        }
+        bytes.truncate(len.index(bytes.len()) + 1);
+        let _ = ParsedCertificate::from_der(&bytes);
+        let _ = ParsedCertificate::from_der_with_trailer(&bytes);
+    }
+}
+
+/// Another node has chosen the text that gets into the log.
+#[test]
+fn certificate_names_in_errors_are_escaped() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let leaf =
+        CertBuilder::v3("x\n\u{1b}[31mERROR", "nobody").sign(&TestKey::new(), &TestKey::new());
+    let text = assert_refused(&pki.verifier(), &[&leaf], "unknown-issuer").to_string();
+    assert!(!text.contains(['\n', '\u{1b}']), "{text:?}");
+}
+
+#[test]
+fn tls_configs_disable_resumption_and_early_data() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let context = pki.verifier();
+    let server = context.server_config().0;
+    assert_eq!(
+        (server.send_tls13_tickets, server.max_early_data_size),
+        (0, 0)
+    );
+    assert!(!server.session_storage.can_cache());
+    assert_eq!(server.alpn_protocols, [ALPN]);
+    let client = context.client_config(&[]).0;
+    assert_eq!(client.alpn_protocols, [ALPN]);
+    assert!(!client.enable_early_data && !client.enable_sni);
+    assert_eq!(
+        client.crypto_provider().kx_groups[0].name(),
+        NamedGroup::X25519MLKEM768
+    );
+}
+
+#[test]
+fn tls_context_debug_omits_private_key() {
+    let key = TestKey::new();
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
+    let context = node(&[&own], &key);
+    assert_eq!(
+        format!("{context:?}"),
+        "Trust { leaf: Certificate(V3, CN=own, until 2026-12-31T23:59:59Z), anchors: 1, .. }"
+    );
+}

@@ -1,0 +1,297 @@
+//! Certificates for clients of servers other than nodes, such as the management port. These servers
+//! have their own list of CAs.
+//!
+//! The trusted certificates of the cluster do not count here, nor does the chain that the server
+//! itself presents. The rules are the usual ones of rustls (RFC 5280, RFC 8446 §4.4.2), which
+//! accept no certificates of version 1.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, InvalidMessage,
+    RootCertStore, ServerConfig, SignatureScheme,
+};
+
+use super::config::{self, TlsTransport};
+use crate::TlsContext;
+use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use crate::verify::truststore::Truststore;
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::signature::provider;
+
+/// Returns a verifier for the certificates of clients, with the CAs in `file` (PEM). Unless
+/// `is_required` is true, clients need no certificate.
+///
+/// # Errors
+/// [`CertLoadError`] if the file has no usable CA.
+pub fn client_verifier(
+    file: &Path,
+    is_required: bool,
+) -> Result<Arc<dyn ClientCertVerifier>, CertLoadError> {
+    let input = CertInput::read(CertSource::TrustedCertificates, file)?;
+    let unusable = |detail: String| {
+        input.error(CertLoadErrorKind::NoCertificate {
+            found: format!("it has no usable CA ({detail})"),
+        })
+    };
+    let mut roots = RootCertStore::empty();
+    for certificate in input.certificates()? {
+        let added = roots.add(certificate.der().clone());
+        added.map_err(|error| unusable(error.to_string()))?;
+    }
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+    let builder = match is_required {
+        true => builder,
+        false => builder.allow_unauthenticated(),
+    };
+    builder.build().map_err(|error| unusable(error.to_string()))
+}
+
+impl TlsContext {
+    /// Returns TLS 1.3 settings for other connections than those between nodes. The server sends
+    /// [`TlsContext::chain`], and `clients` verifies the certificates of clients, if it is set.
+    pub fn https_server_config(
+        &self,
+        protocol: &[u8],
+        clients: Option<Arc<dyn ClientCertVerifier>>,
+    ) -> Arc<ServerConfig> {
+        let clients = clients.map(|inner| -> Arc<dyn ClientCertVerifier> {
+            let truststore = Arc::clone(&self.inner.truststore);
+            Arc::new(RevocationVerifier { inner, truststore })
+        });
+        let (transport, provider) = (TlsTransport::Tcp, TlsTransport::Tcp.provider(None));
+        let mut config =
+            config::server_config(&self.inner.credentials, clients, transport, provider);
+        config.alpn_protocols = vec![protocol.to_vec()];
+        Arc::new(config)
+    }
+}
+
+/// Applies the usual rules. It also refuses revoked certificates, and certificates that anybody can
+/// get.
+#[derive(Debug)]
+struct RevocationVerifier {
+    inner: Arc<dyn ClientCertVerifier>,
+    truststore: Arc<Truststore>,
+}
+
+impl ClientCertVerifier for RevocationVerifier {
+    fn offer_client_auth(&self) -> bool {
+        self.inner.offer_client_auth()
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.inner.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.inner.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        // Anybody can get a certificate from a public CA.
+        if ParsedCertificate::from_der(end_entity)
+            .is_ok_and(|client| client.extensions().is_publicly_trusted)
+        {
+            return Err(CertificateError::ApplicationVerificationFailure.into());
+        }
+        let verified = self
+            .inner
+            .verify_client_cert(end_entity, intermediates, now)?;
+        let own = std::slice::from_ref(end_entity);
+        let mut presented = [own, intermediates].into_iter();
+        match presented.all(|path| self.truststore.check_revocation(path).is_ok()) {
+            true => Ok(verified),
+            false => Err(CertificateError::Revoked.into()),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.inner.supported_verify_schemes()
+    }
+}
+
+/// The mistake of a client that got no connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientHandshakeFailure {
+    /// The mistake of the client.
+    pub cause: &'static str,
+    /// The remedy.
+    pub remedy: &'static str,
+}
+
+impl ClientHandshakeFailure {
+    /// Returns why a handshake has failed, or `None` if the client only closed the connection.
+    #[must_use]
+    pub fn from_io_error(error: &io::Error) -> Option<Self> {
+        let error: &rustls::Error = error.get_ref()?.downcast_ref()?;
+        let (what, remedy) = match error {
+            rustls::Error::InvalidCertificate(cause) => describe_certificate_error(cause),
+            rustls::Error::NoCertificatesPresented => (
+                "it has no certificate",
+                "give it a certificate of a CA in ssl.trustCertificate, or set ssl.clientAuth to want",
+            ),
+            rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+                ("it uses plain HTTP, but this port has TLS", "use https://")
+            }
+            rustls::Error::PeerIncompatible(_) => (
+                "it does not offer TLS 1.3",
+                "this port has only TLS 1.3. Enable it in the client",
+            ),
+            rustls::Error::NoApplicationProtocol => {
+                ("it does not offer HTTP/1.1", "enable it in the client")
+            }
+            rustls::Error::AlertReceived(
+                AlertDescription::CloseNotify | AlertDescription::UserCanceled,
+            ) => return None,
+            rustls::Error::AlertReceived(_) => (
+                "it does not accept the server's certificate",
+                "make it trust the CA of ssl.certificate, and use a name in the subjectAltName of that certificate",
+            ),
+            _ => return None,
+        };
+        Some(Self {
+            cause: what,
+            remedy,
+        })
+    }
+}
+
+fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'static str) {
+    let other = match cause {
+        CertificateError::Other(other) => other.0.downcast_ref::<webpki::Error>(),
+        _ => None,
+    };
+    match (cause, other) {
+        (_, Some(webpki::Error::UnsupportedCertVersion)) => (
+            "its certificate is of version 1, which has no key usage",
+            "issue it as version 3. openssl does so if it gets extensions with -extfile",
+        ),
+        (_, Some(webpki::Error::CaUsedAsEndEntity)) => (
+            "its certificate is that of a CA",
+            "issue one for the client from this CA",
+        ),
+        (CertificateError::Expired | CertificateError::ExpiredContext { .. }, _) => {
+            ("its certificate has expired", "renew it")
+        }
+        (CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }, _) => (
+            "its certificate is not valid yet",
+            "compare the clocks of both machines",
+        ),
+        (CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }, _) => (
+            "its certificate is not for clients",
+            "issue it with the extended key usage clientAuth",
+        ),
+        (CertificateError::Revoked, _) => ("its certificate is revoked", "issue one for a new key"),
+        (CertificateError::ApplicationVerificationFailure, _) => (
+            "its certificate comes from a public CA, so anybody can get one",
+            "issue it from your own CA, and list this CA in ssl.trustCertificate",
+        ),
+        (CertificateError::UnknownIssuer | CertificateError::BadSignature, _) => (
+            "no CA in ssl.trustCertificate has signed its certificate",
+            "list its CA there",
+        ),
+        _ => (
+            "its certificate cannot be used",
+            "check it with `phalanx certs inspect CHAIN.pem`",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::tests::cert_builder::{
+        ANY_POLICY, CertBuilder, NOW, PUBLIC_POLICY, TestKey, chain_file, extended_key_usage,
+        policies,
+    };
+    use crate::verify::identity::IdentityRules;
+    use crate::verify::revocation::RevokedKeys;
+
+    #[test]
+    fn each_rejected_client_certificate_has_distinct_reason() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, key) = (directory.path().join("scrapers.pem"), TestKey::new());
+        let ca = CertBuilder::ca("scrapers", "scrapers").self_signed(&key);
+        fs::write(&file, chain_file(&[&ca])).unwrap();
+        let issue = |builder: CertBuilder| builder.sign(&TestKey::new(), &key);
+        let leaf = || CertBuilder::v3("prometheus", "scrapers");
+        let (good, revoked) = (issue(leaf()), issue(leaf()));
+        let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
+        let entries = chain_file(&[&revoked]);
+        let entries = CertInput::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
+        truststore.set_revocations(RevokedKeys::read(&entries).unwrap().0);
+        let verifier = RevocationVerifier {
+            inner: client_verifier(&file, false).unwrap(),
+            truststore: Arc::new(truststore),
+        };
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
+        let fault = |presented: &CertificateDer<'_>| {
+            let verdict = verifier.verify_client_cert(presented, &[], now).err()?;
+            let error = io::Error::new(io::ErrorKind::InvalidData, verdict);
+            Some(ClientHandshakeFailure::from_io_error(&error).unwrap().cause)
+        };
+        assert_eq!(fault(&good), None);
+        let expired = leaf().valid_until("250201000000Z");
+        for (presented, expected) in [
+            (revoked, "is revoked"),
+            (
+                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY]))),
+                "public CA",
+            ),
+            (
+                issue(CertBuilder::v1("prometheus", "scrapers")),
+                "of version 1",
+            ),
+            (issue(expired), "has expired"),
+            (
+                issue(leaf().with(extended_key_usage(&[1]))),
+                "not for clients",
+            ),
+            (
+                issue(CertBuilder::ca("prometheus", "scrapers")),
+                "that of a CA",
+            ),
+            (leaf().sign(&TestKey::new(), &TestKey::new()), "no CA in"),
+            (
+                CertBuilder::v3("stranger", "others").sign(&TestKey::new(), &key),
+                "no CA in",
+            ),
+        ] {
+            let cause = fault(&presented).unwrap();
+            assert!(cause.contains(expected), "{cause}: {expected}");
+        }
+    }
+}

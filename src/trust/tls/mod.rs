@@ -1,0 +1,6 @@
+//! The rustls configurations, client authentication for other servers, and signed identities.
+
+#[cfg(feature = "issue")]
+pub(crate) mod client_auth;
+pub(crate) mod config;
+pub(crate) mod signed_identity;

@@ -1,0 +1,314 @@
+//! [`VerifyError`]: the reason why a peer's certificates were refused, with a fixed name for
+//! programs and details for the log.
+
+use std::fmt;
+
+use thiserror::Error;
+
+use crate::x509::certificate::CertificateError;
+use crate::x509::fingerprint::Fingerprint;
+use phalanx_time::{Timestamp, UtcDateTime};
+
+/// The end of the TLS connection that sent the certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PeerRole {
+    /// The peer has dialled this node, and presented a client certificate.
+    Client,
+    /// This node has dialled the peer. Introductions are also verified in this role.
+    Server,
+}
+
+impl PeerRole {
+    /// Returns the extended key usage (RFC 5280 §4.2.1.12) of this role.
+    #[must_use]
+    pub const fn usage(self) -> &'static str {
+        match self {
+            Self::Client => "clientAuth",
+            Self::Server => "serverAuth",
+        }
+    }
+}
+
+impl fmt::Display for PeerRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Client => "client",
+            Self::Server => "server",
+        })
+    }
+}
+
+/// The reason why a peer's certificates or its signature were refused.
+///
+/// The text is only for the log of this node. A peer that is not proven gets at most
+/// [`VerifyError::reason`]. If there were several paths, this is the most helpful failure.
+#[derive(Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum VerifyError {
+    /// The bytes are not a certificate.
+    #[error("certificate {position} of the peer cannot be used: {problem}")]
+    BadCertificate {
+        /// Its position among the sent certificates, counted from 1. The peer's own is the first.
+        position: usize,
+        /// The problem.
+        problem: CertificateError,
+    },
+    /// A signature is not valid, although the issuer's name is right.
+    #[error(
+        "the signature on {subject} was not made with the known key of {issuer}. Another CA has the same name, or the certificate was changed"
+    )]
+    BadSignature {
+        /// The subject of the certificate.
+        subject: String,
+        /// The issuer in the certificate.
+        issuer: String,
+    },
+    /// The peer does not have the private key of its certificate.
+    #[error("the peer's signature was not made with the key of its certificate {subject}")]
+    BadIdentitySignature {
+        /// The subject of the certificate.
+        subject: String,
+    },
+    /// A certificate on the path, or the trusted certificate, has expired.
+    #[error("the certificate of {subject} expired at {}", UtcDateTime(*.not_after))]
+    Expired {
+        /// The subject of the certificate.
+        subject: String,
+        /// The last second at which it was valid.
+        not_after: Timestamp,
+    },
+    /// The certificate has none of the hosts at which the peer is reached.
+    #[error("{subject} is reached as {hosts}, but its certificate has {names}")]
+    HostMismatch {
+        /// The subject of the certificate.
+        subject: String,
+        /// The names in the certificate.
+        names: String,
+        /// The expected hosts.
+        hosts: String,
+    },
+    /// The certificate matches no identity rule.
+    #[error("{subject} matches no identity rule. It has {names}, and the rules need {rules}")]
+    IdentityMismatch {
+        /// The subject of the certificate.
+        subject: String,
+        /// The names in the certificate.
+        names: String,
+        /// The rules.
+        rules: String,
+    },
+    /// A CA on the path may not sign one of the names, or its constraints cannot be checked.
+    #[error("the names of {subject} are not within the name constraints of {issuer}")]
+    NameConstraint {
+        /// The subject of the certificate.
+        subject: String,
+        /// The CA with the constraints.
+        issuer: String,
+    },
+    /// Anybody can get such a certificate from a public CA, and it has the host of no contact
+    /// point.
+    #[error(
+        "anybody can get a certificate like {subject}, because {root} is a public CA. It is accepted only if peerIdentity has a rule for it, or if its subjectAltName is the host of a contact point"
+    )]
+    NameMismatch {
+        /// The subject of the certificate.
+        subject: String,
+        /// The public CA.
+        root: String,
+    },
+    /// The peer sent no certificate.
+    #[error("the peer sent no certificate")]
+    NoCertificate,
+    /// A certificate has signed another one, although it is not the certificate of a CA.
+    #[error("{issuer} signed {subject}, but is not a CA: {cause}")]
+    NotCa {
+        /// The subject of the certificate.
+        subject: String,
+        /// The issuer.
+        issuer: String,
+        /// The reason.
+        cause: NotCaReason,
+    },
+    /// The key usage does not have `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
+    #[error("the key usage of {subject} lacks digitalSignature, which a handshake needs")]
+    NotForHandshake {
+        /// The subject of the certificate.
+        subject: String,
+    },
+    /// A certificate on the path, or the trusted certificate, is not valid yet.
+    #[error("the certificate of {subject} is not valid before {}. The clock of this machine is probably behind", UtcDateTime(*.not_before))]
+    NotYetValid {
+        /// The subject of the certificate.
+        subject: String,
+        /// The first second at which it is valid.
+        not_before: Timestamp,
+    },
+    /// There are more CAs between the peer and the trusted certificate than a CA on the path, or
+    /// this node, permits.
+    #[error(
+        "the path from {subject} is longer than the {len_max} intermediates that {limited_by} allows"
+    )]
+    PathLength {
+        /// The subject of the certificate at the end of the path.
+        subject: String,
+        /// The number of allowed intermediates.
+        len_max: usize,
+        /// The CA with the limit.
+        limited_by: String,
+    },
+    /// The public key of a certificate is in the revocation file.
+    #[error("the certificate of {subject} is revoked: its public key is {key}")]
+    Revoked {
+        /// The subject of the certificate.
+        subject: String,
+        /// The SHA-256 of the key.
+        key: Fingerprint,
+    },
+    /// The search for a path needed more signature checks than this node permits for a peer.
+    #[error(
+        "no path from {subject} to a trusted certificate was found within {checks_max} signature checks"
+    )]
+    TooComplex {
+        /// The subject of the peer's own certificate.
+        subject: String,
+        /// The limit.
+        checks_max: usize,
+    },
+    /// The peer sent more certificates than this node reads.
+    #[error("the peer sent {count} certificates, more than {count_max}")]
+    TooManyCertificates {
+        /// The number of certificates.
+        count: usize,
+        /// The limit.
+        count_max: usize,
+    },
+    /// A certificate has an unknown critical extension.
+    #[error("{subject} has the critical extension {}", ExtensionHelp(.oid))]
+    UnknownCriticalExtension {
+        /// The subject of the certificate.
+        subject: String,
+        /// The extension.
+        oid: String,
+    },
+    /// Neither the trusted certificates nor the sent ones have a CA with the issuer's name.
+    #[error(
+        "{subject} was signed by {issuer}, which is not among the {anchors} trusted certificates. Add it to the chain file or to trustedCertificatesPath, or set systemRoots to true if it is a public CA"
+    )]
+    UnknownIssuer {
+        /// The subject of the last certificate of the path. It is the peer's own, or a CA above it.
+        subject: String,
+        /// The unknown issuer of that certificate.
+        issuer: String,
+        /// The number of trusted certificates.
+        anchors: usize,
+    },
+    /// The peer's own key is too weak, or cannot sign a TLS 1.3 handshake.
+    #[error(
+        "the key of {subject} cannot sign a handshake ({key}). Nodes need RSA of 2048 to 8192 bits, P-256, P-384, P-521 or \
+         Ed25519"
+    )]
+    WeakKey {
+        /// The subject of the certificate.
+        subject: String,
+        /// The kind of the key.
+        key: String,
+    },
+    /// A signature algorithm or key that is too weak or not supported.
+    #[error(
+        "the signature on {subject} is too weak or not supported ({algorithm}). Issue it again with SHA-256 and a key of \
+         at least 2048 bits (RSA) or 256 bits (EC); with RSASSA-PSS, the salt must be as long as the hash"
+    )]
+    WeakSignature {
+        /// The subject of the certificate.
+        subject: String,
+        /// The algorithm or the key.
+        algorithm: String,
+    },
+    /// The extended key usage does not have the role.
+    #[error("the extended key usage of {subject} lacks {}", .role.usage())]
+    WrongUsage {
+        /// The subject of the certificate.
+        subject: String,
+        /// The role in which the peer presented the certificate.
+        role: PeerRole,
+    },
+}
+
+phalanx_time::debug_as_text! { VerifyError; }
+
+impl VerifyError {
+    /// Returns the fixed name of this cause, for logs, metrics, refusals and tests.
+    #[must_use]
+    pub const fn reason(&self) -> &'static str {
+        match self {
+            Self::BadCertificate { .. } => "bad-certificate",
+            Self::BadSignature { .. } | Self::BadIdentitySignature { .. } => "bad-signature",
+            Self::Expired { .. } => "expired",
+            Self::HostMismatch { .. } | Self::NameMismatch { .. } => "name-mismatch",
+            Self::IdentityMismatch { .. } => "identity",
+            Self::NameConstraint { .. } => "name-constraint",
+            Self::NoCertificate => "no-certificate",
+            Self::NotCa { .. } => "not-a-ca",
+            Self::NotForHandshake { .. } => "not-for-handshake",
+            Self::NotYetValid { .. } => "not-yet-valid",
+            Self::PathLength { .. } => "path-length",
+            Self::Revoked { .. } => "revoked",
+            Self::TooComplex { .. } => "too-complex",
+            Self::TooManyCertificates { .. } => "too-many-certificates",
+            Self::UnknownCriticalExtension { .. } => "unknown-critical-extension",
+            Self::UnknownIssuer { .. } => "unknown-issuer",
+            Self::WeakKey { .. } => "weak-key",
+            Self::WeakSignature { .. } => "weak-signature",
+            Self::WrongUsage { .. } => "wrong-usage",
+        }
+    }
+}
+
+/// A critical extension with its remedy.
+struct ExtensionHelp<'a>(&'a str);
+
+impl fmt::Display for ExtensionHelp<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, remedy) = match self.0 {
+            "2.5.29.36" => (
+                "policyConstraints",
+                "nodes cannot enforce policies. List a CA below that one in the chain file of \
+                 every node, or issue it without the extension",
+            ),
+            "1.3.6.1.4.1.311.21.10" => (
+                "application policies of Microsoft",
+                "issue it from a template that does not make them critical, because the extended key usage says the same",
+            ),
+            "1.3.6.1.4.1.11129.2.4.3" => (
+                "CT poison",
+                "it is a pre-certificate. Use the certificate that the CA has issued after it",
+            ),
+            _ => (
+                "",
+                "nodes do not know it. Issue the certificate without the extension, or make the extension non-critical",
+            ),
+        };
+        let space = if name.is_empty() { "" } else { " " };
+        write!(f, "{name}{space}{}; {remedy}", self.0)
+    }
+}
+
+/// The reason why a certificate may not sign others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum NotCaReason {
+    /// The certificate has no basicConstraints, or they have `CA:FALSE`.
+    #[error("its basicConstraints do not say CA:TRUE")]
+    NoBasicConstraints,
+    /// The certificate has a key usage without `keyCertSign`.
+    #[error("its key usage lacks keyCertSign")]
+    NoKeyCertSign,
+    /// The certificate has version 1 and is trusted, but is not self-signed. Therefore it belongs
+    /// to a node, and not to a CA.
+    #[error("it is of version 1 and not self-signed")]
+    NotSelfSigned,
+    /// The certificate has version 1, and comes from the peer. With version 1, only a trusted
+    /// certificate can be a CA.
+    #[error("it is of version 1 and not a trusted certificate")]
+    Version1Intermediate,
+}

@@ -1,0 +1,475 @@
+//! [`IdentityRules`]: decide which member ids a trusted certificate may use.
+//!
+//! Without rules, any trusted certificate can take any free member id. With rules, a certificate
+//! must match one of them. Therefore you can change names step by step, with rules for the old and
+//! the new form. Names without a rule are not checked.
+//!
+//! `{memberId}` in a rule stands for the id that the peer claims. The id is escaped, so that its
+//! characters have no special meaning. The peer sends its id in its introduction, after the
+//! handshake. A rule with `{memberId}` cannot be checked earlier. Therefore a certificate passes
+//! the handshake if only such a rule could match it, and the introduction is checked later.
+//!
+//! The sources are RFC 6125 §6.4 (host names), SPIFFE X509-SVID §2 (one URI) and RFC 3986 §2.3
+//! (characters that need no escape in a URI).
+
+use std::fmt;
+
+use regex_lite::{Regex, RegexBuilder};
+use thiserror::Error;
+
+use super::error::VerifyError;
+use crate::x509::names::{CertNames, server_name};
+
+/// The identity rules, in the form of the settings. See [`IdentityRuleKind::check`].
+///
+/// Build it with `..PeerIdentityConfig::default()`, because later versions add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerIdentityConfig {
+    /// Regular expressions. One must match the whole common name of the subject, and there must be
+    /// exactly one common name.
+    pub common_name: Vec<String>,
+    /// DNS names. The subjectAltName must have one of them, literally or by a wildcard in the
+    /// certificate.
+    pub dns: Vec<String>,
+    /// IP addresses. The subjectAltName must have one of them.
+    pub ip: Vec<String>,
+    /// URIs, such as SPIFFE ids. One must be the only URI in the subjectAltName.
+    pub uri: Vec<String>,
+    /// The rule for the host name at which a peer is reached. This is the host of the contact
+    /// point, and the host that the peer advertises.
+    pub hostname_verification: HostnameVerification,
+}
+
+impl PeerIdentityConfig {
+    /// Returns whether a rule binds certificates to member ids.
+    #[must_use]
+    pub fn binds_ids(&self) -> bool {
+        let mut rules = self.common_name.iter().chain(&self.dns).chain(&self.uri);
+        rules.any(|rule| rule.contains(MEMBER_ID))
+    }
+}
+
+/// The rule for the host name at which a peer is reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum HostnameVerification {
+    /// A certificate needs no host name. Certificates of a cluster's own CA often have none.
+    #[default]
+    Off,
+    /// A certificate must have the peer's host name if it has any host name.
+    IfPresent,
+    /// A certificate must have the peer's host name.
+    Require,
+}
+
+/// The part of a certificate that a rule checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum IdentityRuleKind {
+    /// The subject's common name.
+    CommonName,
+    /// A DNS name of the subjectAltName.
+    Dns,
+    /// An IP address of the subjectAltName.
+    Ip,
+    /// The URI of the subjectAltName.
+    Uri,
+}
+
+/// The mistake in a rule.
+#[derive(Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum IdentityRuleError {
+    /// The rule is not a DNS name.
+    #[error("it is not a DNS name")]
+    Dns,
+    /// The rule is not an IP address.
+    #[error("it is not an IP address")]
+    Ip,
+    /// The regular expression is not valid, or too large.
+    #[error("it is not a regular expression: {0}")]
+    Pattern(String),
+    /// The rule is not a URI.
+    #[error("it is not a URI such as spiffe://trust.domain/path")]
+    Uri,
+}
+
+phalanx_time::debug_as_text! { IdentityRuleError; }
+
+/// The statements of a peer about itself, as far as they are known.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PeerClaims<'a> {
+    /// Its member id, or `None` before its introduction.
+    pub member_id: Option<&'a str>,
+    /// The hosts at which it is reached. If host names are verified, its certificate must have one
+    /// of them. An empty list means that none is known.
+    pub hosts: &'a [String],
+}
+
+/// The rules, compiled.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct IdentityRules {
+    rules: Vec<IdentityRule>,
+    hostname_verification: HostnameVerification,
+}
+
+#[derive(Clone, Debug)]
+struct IdentityRule {
+    kind: IdentityRuleKind,
+    text: String,
+    /// The compiled pattern, if the rule is one without `{memberId}`.
+    pattern: Option<Regex>,
+}
+
+impl IdentityRuleKind {
+    /// Returns the key of its list in the `security` section.
+    #[must_use]
+    pub const fn setting(self) -> &'static str {
+        match self {
+            Self::CommonName => "peerIdentity.commonName",
+            Self::Dns => "peerIdentity.dns",
+            Self::Ip => "peerIdentity.ip",
+            Self::Uri => "peerIdentity.uri",
+        }
+    }
+
+    /// Checks a rule of this kind.
+    ///
+    /// # Errors
+    ///
+    /// [`IdentityRuleError`] if it could never match.
+    pub fn check(self, rule: &str) -> Result<(), IdentityRuleError> {
+        IdentityRule::new(self, rule).map(|_| ())
+    }
+}
+
+impl fmt::Display for IdentityRuleKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::CommonName => "common name",
+            Self::Dns => "DNS name",
+            Self::Ip => "IP address",
+            Self::Uri => "URI",
+        })
+    }
+}
+
+impl IdentityRules {
+    /// Compiles the rules.
+    ///
+    /// # Errors
+    ///
+    /// The wrong rule, and its mistake.
+    pub(crate) fn new(
+        options: &PeerIdentityConfig,
+    ) -> Result<Self, (IdentityRuleKind, String, IdentityRuleError)> {
+        let lists = [
+            (IdentityRuleKind::CommonName, &options.common_name),
+            (IdentityRuleKind::Dns, &options.dns),
+            (IdentityRuleKind::Ip, &options.ip),
+            (IdentityRuleKind::Uri, &options.uri),
+        ];
+        let texts = lists
+            .into_iter()
+            .flat_map(|(kind, texts)| texts.iter().map(move |text| (kind, text)));
+        let rules = texts.map(|(kind, text)| {
+            IdentityRule::new(kind, text).map_err(|error| (kind, text.clone(), error))
+        });
+        Ok(Self {
+            rules: rules.collect::<Result<_, _>>()?,
+            hostname_verification: options.hostname_verification,
+        })
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Returns whether only some rules bind certificates to member ids. In that case, the other
+    /// rules weaken them.
+    pub(crate) fn binds_ids_partially(&self) -> bool {
+        let binding = self.rules.iter().filter(|rule| rule.has_member_id());
+        (1..self.rules.len()).contains(&binding.count())
+    }
+
+    /// Returns the patterns with a dot that matches any character. The author probably meant a
+    /// literal dot.
+    pub(crate) fn unescaped_dot_patterns(&self) -> impl Iterator<Item = &str> {
+        let patterns = self
+            .rules
+            .iter()
+            .filter(|rule| rule.kind == IdentityRuleKind::CommonName);
+        patterns
+            .map(|rule| rule.text.as_str())
+            .filter(|text| has_unescaped_dot(text))
+    }
+
+    /// Checks whether the certificate of `subject` may be used by this member.
+    pub(crate) fn authorize(
+        &self,
+        subject: &str,
+        names: &CertNames,
+        claims: &PeerClaims<'_>,
+    ) -> Result<(), VerifyError> {
+        let is_known = claims.member_id.is_some();
+        let may_match = |rule: &IdentityRule| {
+            rule.matches(names, claims.member_id) || !is_known && rule.has_member_id()
+        };
+        if !self.rules.is_empty() && !self.rules.iter().any(may_match) {
+            return Err(VerifyError::IdentityMismatch {
+                subject: subject.to_owned(),
+                names: names.to_string(),
+                rules: self.to_string(),
+            });
+        }
+        self.verify_hostname(subject, names, claims.hosts)
+    }
+
+    fn verify_hostname(
+        &self,
+        subject: &str,
+        names: &CertNames,
+        hosts: &[String],
+    ) -> Result<(), VerifyError> {
+        let is_required = match self.hostname_verification {
+            HostnameVerification::Off => false,
+            HostnameVerification::IfPresent => names.has_hosts(),
+            HostnameVerification::Require => true,
+        };
+        let is_named = |host: &String| server_name(host).is_some_and(|host| names.has_host(&host));
+        if !is_required || hosts.is_empty() || hosts.iter().any(is_named) {
+            return Ok(());
+        }
+        Err(VerifyError::HostMismatch {
+            subject: subject.to_owned(),
+            names: names.to_string(),
+            hosts: hosts.join(" or "),
+        })
+    }
+
+    /// Returns the rules that allow these names for this member, as in the settings.
+    pub(crate) fn matching(&self, names: &CertNames, member_id: &str) -> Vec<String> {
+        let matching = self
+            .rules
+            .iter()
+            .filter(|rule| rule.matches(names, Some(member_id)));
+        matching
+            .map(|rule| format!("{}: {}", rule.kind.setting(), rule.text))
+            .collect()
+    }
+
+    /// Returns whether a rule with `{memberId}` allows these names for this id.
+    pub(crate) fn binds_id(&self, names: &CertNames, member_id: &str) -> bool {
+        let mut binding = self.rules.iter().filter(|rule| rule.has_member_id());
+        binding.any(|rule| rule.matches(names, Some(member_id)))
+    }
+}
+
+impl fmt::Display for IdentityRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, rule) in self.rules.iter().enumerate() {
+            let or = if index > 0 { ", or " } else { "" };
+            write!(f, "{or}{} `{}`", rule.kind, rule.text)?;
+        }
+        Ok(())
+    }
+}
+
+impl IdentityRule {
+    fn new(kind: IdentityRuleKind, text: &str) -> Result<Self, IdentityRuleError> {
+        let mut rule = Self {
+            kind,
+            text: text.to_owned(),
+            pattern: None,
+        };
+        let sample = rule.expand("x").expect("a label of one letter is sound");
+        match kind {
+            IdentityRuleKind::CommonName => {
+                let pattern = compile_anchored(&sample)?;
+                rule.pattern = (!rule.has_member_id()).then_some(pattern);
+            }
+            IdentityRuleKind::Dns if !is_dns(&sample) => return Err(IdentityRuleError::Dns),
+            IdentityRuleKind::Ip if text.parse::<std::net::IpAddr>().is_err() => {
+                return Err(IdentityRuleError::Ip);
+            }
+            IdentityRuleKind::Uri if !is_uri(&sample) => return Err(IdentityRuleError::Uri),
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip | IdentityRuleKind::Uri => {}
+        }
+        Ok(rule)
+    }
+
+    fn has_member_id(&self) -> bool {
+        self.text.contains(MEMBER_ID)
+    }
+
+    fn matches(&self, names: &CertNames, member_id: Option<&str>) -> bool {
+        let rule = match (self.has_member_id(), member_id) {
+            (false, _) => self.text.clone(),
+            (true, Some(id)) => match self.expand(id) {
+                Some(rule) => rule,
+                None => return false,
+            },
+            (true, None) => return false,
+        };
+        match self.kind {
+            IdentityRuleKind::CommonName => {
+                names.common_name().is_some_and(|name| match &self.pattern {
+                    Some(pattern) => pattern.is_match(name),
+                    // If a pattern ignored the case, one name would match many ids.
+                    None => {
+                        member_id.is_some_and(|id| name.contains(id))
+                            && compile_anchored(&rule).is_ok_and(|pattern| pattern.is_match(name))
+                    }
+                })
+            }
+            // A wildcard would match all ids.
+            IdentityRuleKind::Dns if self.has_member_id() => names.lists_host(&rule),
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip => {
+                server_name(&rule).is_some_and(|host| names.has_host(&host))
+            }
+            IdentityRuleKind::Uri => names.uri() == Some(&rule),
+        }
+    }
+
+    /// Returns the rule with the escaped id, or `None` if the id is not possible at this place.
+    fn expand(&self, id: &str) -> Option<String> {
+        let escaped = match self.kind {
+            IdentityRuleKind::CommonName => regex_lite::escape(id),
+            // A dot would add another label, and an asterisk would match several names. DNS ignores
+            // case, but ids do not. Therefore, with capitals, one certificate would match many ids.
+            IdentityRuleKind::Dns if !id.bytes().all(|byte| LABEL.contains(&byte)) => return None,
+            IdentityRuleKind::Dns | IdentityRuleKind::Ip => id.to_owned(),
+            IdentityRuleKind::Uri => percent_encoded(id),
+        };
+        Some(self.text.replace(MEMBER_ID, &escaped))
+    }
+}
+
+/// Compiles a pattern that must match the whole value, even if it has alternatives.
+fn compile_anchored(pattern: &str) -> Result<Regex, IdentityRuleError> {
+    // The pattern is first compiled alone. Otherwise, an unpaired bracket in it could match a
+    // bracket that is added here.
+    let compile = |pattern: &str| {
+        RegexBuilder::new(pattern)
+            .size_limit(PATTERN_LEN_MAX)
+            .build()
+    };
+    compile(pattern)
+        .and_then(|_| compile(&format!(r"\A(?:{pattern})\z")))
+        .map_err(|error| IdentityRuleError::Pattern(error.to_string()))
+}
+
+fn is_dns(text: &str) -> bool {
+    use rustls::pki_types::ServerName;
+    matches!(server_name(text), Some(ServerName::DnsName(_)))
+}
+
+fn is_uri(text: &str) -> bool {
+    let is_valid = text.bytes().all(|byte| byte.is_ascii_graphic());
+    let scheme = text.split_once(':').map(|(scheme, _)| scheme);
+    is_valid && scheme.is_some_and(|scheme| scheme.starts_with(|c: char| c.is_ascii_alphabetic()))
+}
+
+fn percent_encoded(id: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    id.bytes().map(encode).collect()
+}
+
+/// Returns whether a pattern has a dot outside brackets that is neither escaped nor repeated.
+fn has_unescaped_dot(pattern: &str) -> bool {
+    let bytes = pattern.as_bytes();
+    let (mut index, mut depth) = (0, 0_usize);
+    while index < bytes.len() {
+        match bytes[index] {
+            b'\\' => index += 1,
+            b'[' => depth += 1,
+            b']' => depth = depth.saturating_sub(1),
+            b'.' if depth == 0 => {
+                let repeated = bytes.get(index + 1);
+                if !repeated.is_some_and(|byte| b"*+?{".contains(byte)) {
+                    return true;
+                }
+            }
+            _ => {}
+        }
+        index += 1;
+    }
+    false
+}
+
+/// The characters that an id may have in a DNS name.
+const LABEL: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789-";
+/// The placeholder for the member id in a rule.
+const MEMBER_ID: &str = "{memberId}";
+/// The greatest size of a compiled pattern, in bytes. Names never need that much.
+const PATTERN_LEN_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_identity_rules_are_rejected() {
+        for (kind, rule, is_valid) in [
+            (IdentityRuleKind::CommonName, r"node-\d+\.worker", true),
+            (IdentityRuleKind::CommonName, "node-{memberId}", true),
+            (IdentityRuleKind::CommonName, "a)(b", false),
+            (IdentityRuleKind::CommonName, "a{9999}{9999}", false),
+            (IdentityRuleKind::CommonName, "(?:){4294967295}", false),
+            (IdentityRuleKind::Dns, "{memberId}.cluster.local", true),
+            (IdentityRuleKind::Dns, "127.0.0.1", false),
+            (IdentityRuleKind::Dns, "a b", false),
+            (IdentityRuleKind::Ip, "::1", true),
+            (IdentityRuleKind::Ip, "{memberId}", false),
+            (IdentityRuleKind::Uri, "spiffe://a/{memberId}", true),
+            (IdentityRuleKind::Uri, "a/b", false),
+            (IdentityRuleKind::Uri, "spiffe://a/b c", false),
+        ] {
+            assert_eq!(kind.check(rule).is_ok(), is_valid, "{kind} {rule}");
+        }
+    }
+
+    /// An id is escaped in a rule, whatever characters it has.
+    #[test]
+    fn member_id_is_escaped_in_rules() {
+        let expand = |kind, rule: &str, id| IdentityRule::new(kind, rule).unwrap().expand(id);
+        for (kind, rule, id, expected) in [
+            (
+                IdentityRuleKind::CommonName,
+                "n-{memberId}",
+                ".*|x",
+                Some(r"n-\.\*\|x"),
+            ),
+            (IdentityRuleKind::Dns, "{memberId}.a", "b", Some("b.a")),
+            (IdentityRuleKind::Dns, "{memberId}.a", "b.c", None),
+            (IdentityRuleKind::Dns, "{memberId}.a", "*", None),
+            (IdentityRuleKind::Dns, "{memberId}.a", "B", None),
+            (
+                IdentityRuleKind::Uri,
+                "s://a/{memberId}",
+                "../b?c",
+                Some("s://a/..%2Fb%3Fc"),
+            ),
+        ] {
+            assert_eq!(expand(kind, rule, id).as_deref(), expected, "{rule} {id}");
+        }
+    }
+
+    #[test]
+    fn unescaped_dot_in_pattern_is_detected() {
+        for (pattern, is_unescaped) in [
+            ("node-1.worker", true),
+            (r"node-1\.worker", false),
+            ("node-.*", false),
+            ("node-.+", false),
+            ("[.]x", false),
+            (r"\\.x", true),
+        ] {
+            assert_eq!(has_unescaped_dot(pattern), is_unescaped, "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! [`SignatureCache`]: signatures that the nodes of one process need not verify again.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::x509::certificate::sha256;
+
+/// Signatures that were valid. Clones share the same memory.
+///
+/// A signature depends only on its bytes, so the result is the same for every truststore and at
+/// every time. Everything else is verified each time. This helps simulations of a thousand nodes,
+/// which would otherwise verify each introduction a thousand times.
+#[derive(Clone, Debug, Default)]
+pub struct SignatureCache(Arc<Mutex<BTreeSet<[u8; 32]>>>);
+
+/// The most stored signatures. When there are more, all are dropped, and signatures are verified
+/// again.
+const SIGNATURES_MAX: usize = 65_536;
+
+impl SignatureCache {
+    /// Calls `verify`, unless the same signature was valid before. `parts` are the key, the signed
+    /// data, the signature and its algorithm.
+    pub fn verify_once<E>(
+        &self,
+        parts: &[&[u8]],
+        verify: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let lens = parts.iter().flat_map(|part| part.len().to_le_bytes());
+        let key: Vec<u8> = lens.chain(parts.concat()).collect();
+        let key = sha256(&key);
+        if self.with(|cache| cache.contains(&key)) {
+            return Ok(());
+        }
+        verify()?;
+        self.with(|cache| {
+            if cache.len() >= SIGNATURES_MAX {
+                cache.clear();
+            }
+            cache.insert(key);
+        });
+        Ok(())
+    }
+
+    fn with<T>(&self, f: impl FnOnce(&mut BTreeSet<[u8; 32]>) -> T) -> T {
+        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signature_cache_stores_only_valid_signatures() {
+        let cache = SignatureCache::default();
+        let calls = std::cell::Cell::new(0);
+        let verify = |parts: [&[u8]; 2], verdict: Result<(), ()>| {
+            cache.clone().verify_once(&parts, || {
+                calls.set(calls.get() + 1);
+                verdict
+            })
+        };
+        assert!(verify([b"key", b"signature"], Ok(())).is_ok());
+        assert!(verify([b"key", b"signature"], Err(())).is_ok());
+        assert_eq!(calls.get(), 1);
+        for _ in 0..2 {
+            assert!(verify([b"keys", b"ignature"], Err(())).is_err());
+        }
+        assert_eq!(calls.get(), 3);
+    }
+}

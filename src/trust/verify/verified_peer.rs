@@ -1,0 +1,143 @@
+//! [`VerifiedPeer`]: the proof that a peer's certificates were verified, and facts about them.
+//! [`PeerVerdict`]: the result of that check in one handshake.
+
+use std::sync::{Arc, OnceLock};
+
+use super::error::VerifyError;
+use super::truststore::{AnchorOrigin, TrustedCertificate};
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::fingerprint::Fingerprint;
+use crate::x509::names::CertNames;
+use phalanx_time::Timestamp;
+
+/// The proof that a peer's certificates were verified, at a certain time and in a certain role.
+/// Clones are cheap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VerifiedPeer(Arc<VerifiedPeerInner>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct VerifiedPeerInner {
+    leaf: Fingerprint,
+    key: Fingerprint,
+    subject: String,
+    names: CertNames,
+    not_after: Timestamp,
+    path_not_after: Timestamp,
+    anchor: MatchedAnchor,
+}
+
+/// The trusted certificate at the end of a peer's path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MatchedAnchor {
+    /// Its source.
+    pub origin: AnchorOrigin,
+    /// Its subject, for people.
+    pub subject: String,
+    /// Its fingerprint.
+    pub fingerprint: Fingerprint,
+    /// True if it is the peer's own certificate, byte for byte.
+    pub is_pinned: bool,
+}
+
+impl VerifiedPeer {
+    /// Creates the proof. Only [`super::path`] calls this, after a path has passed all rules.
+    /// `names` are the verified names.
+    pub(crate) fn new(
+        (leaf, names): (&ParsedCertificate, CertNames),
+        intermediates: &[&ParsedCertificate],
+        anchor: &TrustedCertificate,
+    ) -> Self {
+        let path = intermediates
+            .iter()
+            .copied()
+            .chain([leaf, anchor.certificate()]);
+        Self(Arc::new(VerifiedPeerInner {
+            leaf: Fingerprint::of(leaf.der()),
+            key: Fingerprint::of(leaf.spki()),
+            subject: leaf.subject().to_string(),
+            names,
+            not_after: leaf.validity().not_after,
+            path_not_after: path
+                .map(|certificate| certificate.validity().not_after)
+                .min()
+                .unwrap_or_default(),
+            anchor: MatchedAnchor {
+                origin: anchor.origin(),
+                subject: anchor.certificate().subject().to_string(),
+                fingerprint: Fingerprint::of(anchor.certificate().der()),
+                is_pinned: anchor.certificate().der() == leaf.der(),
+            },
+        }))
+    }
+
+    /// Returns the SHA-256 of the peer's certificate.
+    #[must_use]
+    pub fn leaf_sha256(&self) -> &Fingerprint {
+        &self.0.leaf
+    }
+
+    /// Returns the SHA-256 of the peer's public key (its SubjectPublicKeyInfo). A member id belongs
+    /// to this key. It stays the same if a renewal keeps the key.
+    #[must_use]
+    pub fn key_sha256(&self) -> &Fingerprint {
+        &self.0.key
+    }
+
+    /// Returns the subject of the peer's certificate, escaped and shortened. It is only for people,
+    /// because subjects are not unique.
+    #[must_use]
+    pub fn subject(&self) -> &str {
+        &self.0.subject
+    }
+
+    pub(crate) fn names(&self) -> &CertNames {
+        &self.0.names
+    }
+
+    /// Returns the last second at which the peer's certificate is valid.
+    #[must_use]
+    pub fn not_after(&self) -> Timestamp {
+        self.0.not_after
+    }
+
+    /// Returns when the whole path expires. This is the earliest end of the peer's certificate, the
+    /// CAs on the path, and the trusted certificate.
+    #[must_use]
+    pub fn path_not_after(&self) -> Timestamp {
+        self.0.path_not_after
+    }
+
+    /// Returns the trusted certificate at the end of the path.
+    #[must_use]
+    pub fn anchor(&self) -> &MatchedAnchor {
+        &self.0.anchor
+    }
+}
+
+/// The verdict on the certificates that the other end of one connection presents. Clones share it.
+///
+/// **A complete handshake proves nothing.** Only the [`VerifiedPeer`] from [`PeerVerdict::get`] is
+/// a proof, because a refused certificate does not stop the handshake. A failed handshake can only
+/// send an alert, and TLS has far fewer alerts (RFC 8446 §6.2) than there are reasons. Therefore
+/// the caller must check the verdict first, and refuse the peer with the exact code. Only two
+/// errors stop the handshake itself. These are a signature with another key than the certificate's
+/// (`decrypt_error`), and bytes that are not a certificate (`bad_certificate`).
+#[derive(Clone, Debug, Default)]
+pub struct PeerVerdict(Arc<OnceLock<Result<VerifiedPeer, VerifyError>>>);
+
+impl PeerVerdict {
+    /// Returns the verdict, or `None` as long as the peer has presented no certificate.
+    ///
+    /// # Errors
+    ///
+    /// [`VerifyError`]. Refuse the peer and close the connection, whatever else it sends.
+    #[must_use]
+    pub fn get(&self) -> Option<Result<VerifiedPeer, VerifyError>> {
+        self.0.get().cloned()
+    }
+
+    /// Stores the first verdict. A TLS 1.3 handshake needs at most one.
+    pub(crate) fn set(&self, verdict: Result<VerifiedPeer, VerifyError>) {
+        let _ = self.0.set(verdict);
+    }
+}

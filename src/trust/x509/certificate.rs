@@ -1,0 +1,403 @@
+//! [`ParsedCertificate`]: the facts of one X.509 certificate that the rules of this package need. They
+//! are read once, and owned.
+//!
+//! The source is RFC 5280 §4. Parsing is as strict as webpki's. It refuses repeated extensions,
+//! trailing bytes, extensions in a version 1 certificate, and an inner signature algorithm that
+//! differs from the outer one. Unlike webpki, it reads version 1, because common instructions
+//! create such certificates. [`crate::verify::path`] decides how they may be used.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
+use thiserror::Error;
+use x509_parser::asn1_rs::{Any, FromDer, Oid, oid};
+use x509_parser::certificate::X509CertificateParser;
+use x509_parser::extensions::{self, X509Extension};
+use x509_parser::nom::Parser;
+use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
+
+use super::der::{BIT_STRING, DerFields, SEQUENCE, tlv};
+use super::distinguished_name::DistinguishedName;
+use crate::verify::error::PeerRole;
+use phalanx_time::{Timestamp, UtcDateTime};
+
+/// The facts of one certificate.
+#[derive(Clone)]
+pub(crate) struct ParsedCertificate {
+    der: CertificateDer<'static>,
+    version: CertVersion,
+    subject: DistinguishedName,
+    issuer: DistinguishedName,
+    validity: ValidityPeriod,
+    spki: SubjectPublicKeyInfoDer<'static>,
+    signed: SignedData,
+    extensions: Extensions,
+    is_for_development: bool,
+}
+
+/// The supported versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CertVersion {
+    /// Version 1 has no extensions, so it does not say how the certificate may be used.
+    V1,
+    /// Version 3 is used for all certificates since 1996.
+    V3,
+}
+
+/// The time in which a certificate is valid, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ValidityPeriod {
+    pub(crate) not_before: Timestamp,
+    pub(crate) not_after: Timestamp,
+}
+
+/// The signed part, and its signature.
+#[derive(Clone)]
+pub(crate) struct SignedData {
+    /// The original bytes of the signed part, never re-encoded.
+    pub(crate) message: Vec<u8>,
+    /// The contents of the outer AlgorithmIdentifier, in the form that webpki's algorithms use.
+    pub(crate) algorithm: Vec<u8>,
+    pub(crate) signature: Vec<u8>,
+}
+
+/// The extensions that the rules need.
+#[derive(Clone, Default)]
+pub(crate) struct Extensions {
+    pub(crate) basic_constraints: Option<BasicConstraints>,
+    pub(crate) key_usage: Option<KeyUsage>,
+    pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
+    /// True if there are name constraints. Other code checks them.
+    pub(crate) has_name_constraints: bool,
+    /// True if one of its policies belongs to the CA/Browser Forum. Every certificate that browsers
+    /// accept has such a policy (Baseline Requirements §7.1.6.4). Therefore anybody can get a
+    /// certificate from the same issuer.
+    pub(crate) is_publicly_trusted: bool,
+    /// A critical extension that this package does not know.
+    pub(crate) unknown_critical: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct BasicConstraints {
+    pub(crate) is_ca: bool,
+    pub(crate) path_len_max: Option<u32>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct KeyUsage {
+    pub(crate) digital_signature: bool,
+    pub(crate) key_cert_sign: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct ExtendedKeyUsage {
+    any: bool,
+    server_auth: bool,
+    client_auth: bool,
+}
+
+/// The reason why bytes are not a certificate that nodes can use.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum CertificateError {
+    /// The signature algorithm inside the signed part differs from the one outside.
+    #[error("its inner and outer signature algorithms differ")]
+    AlgorithmMismatch,
+    /// The bytes are not DER, or do not have the structure of a certificate.
+    #[error("it is not a certificate in DER")]
+    BadDer,
+    /// A known extension cannot be parsed, or more bytes follow it.
+    #[error("its extension {oid} is malformed")]
+    BadExtension {
+        /// The extension.
+        oid: String,
+    },
+    /// A version 1 certificate has extensions.
+    #[error("it has extensions although it is of version 1")]
+    ExtensionsInVersion1,
+    /// The same extension is there twice.
+    #[error("its extension {oid} is repeated")]
+    RepeatedExtension {
+        /// The extension.
+        oid: String,
+    },
+    /// More bytes follow the certificate.
+    #[error("{len} bytes follow the certificate")]
+    TrailingData {
+        /// The number of bytes.
+        len: usize,
+    },
+    /// The certificate has unique identifiers of the issuer or the subject, which have not been
+    /// used since 1996.
+    #[error("it has unique identifiers")]
+    UniqueIdentifiers,
+    /// The version is neither 1 nor 3.
+    #[error("it is of version {version}")]
+    UnsupportedVersion {
+        /// The version, counted from 1.
+        version: u32,
+    },
+}
+
+impl ValidityPeriod {
+    /// Returns whether `now` is in this time.
+    pub(crate) fn contains(self, now: Timestamp) -> bool {
+        self.not_before <= now && now <= self.not_after
+    }
+}
+
+impl ParsedCertificate {
+    /// Reads the certificate in `der`.
+    ///
+    /// # Errors
+    ///
+    /// [`CertificateError`] if it is not a certificate, or if more bytes follow.
+    pub(crate) fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
+        let (rest, certificate) = Self::parse_prefix(der)?;
+        match rest {
+            0 => Ok(certificate),
+            len => Err(CertificateError::TrailingData { len }),
+        }
+    }
+
+    /// Reads the certificate at the beginning of `der`. OpenSSL may write trust settings after it.
+    pub(crate) fn from_der_with_trailer(der: &[u8]) -> Result<Self, CertificateError> {
+        Ok(Self::parse_prefix(der)?.1)
+    }
+
+    fn parse_prefix(der: &[u8]) -> Result<(usize, Self), CertificateError> {
+        let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+        let (rest, parsed) = parser.parse(der).map_err(|_| CertificateError::BadDer)?;
+        Ok((rest.len(), Self::from_parsed(&parsed)?))
+    }
+
+    fn from_parsed(parsed: &X509Certificate<'_>) -> Result<Self, CertificateError> {
+        let tbs = &parsed.tbs_certificate;
+        if tbs.signature != parsed.signature_algorithm {
+            return Err(CertificateError::AlgorithmMismatch);
+        }
+        if tbs.issuer_uid.is_some() || tbs.subject_uid.is_some() {
+            return Err(CertificateError::UniqueIdentifiers);
+        }
+        let version = match tbs.version {
+            X509Version::V1 if !tbs.extensions().is_empty() => {
+                return Err(CertificateError::ExtensionsInVersion1);
+            }
+            X509Version::V1 => CertVersion::V1,
+            X509Version::V3 => CertVersion::V3,
+            X509Version(other) => {
+                return Err(CertificateError::UnsupportedVersion {
+                    version: other.saturating_add(1),
+                });
+            }
+        };
+        Ok(Self {
+            der: CertificateDer::from(parsed.as_raw().to_vec()),
+            version,
+            subject: DistinguishedName::from(&tbs.subject),
+            issuer: DistinguishedName::from(&tbs.issuer),
+            validity: ValidityPeriod {
+                not_before: timestamp(tbs.validity.not_before),
+                not_after: timestamp(tbs.validity.not_after),
+            },
+            spki: SubjectPublicKeyInfoDer::from(tbs.subject_pki.raw.to_vec()),
+            signed: SignedData {
+                message: tbs.as_ref().to_vec(),
+                algorithm: outer_algorithm(parsed).ok_or(CertificateError::BadDer)?,
+                signature: parsed.signature_value.data.to_vec(),
+            },
+            extensions: Extensions::read(tbs.extensions())?,
+            is_for_development: is_for_development(&tbs.subject),
+        })
+    }
+
+    /// Returns the certificate without trust settings, as it is sent.
+    pub(crate) const fn der(&self) -> &CertificateDer<'static> {
+        &self.der
+    }
+
+    pub(crate) const fn version(&self) -> CertVersion {
+        self.version
+    }
+
+    pub(crate) const fn subject(&self) -> &DistinguishedName {
+        &self.subject
+    }
+
+    pub(crate) const fn issuer(&self) -> &DistinguishedName {
+        &self.issuer
+    }
+
+    pub(crate) const fn validity(&self) -> ValidityPeriod {
+        self.validity
+    }
+
+    pub(crate) const fn spki(&self) -> &SubjectPublicKeyInfoDer<'static> {
+        &self.spki
+    }
+
+    pub(crate) const fn signed(&self) -> &SignedData {
+        &self.signed
+    }
+
+    pub(crate) const fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+
+    /// Returns whether its organization is [`DEV_ORGANIZATION`].
+    pub(crate) const fn is_for_development(&self) -> bool {
+        self.is_for_development
+    }
+
+    /// Returns whether subject and issuer are the same name. This does not show who has signed it.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+}
+
+impl fmt::Debug for ParsedCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "Certificate({:?}, {}, until {})",
+            self.version,
+            self.subject,
+            UtcDateTime(self.validity.not_after)
+        )
+    }
+}
+
+impl ExtendedKeyUsage {
+    /// Returns whether the list has the usage of this role, or any usage.
+    pub(crate) const fn allows(self, role: PeerRole) -> bool {
+        self.any
+            || match role {
+                PeerRole::Client => self.client_auth,
+                PeerRole::Server => self.server_auth,
+            }
+    }
+}
+
+impl Extensions {
+    fn read(list: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
+        let mut read = Self::default();
+        let mut seen = BTreeSet::new();
+        for extension in list {
+            if !seen.insert(extension.oid.as_bytes().to_vec()) {
+                return Err(CertificateError::RepeatedExtension {
+                    oid: extension.oid.to_id_string(),
+                });
+            }
+            read.add(extension)?;
+        }
+        Ok(read)
+    }
+
+    fn add(&mut self, extension: &X509Extension<'_>) -> Result<(), CertificateError> {
+        if extension.oid == BASIC_CONSTRAINTS {
+            let value: extensions::BasicConstraints = parse_exact(extension)?;
+            self.basic_constraints = Some(BasicConstraints {
+                is_ca: value.ca,
+                path_len_max: value.path_len_constraint,
+            });
+        } else if extension.oid == KEY_USAGE {
+            let value: extensions::KeyUsage = parse_exact(extension)?;
+            self.key_usage = Some(KeyUsage {
+                digital_signature: value.digital_signature(),
+                key_cert_sign: value.key_cert_sign(),
+            });
+        } else if extension.oid == EXTENDED_KEY_USAGE {
+            let value: extensions::ExtendedKeyUsage<'_> = parse_exact(extension)?;
+            self.extended_key_usage = Some(ExtendedKeyUsage {
+                any: value.any,
+                server_auth: value.server_auth,
+                client_auth: value.client_auth,
+            });
+        } else if extension.oid == NAME_CONSTRAINTS {
+            self.has_name_constraints = true;
+        } else if extension.oid == CERTIFICATE_POLICIES {
+            self.is_publicly_trusted = has_public_policy(extension.value);
+        } else if !IGNORED_EXTENSIONS.contains(&extension.oid) && extension.critical {
+            self.unknown_critical = Some(extension.oid.to_id_string());
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the certificate policies include one of a public CA. They are a
+/// `SEQUENCE OF SEQUENCE { OBJECT IDENTIFIER, .. }` (RFC 5280 §4.2.1.4).
+fn has_public_policy(value: &[u8]) -> bool {
+    let mut policies = DerFields::of(value).into_iter().flatten();
+    policies.any(|policy| {
+        Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
+    })
+}
+
+/// Returns the extension's value, if nothing follows it.
+fn parse_exact<'a, T, E>(extension: &X509Extension<'a>) -> Result<T, CertificateError>
+where
+    T: FromDer<'a, E>,
+{
+    match T::from_der(extension.value) {
+        Ok(([], value)) => Ok(value),
+        _ => Err(CertificateError::BadExtension {
+            oid: extension.oid.to_id_string(),
+        }),
+    }
+}
+
+/// Returns the contents of the AlgorithmIdentifier after the signed part.
+///
+/// No signature covers the frame around the signed part, and the parser does not check every bit of
+/// it. Therefore the frame must be exactly the DER of its parts. Nevertheless, a certificate may
+/// have a second fingerprint. Anybody can change an ECDSA signature (r, s) into (r, n − s), which
+/// is valid too. Therefore a member is identified by the fingerprint of its key, not by that of its
+/// certificate.
+fn outer_algorithm(parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
+    let tbs = parsed.tbs_certificate.as_ref();
+    let (_, certificate) = Any::from_der(parsed.as_raw()).ok()?;
+    let (_, algorithm) = Any::from_der(certificate.data.get(tbs.len()..)?).ok()?;
+    let signature = [&[0], parsed.signature_value.data.as_ref()].concat();
+    let parts = [
+        tbs,
+        &tlv(SEQUENCE, algorithm.data),
+        &tlv(BIT_STRING, &signature),
+    ]
+    .concat();
+    (tlv(SEQUENCE, &parts) == parsed.as_raw()).then(|| algorithm.data.to_vec())
+}
+
+fn is_for_development(subject: &X509Name<'_>) -> bool {
+    let mut organizations = subject.iter_organization();
+    organizations.any(|organization| organization.as_str() == Ok(DEV_ORGANIZATION))
+}
+
+/// Converts a date. Dates before 1970 count as 1970.
+fn timestamp(time: ASN1Time) -> Timestamp {
+    Timestamp::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
+}
+
+/// Returns the SHA-256 hash, which identifies certificates, keys and statements.
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    digest(&SHA256, bytes)
+        .as_ref()
+        .try_into()
+        .expect("SHA-256 yields 32 bytes")
+}
+
+/// The organization of certificates that are made for development.
+pub const DEV_ORGANIZATION: &str = "Phalanx development, not for production";
+const KEY_USAGE: Oid<'static> = oid!(2.5.29.15);
+const CERTIFICATE_POLICIES: Oid<'static> = oid!(2.5.29.32);
+/// 2.23.140.1, which is the beginning of all policies of the CA/Browser Forum.
+const PUBLIC_POLICIES: &[u8] = &[0x67, 0x81, 0x0c, 0x01];
+/// Known extensions that do not affect the decision, even if they are critical. [`super::names`]
+/// reads the subjectAltName. policyMappings and inhibitAnyPolicy have no meaning for a verifier
+/// that needs no policy (RFC 5280 §6.1). policyConstraints are not in this list, because they
+/// demand a policy of the whole path.
+const IGNORED_EXTENSIONS: [Oid<'static>; 3] = [oid!(2.5.29.17), oid!(2.5.29.33), oid!(2.5.29.54)];
+const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
+const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);
+const EXTENDED_KEY_USAGE: Oid<'static> = oid!(2.5.29.37);

@@ -1,0 +1,73 @@
+//! The few parts of DER that this package writes and reads. A value has a tag, a length and
+//! contents (X.690 §10.1).
+
+use x509_parser::asn1_rs::{Any, FromDer};
+
+/// SEQUENCE, constructed.
+pub(crate) const SEQUENCE: u8 = 0x30;
+/// BIT STRING, primitive.
+pub(crate) const BIT_STRING: u8 = 0x03;
+/// SET, constructed.
+pub(crate) const SET: u8 = 0x31;
+/// UTF8String, primitive.
+pub(crate) const UTF8_STRING: u8 = 0x0c;
+
+/// Returns a value with its tag, its length in the shortest form, and its contents.
+pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
+    let len = contents.len();
+    let digits = &len.to_be_bytes()[len.leading_zeros() as usize / 8..];
+    let mut encoded = vec![tag];
+    match len {
+        0..=0x7f => encoded.push(len as u8),
+        _ => {
+            encoded.push(0x80 | digits.len() as u8);
+            encoded.extend_from_slice(digits);
+        }
+    }
+    encoded.extend_from_slice(contents);
+    encoded
+}
+
+/// Iterates over the fields of a DER sequence, up to the first that cannot be read.
+pub(crate) struct DerFields<'a>(&'a [u8]);
+
+impl<'a> DerFields<'a> {
+    /// Returns the fields of the sequence at the beginning of `der`.
+    pub(crate) fn of(der: &'a [u8]) -> Option<Self> {
+        let (_, sequence) = Any::from_der(der).ok()?;
+        Some(Self(sequence.data))
+    }
+}
+
+impl<'a> Iterator for DerFields<'a> {
+    type Item = Any<'a>;
+
+    fn next(&mut self) -> Option<Any<'a>> {
+        let (rest, field) = Any::from_der(self.0).ok()?;
+        self.0 = rest;
+        Some(field)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn der_lengths_use_shortest_form() {
+        for (len, header) in [
+            (0, &[0x30, 0][..]),
+            (0x7f, &[0x30, 0x7f]),
+            (0x80, &[0x30, 0x81, 0x80]),
+            (0xff, &[0x30, 0x81, 0xff]),
+            (0x100, &[0x30, 0x82, 1, 0]),
+            (0x12345, &[0x30, 0x83, 1, 0x23, 0x45]),
+        ] {
+            let encoded = tlv(SEQUENCE, &vec![7; len]);
+            assert_eq!(
+                (&encoded[..header.len()], encoded.len()),
+                (header, header.len() + len)
+            );
+        }
+    }
+}

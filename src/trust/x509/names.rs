@@ -1,0 +1,231 @@
+//! [`CertNames`]: the names in a certificate.
+
+use std::net::IpAddr;
+
+use rustls::pki_types::{CertificateDer, ServerName};
+use x509_parser::certificate::X509CertificateParser;
+#[cfg(feature = "issue")]
+use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::extensions::GeneralName;
+#[cfg(feature = "issue")]
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::nom::Parser;
+use x509_parser::x509::X509Name;
+
+use super::distinguished_name::DistinguishedName;
+
+/// The names in a verified certificate, which are the common names of its subject, and its
+/// subjectAltName.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CertNames {
+    /// The common names, in their order. A name that is not a text is empty here.
+    common_names: Vec<String>,
+    /// The URIs of the subjectAltName.
+    uris: Vec<String>,
+    /// The DNS names and addresses of the subjectAltName, as text.
+    hosts: Vec<String>,
+    /// The addresses of the subjectAltName.
+    addresses: Vec<IpAddr>,
+    /// The directory names of the subjectAltName.
+    directories: Vec<DistinguishedName>,
+}
+
+impl CertNames {
+    pub(crate) fn of(der: &CertificateDer<'static>) -> Self {
+        let Ok((_, parsed)) = X509CertificateParser::new().parse(der) else {
+            return Self::default();
+        };
+        let mut names = Self {
+            common_names: common_names(parsed.subject()),
+            ..Self::default()
+        };
+        if let Ok(Some(alternative)) = parsed.subject_alternative_name() {
+            for name in &alternative.value.general_names {
+                names.add(name);
+            }
+        }
+        names
+    }
+
+    /// Returns the names that a certificate signing request asks for.
+    #[cfg(feature = "issue")]
+    pub(crate) fn of_request(request: &X509CertificationRequest<'_>) -> Self {
+        let mut names = Self {
+            common_names: common_names(&request.certification_request_info.subject),
+            ..Self::default()
+        };
+        for extension in request.requested_extensions().into_iter().flatten() {
+            if let ParsedExtension::SubjectAlternativeName(found) = extension {
+                found.general_names.iter().for_each(|name| names.add(name));
+            }
+        }
+        names
+    }
+
+    fn add(&mut self, name: &GeneralName<'_>) {
+        match name {
+            GeneralName::DNSName(name) => self.hosts.push((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let address = address(bytes);
+                let shown = address.map_or_else(|| "?".to_owned(), |address| address.to_string());
+                self.hosts.push(shown);
+                self.addresses.extend(address);
+            }
+            GeneralName::DirectoryName(name) => {
+                self.directories.push(DistinguishedName::from(name))
+            }
+            GeneralName::URI(uri) => self.uris.push((*uri).to_owned()),
+            _ => {}
+        }
+    }
+
+    /// Returns the common name, if there is exactly one. If there are two, it is unclear which one
+    /// counts.
+    pub(crate) fn common_name(&self) -> Option<&str> {
+        match &self.common_names[..] {
+            [name] if !name.is_empty() => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Returns the URI, if there is exactly one, as SPIFFE requires (X509-SVID §2).
+    pub(crate) fn uri(&self) -> Option<&str> {
+        match &self.uris[..] {
+            [uri] => Some(uri),
+            _ => None,
+        }
+    }
+
+    /// Returns the names without the common names, because no CA has verified these.
+    pub(crate) fn without_common_names(self) -> Self {
+        Self {
+            common_names: Vec::new(),
+            ..self
+        }
+    }
+
+    pub(crate) fn common_names(&self) -> &[String] {
+        &self.common_names
+    }
+
+    /// Returns the directory names of the subjectAltName.
+    pub(crate) fn directories(&self) -> &[DistinguishedName] {
+        &self.directories
+    }
+
+    /// Returns the DNS names and addresses, as text.
+    #[cfg(feature = "issue")]
+    pub(crate) fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    /// Returns the URIs.
+    pub(crate) fn uris(&self) -> &[String] {
+        &self.uris
+    }
+
+    /// Returns whether there is any host.
+    pub(crate) const fn has_hosts(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    /// Returns whether the subjectAltName has exactly this DNS name. The case is ignored.
+    pub(crate) fn lists_host(&self, host: &str) -> bool {
+        self.hosts
+            .iter()
+            .any(|pattern| pattern.eq_ignore_ascii_case(host))
+    }
+
+    /// Returns whether the subjectAltName has this host. A wildcard stands for one label (RFC 6125
+    /// §6.4.3).
+    pub(crate) fn has_host(&self, host: &ServerName<'_>) -> bool {
+        match host {
+            ServerName::IpAddress(address) => self.addresses.contains(&IpAddr::from(*address)),
+            ServerName::DnsName(name) => {
+                let name = name.as_ref();
+                let name = name.strip_suffix('.').unwrap_or(name);
+                self.hosts
+                    .iter()
+                    .any(|pattern| matches_dns_name(pattern, name))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns a host as text for people. It marks an address among the DNS names, because this
+    /// common mistake is hard to see.
+    fn display_host(&self, host: &str) -> String {
+        let shown = sanitize(host);
+        match host.parse::<IpAddr>() {
+            Ok(address) if !self.addresses.contains(&address) => {
+                format!("{shown} as a DNS name (an address needs IP:{shown})")
+            }
+            _ => shown,
+        }
+    }
+}
+
+impl std::fmt::Display for CertNames {
+    /// Prints the names for the log. They are escaped and shortened, because another node has
+    /// chosen them.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let common_names = self.common_names.iter();
+        let all = common_names
+            .map(|name| format!("CN {}", sanitize(name)))
+            .chain(
+                self.hosts
+                    .iter()
+                    .map(|host| format!("host {}", self.display_host(host))),
+            )
+            .chain(self.uris.iter().map(|uri| format!("URI {}", sanitize(uri))));
+        let shown: Vec<String> = all.take(NAMES_SHOWN_MAX).collect();
+        match shown.is_empty() {
+            true => f.write_str("no name"),
+            false => f.write_str(&shown.join(", ")),
+        }
+    }
+}
+
+fn common_names(subject: &X509Name<'_>) -> Vec<String> {
+    let names = subject.iter_common_name();
+    names
+        .map(|name| name.as_str().unwrap_or_default().to_owned())
+        .collect()
+}
+
+/// Returns a name that another node has chosen. It is escaped and shortened.
+fn sanitize(name: &str) -> String {
+    let name: String = name.chars().take(NAME_LEN_SHOWN_MAX).collect();
+    name.escape_debug().to_string()
+}
+
+/// Returns whether a DNS name of a certificate matches this host. A wildcard needs two labels after
+/// it, because no CA may sign all names of a top-level domain.
+fn matches_dns_name(pattern: &str, host: &str) -> bool {
+    match (pattern.strip_prefix("*."), host.split_once('.')) {
+        (Some(pattern), Some((_, parent))) => {
+            pattern.contains('.') && pattern.eq_ignore_ascii_case(parent)
+        }
+        (Some(_), None) => false,
+        (None, _) => pattern.eq_ignore_ascii_case(host),
+    }
+}
+
+/// Returns a host in the form of certificates, which is a DNS name or an IP address. The address
+/// may have brackets. Returns `None` if no certificate can have this host.
+pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
+    let inner = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'));
+    ServerName::try_from(inner.unwrap_or(host).to_owned()).ok()
+}
+
+fn address(bytes: &[u8]) -> Option<IpAddr> {
+    match *bytes {
+        [a, b, c, d] => Some(IpAddr::from([a, b, c, d])),
+        _ => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
+    }
+}
+
+const NAMES_SHOWN_MAX: usize = 8;
+const NAME_LEN_SHOWN_MAX: usize = 100;

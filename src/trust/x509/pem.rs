@@ -1,0 +1,480 @@
+//! Reads PEM (RFC 7468, with lax parsing), and never skips a certificate.
+//!
+//! People make chain files with `cat`, edit them by hand and copy them between systems. Other
+//! readers skip a block with an unusual label, and also a block whose line end is missing where two
+//! files meet. Only a failed handshake then shows that the truststore is empty. This reader returns
+//! a block or an error for every `BEGIN`.
+//!
+//! * Text outside blocks is ignored, unless it is a damaged marker. Such a marker has `BEGIN` or
+//!   `END`, the label of a certificate or key, and at least two dashes on one side. Word processors
+//!   replace these by long dashes.
+//! * A marker may be anywhere in a line, so `-----END X----------BEGIN X-----` is two markers.
+//! * Line ends are LF, CRLF or CR. White space inside a block is ignored. The base64 must be
+//!   strict.
+//! * Blocks are decoded only on request, so a private key between two certificates is never copied.
+
+use std::sync::LazyLock;
+
+use base64ct::{Base64, Encoding};
+use regex_lite::{Captures, Regex};
+#[cfg(any(test, feature = "issue"))]
+use rustls::pki_types::CertificateDer;
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+/// A marker, which is `BEGIN` or `END` and a label.
+static MARKER: LazyLock<Regex> =
+    LazyLock::new(|| pattern("-----(BEGIN|END) ([A-Z0-9 ]{1,63})-----"));
+
+/// A text that is probably a damaged marker.
+static DAMAGED_MARKER: LazyLock<Regex> = LazyLock::new(|| {
+    let dashes = "(?:[-\u{2010}-\u{2015}\u{2212}]{2}|[\u{2010}-\u{2015}\u{2212}])";
+    let label = "(?:(?:X509 |TRUSTED )?CERTIFICATE|(?:RSA |EC |ENCRYPTED )?PRIVATE KEY)";
+    let patterns = [
+        // There are dashes before the words.
+        format!(r"{dashes}(?:BEGIN|END) +{label} *(?:[^A-Z0-9 ]|\z)"),
+        // There are dashes after the words.
+        format!("(?:BEGIN|END) +{label}{dashes}"),
+        // There are spaces between dashes and words. People also write headings in this way, so
+        // this counts only if no marker follows.
+        format!(r"{dashes}\s*BEGIN +{label} *{dashes}[^\r\n]*[\r\n]\s*[^-\s]"),
+    ];
+    pattern(&patterns.join("|"))
+});
+
+/// One block of a PEM file, before it is decoded.
+#[derive(Clone, Copy)]
+pub(crate) struct PemBlock<'a> {
+    /// The text after `BEGIN`.
+    pub(crate) label: &'a str,
+    /// The file up to the `BEGIN` marker.
+    before: &'a [u8],
+    body: &'a [u8],
+}
+
+impl PemBlock<'_> {
+    /// Returns whether it has a certificate. OpenSSL also writes `TRUSTED CERTIFICATE`.
+    pub(crate) fn is_certificate(&self) -> bool {
+        ["CERTIFICATE", "X509 CERTIFICATE", TRUSTED].contains(&self.label)
+    }
+
+    /// Returns whether trust settings may follow the certificate.
+    /// `openssl x509 -trustout -addtrust` writes them.
+    pub(crate) fn may_have_trailer(&self) -> bool {
+        self.label == TRUSTED
+    }
+
+    /// Returns whether the body begins with the headers of RFC 1421 for encrypted keys.
+    pub(crate) fn is_legacy_encrypted(&self) -> bool {
+        self.body
+            .trim_ascii_start()
+            .starts_with(b"Proc-Type: 4,ENCRYPTED")
+    }
+
+    /// Returns the line of its `BEGIN` marker, counted from 1.
+    pub(crate) fn line(&self) -> usize {
+        line_after(self.before)
+    }
+
+    /// Decodes the block.
+    ///
+    /// # Errors
+    ///
+    /// [`PemError`] if the body is empty or not base64.
+    pub(crate) fn decode(&self) -> Result<Zeroizing<Vec<u8>>, PemError> {
+        let fault = "the block that begins here is not base64";
+        decode_base64(self.body).ok_or_else(|| PemError::new(self.before, fault))
+    }
+}
+
+/// The reason why a file is not PEM.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("line {line}: {fault}; copy the file again from its source")]
+pub struct PemError {
+    /// The line of the fault, counted from 1.
+    pub line: usize,
+    /// The fault.
+    pub fault: &'static str,
+}
+
+impl PemError {
+    fn new(before: &[u8], fault: &'static str) -> Self {
+        let line = line_after(before);
+        Self { line, fault }
+    }
+}
+
+/// Returns all blocks of a file in their order, with any label.
+///
+/// # Errors
+///
+/// [`PemError`] if a marker is damaged, or if a `BEGIN` has no `END`, or the reverse.
+pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
+    let mut blocks = Vec::new();
+    // The end of the last marker, and the block that it begins.
+    let (mut end, mut open) = (0, None::<PemBlock<'_>>);
+    for (start, marker) in matches(&MARKER, text) {
+        let (marker, [word, label]) = marker.extract();
+        let (before, body) = (&text[..start], &text[end..start]);
+        check_between(before, body)?;
+        end = start + marker.len();
+        open = match (open, word) {
+            (None, "BEGIN") => Some(PemBlock {
+                label,
+                before,
+                body: &[],
+            }),
+            (None, _) => {
+                return Err(PemError::new(
+                    before,
+                    "there is an END line without a BEGIN line",
+                ));
+            }
+            (Some(block), "END") if block.label == label => {
+                blocks.push(PemBlock { body, ..block });
+                None
+            }
+            (Some(block), "END") => {
+                let fault = "the block that begins here is ended by an END line with another label";
+                return Err(PemError::new(block.before, fault));
+            }
+            (Some(block), _) => return Err(PemError::new(block.before, NO_END)),
+        };
+    }
+    check_between(text, &text[end..])?;
+    match open {
+        Some(block) => Err(PemError::new(block.before, NO_END)),
+        None => Ok(blocks),
+    }
+}
+
+/// Returns an error if `part` has a damaged marker. `part` is the end of `before`.
+fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
+    // Nearly every part has only base64, and the search for the pattern is slow.
+    let mut words = part.windows(4);
+    if !words.any(|word| word == b"GIN " || word == b"END ") {
+        return Ok(());
+    }
+    let Some((start, _)) = matches(&DAMAGED_MARKER, part).next() else {
+        return Ok(());
+    };
+    let before = &before[..before.len() - part.len() + start];
+    let fault =
+        "this looks like a damaged BEGIN or END line, which needs five dashes on both sides";
+    Err(PemError::new(before, fault))
+}
+
+/// Returns each match with its position. A match has only valid UTF-8.
+fn matches<'t>(
+    pattern: &'static Regex,
+    text: &'t [u8],
+) -> impl Iterator<Item = (usize, Captures<'t>)> {
+    let mut end = 0;
+    text.utf8_chunks().flat_map(move |chunk| {
+        let begin = end;
+        end += chunk.valid().len() + chunk.invalid().len();
+        let start = move |found: &Captures<'_>| begin + found.get(0).expect("it matches").start();
+        let matches = pattern.captures_iter(chunk.valid());
+        matches.map(move |found| (start(&found), found))
+    })
+}
+
+/// Returns the number of the line that follows `text`, counted from 1. Line ends are LF, CRLF or
+/// CR.
+fn line_after(text: &[u8]) -> usize {
+    let is_end = |(at, byte): &(usize, &u8)| match byte {
+        b'\r' => true,
+        b'\n' => *at == 0 || text[at - 1] != b'\r',
+        _ => false,
+    };
+    1 + text.iter().enumerate().filter(is_end).count()
+}
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(text).expect("the pattern is sound")
+}
+
+/// Decodes strict base64 (RFC 4648 §4), which may have white space between any two characters.
+/// Returns `None` for an empty text, a wrong length, wrong padding, or bits after the last byte.
+pub(crate) fn decode_base64(body: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    // Both buffers have enough room from the start, because a growing buffer leaves a copy of the
+    // secret in memory.
+    let mut text = Zeroizing::new(Vec::with_capacity(body.len()));
+    let is_space = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
+    text.extend(body.iter().copied().filter(|byte| !is_space(byte)));
+    let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3]);
+    let len = Base64::decode(&*text, &mut bytes).ok()?.len();
+    bytes.truncate(len);
+    (len > 0).then_some(bytes)
+}
+
+/// Encodes certificates as PEM, in their order.
+#[cfg(any(test, feature = "issue"))]
+#[must_use]
+pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
+    let blocks = certificates.iter().map(|one| encode("CERTIFICATE", one));
+    blocks.map(|block| block.to_string()).collect()
+}
+
+/// Encodes a block of PEM (RFC 7468 §2), with a line end after it.
+#[cfg(any(test, feature = "issue", feature = "pkcs12"))]
+pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
+    let encoded = encode_base64(der);
+    let mut text = Zeroizing::new(String::with_capacity(encoded.len() * 66 / 64 + 128));
+    text.push_str(&format!("-----BEGIN {label}-----\n"));
+    let mut rest = encoded.as_str();
+    while !rest.is_empty() {
+        let (line, after) = rest.split_at(rest.len().min(LINE_LEN));
+        text.push_str(line);
+        text.push('\n');
+        rest = after;
+    }
+    text.push_str(&format!("-----END {label}-----\n"));
+    text
+}
+
+/// Encodes bytes as base64 (RFC 4648 §4) in one line.
+#[cfg(any(test, feature = "issue", feature = "pkcs12"))]
+pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
+    Zeroizing::new(Base64::encode_string(bytes))
+}
+
+const NO_END: &str = "the block that begins here has no END line, because the file was cut off";
+const TRUSTED: &str = "TRUSTED CERTIFICATE";
+#[cfg(any(test, feature = "issue", feature = "pkcs12"))]
+const LINE_LEN: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ONE: &str = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----";
+
+    fn bodies(text: &str) -> Result<Vec<Vec<u8>>, PemError> {
+        blocks(text.as_bytes())?
+            .iter()
+            .map(|block| Ok(block.decode()?.to_vec()))
+            .collect()
+    }
+
+    #[test]
+    fn pem_parser_tolerates_hand_edited_files() {
+        for (case, text) in [
+            ("as written", format!("{ONE}\n{ONE}\n")),
+            ("no last line end", format!("{ONE}\n{ONE}")),
+            ("no line end at the seam", format!("{ONE}{ONE}\n")),
+            ("CRLF", format!("{ONE}\n{ONE}\n").replace('\n', "\r\n")),
+            ("CR", format!("{ONE}\n{ONE}\n").replace('\n', "\r")),
+            ("byte order mark", format!("\u{feff}{ONE}\n{ONE}\n")),
+            (
+                "prose around",
+                format!(
+                    "Bag Attributes\n a: b\n{ONE}\nthe END is near, we BEGIN again\n{ONE}\nbye\n"
+                ),
+            ),
+            (
+                "prose without a line end before",
+                format!("subject=CN = x{ONE}\n{ONE}\n"),
+            ),
+            (
+                "names and comments with the words of markers",
+                format!(
+                    "subject=CN = Acme BACKEND CERTIFICATE AUTHORITY\n friendlyName: FRONT-END CA\n\
+                     issuer=O = Acme, OU = FRONTEND PRIVATE KEY INFRASTRUCTURE\n# BEGIN CERTIFICATE of node b\n{ONE}\n\
+                     CN=WEST-END CERTIFICATE\n# END CERTIFICATE\n-- END of a list\n# ---- BEGIN CERTIFICATE ----\n{ONE}\n"
+                ),
+            ),
+            (
+                "indented",
+                format!("  {}\n{ONE}\n", ONE.replace('\n', "\n  ")),
+            ),
+            (
+                "another block between",
+                format!("{ONE}\n-----BEGIN X-----\n!!\n-----END X-----\n{ONE}\n"),
+            ),
+        ] {
+            let blocks = blocks(text.as_bytes()).unwrap_or_else(|error| panic!("{case}: {error}"));
+            let certificates: Vec<_> = blocks
+                .iter()
+                .filter(|block| block.is_certificate())
+                .collect();
+            assert_eq!(certificates.len(), 2, "{case}");
+            for block in certificates {
+                assert_eq!(*block.decode().unwrap(), [0, 1, 2], "{case}");
+            }
+        }
+    }
+
+    #[test]
+    fn damaged_pem_block_is_error() {
+        for (text, expected) in [
+            (ONE.replace("-----END CERTIFICATE-----", ""), "no END line"),
+            (ONE.replace("-----END CERTIFICATE-----", ONE), "no END line"),
+            (ONE.replace("END CERT", "END TRUSTED CERT"), "another label"),
+            (
+                ONE.replace("-----BEGIN", "----BEGIN"),
+                "line 1: this looks like a damaged",
+            ),
+            (
+                ONE.replace("CATE-----\nAAEC", "CATE----\nAAEC"),
+                "line 1: this looks like a damaged",
+            ),
+            (
+                ONE.replace("-----", "\u{2013}\u{2013}"),
+                "line 1: this looks like a damaged",
+            ),
+            (
+                ONE.replace("-----BEGIN CERTIFICATE-----\n", ""),
+                "without a BEGIN line",
+            ),
+            (ONE.replace("AAEC", ""), "not base64"),
+            (ONE.replace("AAEC", "AAE"), "not base64"),
+            (ONE.replace("AAEC", "AAE!"), "not base64"),
+            (ONE.replace("AAEC", "AAF="), "not base64"),
+            (ONE.replace("AAEC", "AA==AA=="), "not base64"),
+            (ONE.replace("AAEC", "AA=A"), "not base64"),
+        ] {
+            let error = bodies(&text).expect_err(&text).to_string();
+            assert!(error.contains(expected), "{text}\n-> {error}");
+        }
+    }
+
+    /// If the reader searched the whole rest of the text for each word, this would take minutes.
+    #[test]
+    fn pem_parsing_takes_linear_time() {
+        for word in [
+            "END ",
+            "BEGIN ",
+            "-",
+            "-----BEGIN X-----\n-----END X-----\n",
+        ] {
+            let text = word.repeat((1 << 20) / word.len());
+            let _ = bodies(&text);
+        }
+    }
+
+    #[test]
+    fn pem_errors_report_line_for_any_newline() {
+        for end in ["\n", "\r\n", "\r"] {
+            let text = format!("one\ntwo\n{}", ONE.replace("AAEC", "?")).replace('\n', end);
+            let error = bodies(&text).unwrap_err();
+            assert_eq!(
+                error,
+                PemError {
+                    line: 3,
+                    fault: "the block that begins here is not base64"
+                }
+            );
+        }
+    }
+
+    #[test]
+    fn legacy_pem_encryption_is_detected() {
+        let text = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAEC\n-----END RSA PRIVATE KEY-----";
+        assert!(blocks(text.as_bytes()).unwrap()[0].is_legacy_encrypted());
+    }
+
+    proptest! {
+        #[test]
+        fn pem_parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            if let Ok(blocks) = blocks(&bytes) {
+                blocks.iter().for_each(|block| drop(block.decode()));
+            }
+        }
+
+        /// Parts of PEM in any order and form give as many blocks as there are `BEGIN`s, or an
+        /// error.
+        #[test]
+        fn every_pem_begin_yields_block_or_error(pieces in proptest::collection::vec(0..PIECES.len(), 0..12)) {
+            let text: String = pieces.iter().map(|piece| PIECES[*piece]).collect();
+            if let Ok(blocks) = blocks(text.as_bytes()) {
+                prop_assert_eq!(blocks.len(), text.matches("BEGIN").count(), "{}", text);
+            }
+        }
+
+        /// Words of markers do no harm if there are no dashes around them.
+        #[test]
+        fn text_around_pem_blocks_is_ignored(words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..12)) {
+            let words: String = words.iter().flat_map(|(word, gap)| [WORDS[*word], GAPS[*gap]]).collect();
+            for text in [format!("{words}\n{ONE}"), format!("{ONE}\n{words}\n{ONE}\n{words}")] {
+                let found = blocks(text.as_bytes()).map(|blocks| blocks.len());
+                prop_assert_eq!(found, Ok(text.matches("-----BEGIN").count()), "{}", text);
+            }
+        }
+
+        /// A block with damaged markers is read or refused, but never skipped.
+        #[test]
+        fn damaged_pem_markers_are_never_skipped(
+            words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..4),
+            label in 0..7_usize,
+            (begin, end) in ((0..DAMAGES.len(), 0..DAMAGES.len()), (0..DAMAGES.len(), 0..DAMAGES.len())),
+        ) {
+            let words: String = words.iter().flat_map(|(word, gap)| [WORDS[*word], GAPS[*gap]]).collect();
+            let label = LABELS[label];
+            let marker = |word: &str, (before, after): (usize, usize)| match (DAMAGES[before], DAMAGES[after]) {
+                // Such a text cannot be distinguished from a comment.
+                ("" | "-", "" | "-") => format!("----{word} {label}"),
+                (before, after) => format!("{before}{word} {label}{after}"),
+            };
+            let text = format!("{words}\n{}\nAAEC\n{}\n{ONE}", marker("BEGIN", begin), marker("END", end));
+            prop_assert!(blocks(text.as_bytes()).map_or(true, |blocks| blocks.len() == 2), "{}", text);
+        }
+
+        #[test]
+        fn base64_round_trips(bytes in proptest::collection::vec(any::<u8>(), 1..200), width in 1_usize..80) {
+            let encoded = encode_base64(&bytes);
+            let lines: Vec<&str> = encoded.as_bytes().chunks(width).map(|line| std::str::from_utf8(line).unwrap()).collect();
+            prop_assert_eq!(decode_base64(lines.join("\r\n").as_bytes()).unwrap().to_vec(), bytes);
+        }
+    }
+
+    const LABELS: [&str; 7] = [
+        "CERTIFICATE",
+        "X509 CERTIFICATE",
+        "TRUSTED CERTIFICATE",
+        "PRIVATE KEY",
+        "RSA PRIVATE KEY",
+        "EC PRIVATE KEY",
+        "ENCRYPTED PRIVATE KEY",
+    ];
+    const WORDS: [&str; 12] = [
+        "BEGIN",
+        "END",
+        "CERTIFICATE",
+        "TRUSTED CERTIFICATE",
+        "PRIVATE KEY",
+        "BACKEND",
+        "FRONT-END",
+        "AUTHORITY",
+        "node",
+        "CN=",
+        "#",
+        "\u{e9}",
+    ];
+    const GAPS: [&str; 6] = [" ", "  ", ", ", "\n", "=", " - "];
+    /// The texts that replace five dashes.
+    const DAMAGES: [&str; 7] = [
+        "",
+        "-",
+        "--",
+        "----",
+        "------",
+        "\u{2014}",
+        "\u{2013}\u{2013}-",
+    ];
+
+    const PIECES: [&str; 10] = [
+        "-----BEGIN CERTIFICATE-----",
+        "-----END CERTIFICATE-----",
+        "-----BEGIN TRUSTED CERTIFICATE-----",
+        "-----END TRUSTED CERTIFICATE-----",
+        "----BEGIN CERTIFICATE-----",
+        "\n",
+        "\r\n",
+        "AAEC",
+        "-",
+        "words ",
+    ];
+}

@@ -1,0 +1,219 @@
+//! Signatures. Certificates, handshakes and introductions use the same cryptography provider.
+//!
+//! This module has no cryptography of its own. The algorithms are those of rustls' aws-lc-rs
+//! provider, which refuses SHA-1 and RSA below 2048 bits. They are called through webpki's raw
+//! public keys, because webpki itself does not parse certificates of version 1.
+
+use std::ops::RangeInclusive;
+use std::sync::{Arc, LazyLock};
+
+use rustls::SignatureScheme;
+use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::SubjectPublicKeyInfoDer;
+use webpki::RawPublicKeyEntity;
+use x509_parser::asn1_rs::{FromDer, Oid, Tag, oid};
+use x509_parser::objects::oid_registry;
+use x509_parser::public_key::PublicKey;
+use x509_parser::x509::SubjectPublicKeyInfo;
+
+use super::certificate::{ParsedCertificate, SignedData};
+
+/// The reason why the key of one certificate did not sign another.
+#[derive(Debug)]
+pub(crate) enum SignatureError {
+    /// The signature does not verify.
+    Bad,
+    /// The algorithm or the key is not accepted. The text describes it.
+    Weak(String),
+}
+
+/// Returns rustls' aws-lc-rs provider, with the hybrid post-quantum key exchange first.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        Arc::new(CryptoProvider {
+            kx_groups: vec![
+                kx_group::X25519MLKEM768,
+                kx_group::X25519,
+                kx_group::SECP256R1,
+                kx_group::SECP384R1,
+            ],
+            ..aws_lc_rs::default_provider()
+        })
+    });
+    PROVIDER.clone()
+}
+
+/// Returns the same provider with only one key exchange, the hybrid post-quantum one, and one
+/// cipher suite.
+pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        Arc::new(CryptoProvider {
+            kx_groups: vec![kx_group::X25519MLKEM768],
+            cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384],
+            ..aws_lc_rs::default_provider()
+        })
+    });
+    PROVIDER.clone()
+}
+
+/// Returns the algorithms that the cryptography library can verify.
+pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
+    provider().signature_verification_algorithms
+}
+
+/// Checks the signature on `child` with the key of `issuer`.
+pub(crate) fn verify_issued(
+    child: &ParsedCertificate,
+    issuer: &ParsedCertificate,
+) -> Result<(), SignatureError> {
+    verify_signed(child.signed(), issuer.spki())
+}
+
+/// Checks a signature in a certificate or a signing request with the key `spki`.
+pub(crate) fn verify_signed(
+    signed: &SignedData,
+    spki: &SubjectPublicKeyInfoDer<'_>,
+) -> Result<(), SignatureError> {
+    let mut named = algorithms()
+        .all
+        .iter()
+        .filter(|algorithm| algorithm.signature_alg_id().as_ref() == signed.algorithm)
+        .peekable();
+    if named.peek().is_none() {
+        return Err(SignatureError::Weak(algorithm_name(&signed.algorithm)));
+    }
+    let key = RawPublicKeyEntity::try_from(spki).map_err(|_| SignatureError::Bad)?;
+    if named.any(|algorithm| {
+        key.verify_signature(*algorithm, &signed.message, &signed.signature)
+            .is_ok()
+    }) {
+        return Ok(());
+    }
+    if has_explicit_curve(spki) {
+        return Err(SignatureError::Weak(EXPLICIT_CURVE.to_owned()));
+    }
+    Err(match rsa_bits(spki) {
+        Some(bits) if bits < *RSA_BITS.start() => {
+            SignatureError::Weak(format!("RSA key of {bits} bits"))
+        }
+        _ => SignatureError::Bad,
+    })
+}
+
+/// Checks that `signature` was made for `message` with the key `spki`, in a scheme that TLS 1.3
+/// allows for handshakes.
+pub(crate) fn verify_message(
+    spki: &SubjectPublicKeyInfoDer<'_>,
+    scheme: SignatureScheme,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let mapped = algorithms()
+        .mapping
+        .iter()
+        .find(|(named, _)| *named == scheme);
+    // For a scheme of TLS 1.3, the first algorithm is the one with the right curve.
+    let Some(algorithm) = mapped.and_then(|(_, algorithms)| algorithms.first()) else {
+        return false;
+    };
+    TLS13_SCHEMES.contains(&scheme)
+        && RawPublicKeyEntity::try_from(spki)
+            .is_ok_and(|key| key.verify_signature(*algorithm, message, signature).is_ok())
+}
+
+/// Fills `bytes` from the source of randomness that TLS uses.
+///
+/// # Errors
+///
+/// If the system has no randomness.
+pub fn fill_random(bytes: &mut [u8]) -> Result<(), rustls::Error> {
+    Ok(provider().secure_random.fill(bytes)?)
+}
+
+/// Returns a description of a key that cannot sign handshakes, or `None` if it can.
+pub(crate) fn unusable_key(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<String> {
+    let parsed = SubjectPublicKeyInfo::from_der(spki.as_ref());
+    let is_usable = parsed.is_ok_and(|(_, parsed)| {
+        let algorithm = &parsed.algorithm;
+        let curve = || algorithm.parameters.as_ref()?.as_oid().ok();
+        match &algorithm.algorithm {
+            kind if *kind == RSA => rsa_bits(spki).is_some_and(|bits| RSA_BITS.contains(&bits)),
+            kind if *kind == EC => curve().is_some_and(|curve| CURVES.contains(&curve)),
+            kind => *kind == ED25519,
+        }
+    });
+    (!is_usable).then(|| key_name(spki))
+}
+
+/// Returns whether a key has the parameters of an elliptic curve instead of its name. RFC 5480
+/// §2.1.1 forbids that.
+pub(crate) fn has_explicit_curve(spki: &SubjectPublicKeyInfoDer<'_>) -> bool {
+    SubjectPublicKeyInfo::from_der(spki.as_ref()).is_ok_and(|(_, parsed)| {
+        let parameters = parsed.algorithm.parameters;
+        parsed.algorithm.algorithm == EC
+            && parameters.is_some_and(|parameters| parameters.tag() == Tag::Sequence)
+    })
+}
+
+/// Returns the kind of a key with its length, its curve or its algorithm.
+pub(crate) fn key_name(spki: &SubjectPublicKeyInfoDer<'_>) -> String {
+    if let Some(bits) = rsa_bits(spki) {
+        return format!("RSA key of {bits} bits");
+    }
+    if has_explicit_curve(spki) {
+        return EXPLICIT_CURVE.to_owned();
+    }
+    let Ok((_, parsed)) = SubjectPublicKeyInfo::from_der(spki.as_ref()) else {
+        return "unreadable key".to_owned();
+    };
+    let parameters = parsed.algorithm.parameters.as_ref();
+    let curve = parameters.and_then(|curve| curve.as_oid().ok());
+    name_of(&curve.unwrap_or(parsed.algorithm.algorithm))
+}
+
+/// Returns the size of an RSA key's modulus, or `None` for other keys.
+fn rsa_bits(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<usize> {
+    let (_, spki) = SubjectPublicKeyInfo::from_der(spki.as_ref()).ok()?;
+    match spki.parsed().ok()? {
+        PublicKey::RSA(key) => Some(key.key_size()),
+        _ => None,
+    }
+}
+
+/// Returns the name of the algorithm whose AlgorithmIdentifier has these contents.
+pub(crate) fn algorithm_name(identifier: &[u8]) -> String {
+    Oid::from_der(identifier).map_or_else(
+        |_| "unreadable algorithm".to_owned(),
+        |(_, oid)| name_of(&oid),
+    )
+}
+
+/// Returns the short name of a registered object, or its number if it has none.
+fn name_of(oid: &Oid<'_>) -> String {
+    oid_registry()
+        .get(oid)
+        .map_or_else(|| oid.to_id_string(), |entry| entry.sn().to_owned())
+}
+
+/// The schemes for signatures, one for each kind of key. The first possible one is used.
+pub(crate) const TLS13_SCHEMES: [SignatureScheme; 5] = [
+    SignatureScheme::ED25519,
+    SignatureScheme::ECDSA_NISTP256_SHA256,
+    SignatureScheme::ECDSA_NISTP384_SHA384,
+    SignatureScheme::ECDSA_NISTP521_SHA512,
+    SignatureScheme::RSA_PSS_SHA256,
+];
+/// The sizes of RSA keys that the provider supports.
+const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
+/// The text about a curve without a name.
+const EXPLICIT_CURVE: &str = "EC key with explicit parameters in place of the name of its curve";
+const RSA: Oid<'static> = oid!(1.2.840.113549.1.1.1);
+const EC: Oid<'static> = oid!(1.2.840.10045.2.1);
+const ED25519: Oid<'static> = oid!(1.3.101.112);
+/// P-256, P-384 and P-521.
+const CURVES: [Oid<'static>; 3] = [
+    oid!(1.2.840.10045.3.1.7),
+    oid!(1.3.132.0.34),
+    oid!(1.3.132.0.35),
+];

@@ -1,0 +1,165 @@
+//! Tests of a node within another program, at the end of that program, and beside the program's own
+//! use of TLS.
+
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use phalanx::testing::{self, DevCertificates};
+use phalanx::{Event, EventStream, Node, StreamItem};
+use rustls::crypto::CryptoProvider;
+use rustls::{ClientConfig, RootCertStore};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+
+use crate::support::{ChildProcess, now};
+
+/// This is longer than any step takes, including the build of an example.
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+async fn until_joined(events: &mut EventStream) {
+    let joined = |event| matches!(event, Event::MemberJoined(_)).then_some(());
+    first(events, joined).await;
+}
+
+/// Waits for the end of a member. Returns true if it has left, and false if it has died.
+async fn has_left(events: &mut EventStream) -> bool {
+    let end = |event| match event {
+        Event::MemberLeft(_) => Some(true),
+        Event::MemberDied { .. } => Some(false),
+        _ => None,
+    };
+    first(events, end).await
+}
+
+/// Waits for the first event that is `wanted`.
+async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>) -> T {
+    let found = async {
+        loop {
+            let event = events.next().await.expect("the node runs");
+            if let StreamItem::Event(event) = event
+                && let Some(found) = wanted(event)
+            {
+                return found;
+            }
+        }
+    };
+    let found = tokio::time::timeout(TIMEOUT, found).await;
+    found.expect("it happens soon")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_example_leaves_on_signal() {
+    let directory = TempDir::new().unwrap();
+    let certificates = DevCertificates::new(now()).unwrap();
+    let watcher = Node::builder().member_id("watcher").bind("127.0.0.1:0");
+    let watcher = watcher.tls(certificates.tls_config("watcher").unwrap());
+    let watcher = watcher.start().await.unwrap();
+    let mut events = watcher.events();
+    for signal in ["TERM", "INT"] {
+        let files = directory.path().join("certificates");
+        certificates
+            .write_node(&files, &format!("node{signal}"))
+            .unwrap();
+        let mut command = example("member", directory.path());
+        let contact = watcher.addr().to_string();
+        command.args(["--", signal, "127.0.0.1:0", &contact]);
+        let mut member = ChildProcess::spawn(signal, &mut command, directory.path());
+        until_joined(&mut events).await;
+        while member.stdout().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        member.signal(signal);
+        assert!(has_left(&mut events).await, "{signal}");
+        assert!(member.wait(TIMEOUT).success(), "{signal}");
+    }
+}
+
+/// A program forgets to leave. It drops its last handle before the runtime, or after it.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_leaves_when_runtime_shuts_down() {
+    let watcher = testing::node("watcher").start().await.unwrap();
+    let mut events = watcher.events();
+    for is_dropped_first in [true, false] {
+        for runtime in [Runtime::new, current_thread] {
+            let (contact, (end, stop_signal)) = (watcher.addr(), oneshot::channel());
+            let program = thread::spawn(move || {
+                let runtime = runtime().unwrap();
+                let node = testing::node("program").contact_point(contact);
+                let node = runtime.block_on(node.start()).unwrap();
+                runtime.block_on(stop_signal).unwrap();
+                let kept = (!is_dropped_first).then_some(node);
+                drop(runtime);
+                kept
+            });
+            until_joined(&mut events).await;
+            end.send(()).unwrap();
+            assert!(has_left(&mut events).await);
+            drop(program.join().unwrap());
+        }
+    }
+}
+
+fn current_thread() -> std::io::Result<Runtime> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build()
+}
+
+/// The default of a process can be set only once, so each case needs a process of its own.
+#[test]
+fn node_keeps_default_crypto_provider_unchanged() {
+    for host in ["none", "own"] {
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args([
+                "--ignored",
+                "--exact",
+                "api::embedded::crypto_provider_is_unchanged_in_child_process",
+            ])
+            .env("PROVIDER", host)
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("1 passed"), "{host}: {output:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "another test runs it, in a process of its own"]
+async fn crypto_provider_is_unchanged_in_child_process() {
+    let own = std::env::var("PROVIDER").unwrap() == "own";
+    if own {
+        // A program does this if its `main` first calls `install_default`.
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        provider.cipher_suites.truncate(1);
+        provider.install_default().unwrap();
+    }
+    testing::cluster(2).await;
+    let default = CryptoProvider::get_default();
+    assert_eq!(default.map(|it| it.cipher_suites.len()), own.then_some(1));
+    if own {
+        let config = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
+        let config = config.with_no_client_auth();
+        assert_eq!(config.crypto_provider().cipher_suites.len(), 1);
+    }
+}
+
+/// Returns the command that runs a program of `examples/` in a directory.
+fn example(name: &str, directory: &Path) -> Command {
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args([
+        "run",
+        "--quiet",
+        "--manifest-path",
+        manifest,
+        "--example",
+        name,
+    ]);
+    if !cfg!(debug_assertions) {
+        cargo.arg("--release");
+    }
+    cargo.current_dir(directory);
+    cargo
+}

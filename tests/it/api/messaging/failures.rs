@@ -1,0 +1,298 @@
+//! Each way in which a message can fail has its own error, which also says whether the message may
+//! have arrived.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
+use phalanx_gossip::wire::hello::Side;
+use phalanx_messages::DeliveryStatus::{NotSent, Unknown};
+use phalanx_messages::SessionOptions;
+use phalanx_node::transport::messages::{self, Inbox, IncomingCall, MessageIo, OfferedStream};
+use phalanx_node::transport::tcp::SocketOptions;
+use phalanx_node::transport::{TransportSecurity, handshake};
+use phalanx_trust::{TlsContext, TlsPem};
+
+use super::echo;
+use super::fixture::{NodeFixture, id, open, send_request, until, with_timeout};
+use phalanx_node::AdminHandle;
+
+#[tokio::test]
+async fn failed_request_returns_specific_error() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
+            message_len_max: 100_000,
+            ..MessagingConfig::default()
+        };
+        let (one, two) = fixture.pair_with(options).await;
+        let served = two.messenger();
+        let _handlers = [
+            served.handle("echo", echo),
+            served.handle("long", async |_: Request| {
+                Ok::<_, HandlerError>(vec![0; 100_001])
+            }),
+            served.handle("fails", async |_: Request| {
+                let number: u32 = "seven".parse()?;
+                Ok::<_, HandlerError>(number.to_string())
+            }),
+            served.handle("panics", async |request: Request| {
+                assert!(request.payload().is_empty(), "not today");
+                Ok::<_, HandlerError>("")
+            }),
+            served.handle("panics later", async |request: Request| {
+                tokio::task::yield_now().await;
+                assert!(request.payload().is_empty(), "not today");
+                Ok::<_, HandlerError>("")
+            }),
+        ];
+        let failed = |message: &str| MessageError::HandlerFailed {
+            message: message.to_owned(),
+        };
+        let too_large = MessageError::TooLarge {
+            len: 100_001,
+            max: 100_000,
+        };
+        let reply_too_large = MessageError::ReplyTooLarge {
+            len: 100_001,
+            max: 100_000,
+        };
+        let rows = [
+            ("2", "nobody", 1, MessageError::NoHandler, NotSent),
+            ("9", "echo", 1, MessageError::NotAMember, NotSent),
+            (
+                "2",
+                "fails",
+                1,
+                failed("invalid digit found in string"),
+                Unknown,
+            ),
+            ("2", "panics", 1, failed("the handler panicked"), Unknown),
+            (
+                "2",
+                "panics later",
+                1,
+                failed("the handler panicked"),
+                Unknown,
+            ),
+            ("2", "echo", 100_001, too_large, NotSent),
+            ("2", "long", 1, reply_too_large, Unknown),
+            ("2", "", 1, MessageError::InvalidSubject { len: 0 }, NotSent),
+        ];
+        // The result is the same if the sender is another member or the node itself.
+        for sender in [&one, &two] {
+            for (to, subject, len, error, delivery) in &rows {
+                let payload = vec![7; *len];
+                let failed = send_request(sender, to, subject, payload)
+                    .await
+                    .unwrap_err();
+                assert_eq!(failed, *error, "{subject}");
+                assert_eq!(failed.delivery(), *delivery, "{subject}");
+            }
+            let longest = vec![7; 100_000];
+            let reply = send_request(sender, "2", "echo", longest.clone())
+                .await
+                .unwrap();
+            assert_eq!(reply, longest);
+        }
+        let refused = open(&one, "2", "echo").await.err();
+        assert_eq!(
+            refused,
+            Some(MessageError::NoHandler),
+            "no handler of streams"
+        );
+    }
+}
+
+#[tokio::test]
+async fn maximum_timeout_does_not_overflow() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
+            request_timeout: Duration::MAX,
+            idle_timeout: Duration::MAX,
+            ..MessagingConfig::default()
+        };
+        let (one, two) = fixture.pair_with(options).await;
+        let _echo = two.messenger().handle("echo", echo);
+        assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+        let messenger = one.messenger();
+        let (to, timeout) = (id("2"), Duration::MAX);
+        let sent = messenger.send_with_timeout(timeout, &to, "echo", "x");
+        with_timeout(sent).await.unwrap();
+        let opened = messenger.open_stream_with_timeout(timeout, &to, "echo");
+        let refused = with_timeout(opened).await.err();
+        assert_eq!(refused, Some(MessageError::NoHandler));
+    }
+}
+
+#[tokio::test]
+async fn handler_can_be_added_replaced_and_removed() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let (messenger, to) = (one.messenger(), id("2"));
+        let call = async || with_timeout(messenger.request(&to, "late", "x")).await;
+        assert_eq!(call().await, Err(MessageError::NoHandler));
+        let first = two.messenger().handle("late", echo);
+        assert_eq!(call().await.unwrap(), "x");
+        let second = two
+            .messenger()
+            .handle("late", async |_: Request| Ok::<_, HandlerError>("second"));
+        assert_eq!(call().await.unwrap(), "second");
+        drop(first);
+        assert_eq!(call().await.unwrap(), "second", "it was replaced before");
+        drop(second);
+        assert_eq!(call().await, Err(MessageError::NoHandler));
+    }
+}
+
+/// Counts the handlers that have begun, and those that were dropped.
+#[derive(Clone, Default)]
+struct HandlerCounters(Arc<(AtomicUsize, AtomicUsize)>);
+
+impl HandlerCounters {
+    async fn never(self) -> Result<Bytes, HandlerError> {
+        struct OnDrop(HandlerCounters);
+        impl Drop for OnDrop {
+            fn drop(&mut self) {
+                self.0.0.1.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+        self.0.0.fetch_add(1, Ordering::SeqCst);
+        let _counted = OnDrop(self);
+        std::future::pending().await
+    }
+
+    fn started(&self) -> usize {
+        self.0.0.load(Ordering::SeqCst)
+    }
+
+    fn dropped(&self) -> usize {
+        self.0.1.load(Ordering::SeqCst)
+    }
+}
+
+#[tokio::test]
+async fn handler_is_cancelled_when_caller_gives_up() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let counters = HandlerCounters::default();
+        let handled = counters.clone();
+        let _never = two
+            .messenger()
+            .handle("never", move |_| handled.clone().never());
+        let (messenger, to) = (one.messenger(), id("2"));
+        // After this request there is a connection, so the next request is sent at once.
+        let nobody = send_request(&one, "2", "nobody", "").await;
+        assert_eq!(nobody, Err(MessageError::NoHandler));
+        let soon = Duration::from_millis(500);
+        let timed_out = messenger
+            .request_with_timeout(soon, &to, "never", "x")
+            .await;
+        let expected = MessageError::TimedOut { delivery: Unknown };
+        assert_eq!(timed_out, Err(expected));
+        until(|| counters.dropped() == 1).await;
+        // A caller can also give up.
+        let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
+        until(|| counters.started() == 2).await;
+        waits.abort();
+        until(|| counters.dropped() == 2).await;
+        assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
+    }
+}
+
+#[tokio::test]
+async fn aborted_node_fails_pending_requests() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let counters = HandlerCounters::default();
+        let handled = counters.clone();
+        let _never = two
+            .messenger()
+            .handle("never", move |_| handled.clone().never());
+        let [here, there] = [(&one, "2"), (&two, "2")].map(|(node, to)| {
+            let (messenger, to) = (node.messenger(), id(to));
+            tokio::spawn(async move { messenger.request(&to, "never", "x").await })
+        });
+        until(|| counters.started() == 2).await;
+        two.abort().await;
+        let error = with_timeout(here).await.unwrap().unwrap_err();
+        assert!(matches!(error, MessageError::Closed { .. }), "{error}");
+        assert_eq!(error.delivery(), Unknown);
+        let error = with_timeout(there).await.unwrap().unwrap_err();
+        assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+        assert_eq!(error.delivery(), Unknown);
+        until(|| counters.dropped() == 2).await;
+        let error = send_request(&two, "1", "x", "").await.unwrap_err();
+        assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+        assert_eq!(error.delivery(), NotSent);
+        // The node still counts as a member, but no process answers.
+        let error = send_request(&one, "2", "x", "").await.unwrap_err();
+        let is_gone = matches!(
+            error,
+            MessageError::Unreachable { .. } | MessageError::NotAMember
+        );
+        assert!(is_gone, "{error}");
+        assert_eq!(error.delivery(), NotSent);
+    }
+}
+
+/// A stranger uses the protocol of messages correctly, but has not proven who it is.
+#[tokio::test]
+async fn unauthenticated_peer_cannot_send_requests() {
+    for fixture in NodeFixture::all() {
+        let (one, _two) = fixture.pair().await;
+        let handled = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&handled);
+        let _secret = one.messenger().handle("secret", move |_| {
+            count.fetch_add(1, Ordering::SeqCst);
+            async { Ok::<_, HandlerError>("42") }
+        });
+        let security = match fixture.ca_pem() {
+            None => TransportSecurity::Plain,
+            Some(ca_pem) => TransportSecurity::Tls(self_signed_context(&ca_pem)),
+        };
+        let sockets = SocketOptions::default();
+        let timeout = Duration::from_secs(10);
+        let dialed = handshake::dial(one.addr().into(), &sockets, &security, timeout);
+        let secured = with_timeout(dialed).await.unwrap();
+        let opened = MessageIo {
+            io: secured.stream,
+            buffered: Vec::new(),
+            preamble: Vec::new(),
+            side: Side::Dialer,
+            quic: None,
+            budget: None,
+        };
+        let options = SessionOptions::default();
+        let (channel, task) =
+            messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
+        let task = tokio::spawn(task);
+        let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
+        with_timeout(reply).await.unwrap_err();
+        with_timeout(task).await.unwrap();
+        assert_eq!(handled.load(Ordering::SeqCst), 0);
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
+    }
+}
+
+pub(super) struct NullInbox;
+
+impl Inbox for NullInbox {
+    fn call(&self, _: IncomingCall) {}
+
+    fn stream(&self, _: OfferedStream) {}
+}
+
+/// Returns a stranger that trusts the cluster's CA, but has a self-signed certificate.
+pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
+    let generated = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
+    let (chain, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        trusted_certificates: Some(ca_pem.as_bytes()),
+        ..TlsPem::default()
+    };
+    TlsContext::from_pem(&pem, crate::support::now()).unwrap().0
+}

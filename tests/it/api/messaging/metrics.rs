@@ -1,0 +1,109 @@
+//! The metrics of a program's messages, read from the management port beside its handlers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use phalanx::{HandlerError, IncomingStream, Request};
+use tokio::io::AsyncReadExt;
+use tokio::sync::Semaphore;
+
+use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
+
+/// The book shows this program.
+#[path = "../../../../examples/dashboard.rs"]
+mod example;
+#[path = "../../../../examples/metrics.rs"]
+mod own_route;
+
+#[tokio::test]
+async fn application_registry_includes_node_metrics() {
+    let node = NodeFixture::plain().start("1", None).await;
+    let registry = prometheus::Registry::new();
+    registry.register(Box::new(node.collector())).unwrap();
+    let addr = own_route::serve(registry).await.unwrap();
+    assert_eq!(
+        metric(addr, "phalanx_members{member=\"1\",state=\"alive\"}").await,
+        1.0
+    );
+}
+
+#[tokio::test]
+async fn messaging_metrics_track_calls_and_bytes() {
+    for fixture in NodeFixture::all() {
+        let two = fixture.start("2", None).await;
+        fixture.issue("1");
+        let one = fixture.builder("1").contact_point(two.addr());
+        let (one, admin_addr) = example::start_with_admin(one).await.unwrap();
+        wait_converged(&[&one, &two]).await;
+        let value = async |name| metric(admin_addr, name).await;
+        let [count, sum] =
+            ["count", "sum"].map(|part| format!("phalanx_messaging_call_seconds_{part}"));
+        let [calls, streams] = ["calls", "streams"]
+            .map(|what| format!("phalanx_messaging_in_flight{{what=\"{what}\"}}"));
+        let [sent, received] =
+            ["sent", "received"].map(|what| format!("phalanx_messaging_{what}_bytes_total"));
+        for name in [&count, &sum, &calls, &streams, &sent, &received] {
+            assert_eq!(value(name).await, 0.0, "{name}");
+        }
+
+        let may_end = Arc::new(Semaphore::new(0));
+        let _echo = two.messenger().handle("echo", {
+            let may_end = Arc::clone(&may_end);
+            move |request: Request| {
+                let may_end = Arc::clone(&may_end);
+                async move {
+                    may_end.acquire().await?.forget();
+                    Ok::<_, HandlerError>(request.into_payload())
+                }
+            }
+        });
+        let _log = two
+            .messenger()
+            .handle_streams("log", async |stream: IncomingStream| {
+                let mut stream = stream.accept();
+                let _ = stream.read_to_end(&mut Vec::new()).await;
+            });
+        let payload = vec![7; 10_000];
+        let call = tokio::spawn({
+            let (one, payload) = (one.clone(), payload.clone());
+            async move { send_request(&one, "2", "echo", payload).await }
+        });
+        until(admin_addr, &calls, |value| value == 1.0).await;
+        let stream = open(&one, "2", "log").await.unwrap();
+        until(admin_addr, &streams, |value| value == 1.0).await;
+        assert_eq!(value(&count).await, 0.0, "the call is not over");
+
+        may_end.add_permits(1);
+        assert_eq!(with_timeout(call).await.unwrap().unwrap(), payload);
+        drop(stream);
+        for name in [&calls, &streams] {
+            until(admin_addr, name, |value| value == 0.0).await;
+        }
+        assert_eq!(value(&count).await, 1.0);
+        assert!(value(&sum).await > 0.0);
+        for name in [&sent, &received] {
+            let bytes = value(name).await;
+            assert!((10_000.0..20_000.0).contains(&bytes), "{name} {bytes}");
+        }
+
+        let nobody = one.messenger().request(&id("2"), "nobody", "").await;
+        assert_eq!(nobody.unwrap_err().name(), "NoHandler");
+        let failures = "phalanx_messaging_call_failures_total{error=\"NoHandler\"}";
+        assert_eq!(value(failures).await, 1.0);
+    }
+}
+
+async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
+    let metrics = with_timeout(example::scrape(admin_addr)).await.unwrap();
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    let value = value.unwrap_or_else(|| panic!("no {name} in {metrics}"));
+    value.parse().unwrap()
+}
+
+/// Reads the metrics until the value is as expected.
+async fn until(admin_addr: SocketAddr, name: &str, condition: impl Fn(f64) -> bool) {
+    let met = async { while !condition(metric(admin_addr, name).await) {} };
+    let waited = tokio::time::timeout(TIMEOUT, met).await;
+    assert!(waited.is_ok(), "{name} is not as it should be");
+}

@@ -1,0 +1,242 @@
+//! Messages and streams between whole nodes on loopback sockets, in plaintext, over TLS and over
+//! QUIC.
+
+mod failures;
+mod fixture;
+#[cfg(target_os = "linux")]
+mod flood;
+#[cfg(feature = "daemon")]
+mod metrics;
+mod quic;
+mod restarts;
+mod streams;
+mod stuck_handlers;
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use phalanx::{HandlerError, MessagingConfig, Request};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+use self::fixture::{NodeFixture, id, send_request, until, with_timeout};
+use phalanx_node::AdminHandle;
+
+#[tokio::test]
+async fn messages_flow_regardless_of_dial_direction() {
+    for fixture in NodeFixture::all() {
+        let [one, two, three] = fixture.trio().await;
+        let _echo = [&one, &two, &three].map(|node| {
+            let name = node.local().record().id.to_string();
+            node.messenger().handle("echo", move |request: Request| {
+                let payload = String::from_utf8_lossy(request.payload()).into_owned();
+                let reply = format!("{name} heard {payload} from {}", request.sender());
+                async move { Ok::<_, HandlerError>(reply) }
+            })
+        });
+        for (from, to) in [
+            (&one, "2"),
+            (&two, "1"),
+            (&three, "1"),
+            (&one, "3"),
+            (&two, "2"),
+        ] {
+            let reply = send_request(from, to, "echo", "x").await.unwrap();
+            let sender = from.local().record().id.clone();
+            assert_eq!(reply, format!("{to} heard x from {sender}"));
+        }
+        // Both ends use one connection for each pair.
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
+        let connections = one.connections();
+        let connections = connections.iter().filter(|it| it.has_messages);
+        assert!(connections.clone().count() == 2);
+        assert!(
+            connections
+                .into_iter()
+                .all(|it| it.transport == fixture.transport)
+        );
+        assert_eq!(AdminHandle::new(&one).stats().quic_fallbacks, 0);
+        assert_eq!(AdminHandle::new(&two).stats().messaging.connections, 1);
+        let stats = AdminHandle::new(&one).stats().messaging;
+        assert_eq!((stats.calls, stats.waiting, stats.subjects), (0, 0, 1));
+        assert!(stats.bytes_in > 0 && stats.bytes_out > 0);
+
+        let (news, mut received) = tokio::sync::mpsc::unbounded_channel();
+        let _news = two.messenger().handle("news", move |request: Request| {
+            let sent = news.send((request.wants_reply(), request.into_payload()));
+            async move {
+                sent.map(|()| "nobody reads this")
+                    .map_err(HandlerError::from)
+            }
+        });
+        with_timeout(three.messenger().send(&id("2"), "news", "it rains"))
+            .await
+            .unwrap();
+        let (wants_reply, payload) = with_timeout(received.recv()).await.unwrap();
+        assert_eq!((wants_reply, &payload[..]), (false, &b"it rains"[..]));
+    }
+}
+
+/// The handler sees the member that has proven who it is, and the certificate that the member has
+/// used for that.
+#[tokio::test]
+async fn handler_sees_sender_id_and_certificate() {
+    for fixture in NodeFixture::all() {
+        let [one, two, three] = fixture.trio().await;
+        let _who = one.messenger().handle("who", |request: Request| {
+            let who = format!("{} {:?}", request.sender(), request.sender_certificate());
+            async move { Ok::<_, HandlerError>(who) }
+        });
+        let mut senders = BTreeSet::new();
+        for (node, name) in [(&one, "1"), (&two, "2"), (&three, "3")] {
+            let who = send_request(node, "1", "who", "").await.unwrap();
+            let expected = format!("{name} {:?}", fixture.certificate(name).as_ref());
+            assert_eq!(who, expected);
+            senders.insert(who);
+        }
+        assert_eq!(senders.len(), 3);
+    }
+}
+
+#[tokio::test]
+async fn requests_succeed_when_peers_dial_simultaneously() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
+        let (here, there) = (one.messenger(), two.messenger());
+        let (to, back) = (id("2"), id("1"));
+        let mut requests = JoinSet::new();
+        for _ in 0..20 {
+            let (here, there, to, back) = (here.clone(), there.clone(), to.clone(), back.clone());
+            requests.spawn(async move { here.request(&to, "echo", "x").await });
+            requests.spawn(async move { there.request(&back, "echo", "x").await });
+        }
+        while let Some(done) = with_timeout(requests.join_next()).await {
+            assert_eq!(done.unwrap().unwrap(), "x");
+        }
+        assert!(AdminHandle::new(&one).stats().messaging.connections <= 2);
+    }
+}
+
+/// A thousand requests at once are more than a node handles at a time. None is lost or refused.
+#[tokio::test]
+async fn request_burst_respects_handler_concurrency_limit() {
+    const HANDLED_MAX: usize = 16;
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
+            handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
+            ..MessagingConfig::default()
+        };
+        let (one, two) = fixture.pair_with(options).await;
+        let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (count, peak_in_handler) = (Arc::clone(&running), Arc::clone(&peak));
+        let _slow = two.messenger().handle("slow", move |request: Request| {
+            let (running, peak) = (Arc::clone(&count), Arc::clone(&peak_in_handler));
+            async move {
+                peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                running.fetch_sub(1, Ordering::SeqCst);
+                Ok::<_, HandlerError>(request.into_payload())
+            }
+        });
+        let messenger = one.messenger();
+        let mut requests = JoinSet::new();
+        for n in 0..1_000_u32 {
+            let messenger = messenger.clone();
+            requests.spawn(async move {
+                let payload = n.to_string().repeat(1_000);
+                let reply = messenger.request(&id("2"), "slow", payload.clone()).await;
+                assert_eq!(reply.unwrap(), payload);
+            });
+        }
+        while let Some(done) = with_timeout(requests.join_next()).await {
+            done.unwrap();
+        }
+        assert_eq!(peak.load(Ordering::SeqCst), HANDLED_MAX);
+        assert_eq!(running.load(Ordering::SeqCst), 0);
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+    }
+}
+
+/// While a queue is full, senders get no confirmation that their messages are queued. No message is
+/// dropped.
+#[tokio::test]
+async fn full_queue_applies_backpressure_without_loss() {
+    let fixture = NodeFixture::tls();
+    let options = MessagingConfig {
+        handlers_max: NonZeroUsize::new(1).unwrap(),
+        queue_len_max: NonZeroUsize::new(2).unwrap(),
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let gate = Arc::new(Mutex::new(()));
+    let handled = Arc::new(AtomicUsize::new(0));
+    let (entry, count) = (Arc::clone(&gate), Arc::clone(&handled));
+    let _slow = two.messenger().handle("slow", move |_| {
+        let (entry, count) = (Arc::clone(&entry), Arc::clone(&count));
+        async move {
+            let _open = entry.lock().await;
+            count.fetch_add(1, Ordering::SeqCst);
+            Ok::<_, HandlerError>("")
+        }
+    });
+    let closed = gate.lock().await;
+    let acknowledged = Arc::new(AtomicUsize::new(0));
+    let mut sends = JoinSet::new();
+    for _ in 0..10 {
+        let (messenger, acknowledged) = (one.messenger(), Arc::clone(&acknowledged));
+        sends.spawn(async move {
+            messenger.send(&id("2"), "slow", "x").await.unwrap();
+            acknowledged.fetch_add(1, Ordering::SeqCst);
+        });
+    }
+    // One message is being handled, and two are in the queue.
+    until(|| acknowledged.load(Ordering::SeqCst) == 3).await;
+    assert_eq!(handled.load(Ordering::SeqCst), 0);
+    drop(closed);
+    while let Some(done) = with_timeout(sends.join_next()).await {
+        done.unwrap();
+    }
+    until(|| handled.load(Ordering::SeqCst) == 10).await;
+}
+
+/// Each end can read compressed data of the other, whatever compression it uses itself.
+#[cfg(feature = "compression")]
+#[tokio::test]
+async fn peers_may_use_different_compression() {
+    use phalanx::MessageError;
+    use phalanx_messages::Compression;
+    let all = [Compression::None, Compression::Gzip, Compression::Snappy];
+    for (ours, theirs) in all.into_iter().zip(all.into_iter().cycle().skip(1)) {
+        let fixture = NodeFixture::tls();
+        let options = |compression| MessagingConfig {
+            compression,
+            ..MessagingConfig::default()
+        };
+        let one = fixture.start_with("1", None, options(ours)).await;
+        let two = fixture.start_with("2", Some(&one), options(theirs)).await;
+        fixture::wait_converged(&[&one, &two]).await;
+        let _echo = two.messenger().handle("echo", echo);
+        let long = "compresses well ".repeat(10_000);
+        let reply = send_request(&one, "2", "echo", long.clone()).await.unwrap();
+        assert_eq!(reply, long);
+        // The limit applies to the length before compression.
+        let (len, max) = ((4 << 20) + 1, 4 << 20);
+        let refused = send_request(&one, "2", "echo", vec![0; len]).await;
+        assert_eq!(refused, Err(MessageError::TooLarge { len, max }));
+        let _grow = two
+            .messenger()
+            .handle("grow", move |_: Request| async move {
+                Ok::<_, HandlerError>(vec![0; len])
+            });
+        let refused = send_request(&one, "2", "grow", "").await;
+        assert_eq!(refused, Err(MessageError::ReplyTooLarge { len, max }));
+    }
+}
+
+async fn echo(request: Request) -> Result<bytes::Bytes, HandlerError> {
+    Ok(request.into_payload())
+}

@@ -1,0 +1,172 @@
+//! QUIC between whole nodes. The tests check which nodes are accepted, and what happens to messages
+//! if QUIC does not work.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx::{Node, StartError};
+use phalanx_gossip::wire::hello::Side;
+use phalanx_messages::SessionOptions;
+use phalanx_node::transport::Transport;
+use phalanx_node::transport::messages::{self, MessageIo};
+use phalanx_node::transport::quic::QuicEndpoint;
+use phalanx_node::transport::tcp::SocketOptions;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+
+use super::echo;
+use super::failures::{NullInbox, self_signed_context};
+use super::fixture::{NodeFixture, TIMEOUT, send_request, wait_converged, with_timeout};
+use phalanx_node::AdminHandle;
+
+/// Returns the transports of a node's connections for messages.
+fn message_transports(node: &Node) -> Vec<Transport> {
+    let connections = node.connections().into_iter();
+    let messages = connections.filter(|connection| connection.has_messages);
+    messages.map(|connection| connection.transport).collect()
+}
+
+#[tokio::test]
+async fn only_messages_use_quic() {
+    let fixture = NodeFixture::quic();
+    let (one, two) = fixture.pair().await;
+    assert!(one.quic_port().is_some() && one.quic_port() != Some(one.addr().port()));
+    let _echo = two.messenger().handle("echo", echo);
+    assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+    let connections = one.connections();
+    assert!(connections.len() > 1);
+    for connection in connections {
+        let is_quic = connection.transport == Transport::Quic;
+        assert_eq!(is_quic, connection.has_messages);
+        assert!(connection.session.unwrap().is_post_quantum());
+    }
+}
+
+/// Some members have no QUIC. They are reached over TCP, and reach others over TCP.
+#[tokio::test]
+async fn peer_without_quic_falls_back_to_tcp() {
+    let mut fixture = NodeFixture::quic();
+    let one = fixture.start("1", None).await;
+    fixture.transport = Transport::Tcp;
+    let two = fixture.start("2", Some(&one)).await;
+    wait_converged(&[&one, &two]).await;
+    assert_eq!(two.quic_port(), None);
+    let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
+    assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+    assert_eq!(send_request(&two, "1", "echo", "x").await.unwrap(), "x");
+    assert_eq!(message_transports(&one), [Transport::Tcp]);
+    assert_eq!(AdminHandle::new(&one).stats().quic_fallbacks, 1);
+    assert_eq!(
+        AdminHandle::new(&two).stats().quic_fallbacks,
+        0,
+        "it never wanted any"
+    );
+}
+
+/// Forwards TCP connections to a node, but no datagrams. The node advertises the returned address.
+async fn tcp_only_proxy() -> (SocketAddr, impl FnOnce(SocketAddr) -> JoinHandle<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addr = listener.local_addr().unwrap();
+    let run = move |to: SocketAddr| {
+        tokio::spawn(async move {
+            while let Ok((mut inbound, _)) = listener.accept().await {
+                tokio::spawn(async move {
+                    let mut outbound = TcpStream::connect(to).await.unwrap();
+                    let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
+                });
+            }
+        })
+    };
+    (addr, run)
+}
+
+/// UDP is blocked. The member advertises QUIC, but no datagram reaches it.
+#[tokio::test]
+async fn blocked_udp_falls_back_to_tcp() {
+    let fixture = NodeFixture::quic();
+    let one = fixture.start("1", None).await;
+    let (advertised, start_proxy) = tcp_only_proxy().await;
+    let bound = std::net::TcpListener::bind("127.0.0.3:0").unwrap();
+    let free = bound.local_addr().unwrap();
+    drop(bound);
+    let proxy = start_proxy(free);
+    fixture.issue("2");
+    let two = fixture
+        .builder("2")
+        .bind(free.to_string())
+        .advertise(advertised.to_string())
+        .udp(false)
+        .contact_point(one.addr())
+        .start()
+        .await
+        .unwrap();
+    wait_converged(&[&one, &two]).await;
+    assert!(two.quic_port().is_some());
+    let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
+    for n in 1..=3 {
+        assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+        assert_eq!(message_transports(&one), [Transport::Tcp], "message {n}");
+        assert_eq!(
+            AdminHandle::new(&one).stats().quic_fallbacks,
+            1,
+            "one connection, one warning"
+        );
+    }
+    proxy.abort();
+}
+
+/// A node that has not proven who it is cannot send messages, neither over QUIC nor over TCP.
+#[tokio::test]
+async fn unauthenticated_quic_peer_cannot_send_requests() {
+    let fixture = NodeFixture::quic();
+    let (one, _two) = fixture.pair().await;
+    let trust = self_signed_context(&fixture.ca_pem().unwrap());
+    let any = "127.0.0.1:0".parse().unwrap();
+    let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), &trust).unwrap();
+    let addr = SocketAddr::new(one.addr().ip(), one.quic_port().unwrap());
+    let dialed = endpoint.dial(addr, &[], &trust, TIMEOUT);
+    let secured = with_timeout(dialed).await.unwrap();
+    let opened = MessageIo {
+        io: secured.stream,
+        buffered: Vec::new(),
+        preamble: Vec::new(),
+        side: Side::Dialer,
+        quic: secured.quic,
+        budget: None,
+    };
+    let (channel, task) = messages::open(
+        opened,
+        SessionOptions::default(),
+        Arc::new(NullInbox),
+        Arc::new(SocketOptions::default()),
+    );
+    let task = tokio::spawn(task);
+    let reply = channel.request("echo", Bytes::from_static(b"x"), Duration::from_secs(10));
+    with_timeout(reply).await.unwrap_err();
+    with_timeout(task).await.unwrap();
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
+}
+
+#[tokio::test]
+async fn quic_without_tls_fails_to_start() {
+    let mut fixture = NodeFixture::plain();
+    fixture.transport = Transport::Quic;
+    let error = fixture.builder("1").start().await.unwrap_err();
+    assert!(matches!(error, StartError::Invalid { .. }), "{error}");
+    assert!(error.to_string().contains("QUIC requires TLS"), "{error}");
+}
+
+/// If a port is taken, the node does not start, and the error names the port.
+#[tokio::test]
+async fn quic_port_in_use_fails_to_start() {
+    let fixture = NodeFixture::quic();
+    fixture.issue("1");
+    let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let mut config = fixture.builder("1").config().unwrap();
+    config.quic_port = Some(taken.local_addr().unwrap().port());
+    let error = Node::start(config).await.unwrap_err();
+    assert!(matches!(error, StartError::BindQuic(_)), "{error}");
+    assert!(error.to_string().contains("UDP (QUIC)"), "{error}");
+}

@@ -1,0 +1,191 @@
+//! Messages while nodes restart, move or renew their certificates, and while connections are idle.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use phalanx::{MessageError, MessagingConfig, Node};
+
+use super::echo;
+use super::fixture::{NodeFixture, TIMEOUT, id, send_request, until, wait_converged, with_timeout};
+use phalanx_node::AdminHandle;
+
+/// A member comes back in a new generation at another address. The same messenger reaches it there.
+#[tokio::test]
+async fn requests_reach_member_restarted_at_new_address() {
+    for fixture in NodeFixture::all() {
+        let (one, two) = fixture.pair().await;
+        let echoes = two.messenger().handle("echo", echo);
+        let call = async || send_request(&one, "2", "echo", "x").await;
+        assert_eq!(call().await.unwrap(), "x");
+        let previous_addr = two.addr();
+        two.abort().await;
+        drop(echoes);
+        let two = fixture.start("2", Some(&one)).await;
+        assert_ne!(two.addr(), previous_addr);
+        let _echo = two.messenger().handle("echo", echo);
+        wait_converged(&[&one, &two]).await;
+        until(|| one.member(&id("2")).unwrap().record().addr == two.addr()).await;
+        assert_eq!(call().await.unwrap(), "x");
+        // The other direction works too.
+        let _here = one.messenger().handle("echo", echo);
+        let back = send_request(&two, "1", "echo", "y").await;
+        assert_eq!(back.unwrap(), "y");
+        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+        two.leave(TIMEOUT).await;
+        let gone = call().await;
+        assert_eq!(gone, Err(MessageError::NotAMember));
+        until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
+    }
+}
+
+/// The node waits for a dead member to confirm that it leaves. A caller learns in the meantime
+/// which of the two nodes is gone.
+#[tokio::test]
+async fn leaving_node_fails_requests_with_node_stopped() {
+    let fixture = NodeFixture::plain();
+    let (one, two) = fixture.pair().await;
+    two.abort().await;
+    let messenger = one.messenger();
+    let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(1)).await });
+    let mut errors = Vec::new();
+    while !leaves.is_finished() {
+        let reply = messenger.request(&id("2"), "x", "").await;
+        errors.push(reply.unwrap_err());
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let has_begun = |error: &MessageError| !matches!(error, MessageError::Unreachable { .. });
+    errors.retain(has_begun);
+    assert!(!errors.is_empty());
+    for error in errors {
+        assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+    }
+}
+
+/// Each node sends requests to the next one without a pause, while everything that trust depends on
+/// is replaced: the certificates, then the CA, then the gossip keys.
+#[tokio::test]
+async fn credential_rotation_fails_no_request() {
+    for fixture in [NodeFixture::tls(), NodeFixture::quic()] {
+        rotate_credentials_under_load(fixture).await;
+    }
+}
+
+async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
+    let nodes = fixture.trio().await;
+    let _echo = nodes
+        .each_ref()
+        .map(|node| node.messenger().handle("echo", echo));
+    let stop = Arc::new(AtomicBool::new(false));
+    let replies = Arc::new(AtomicUsize::new(0));
+    let callers = nodes.iter().zip(["2", "3", "1"]).map(|(node, next)| {
+        let (messenger, next) = (node.messenger(), id(next));
+        let (stop, replies) = (Arc::clone(&stop), Arc::clone(&replies));
+        tokio::spawn(async move {
+            while !stop.load(Ordering::SeqCst) {
+                assert_eq!(messenger.request(&next, "echo", "x").await.unwrap(), "x");
+                replies.fetch_add(1, Ordering::SeqCst);
+            }
+        })
+    });
+    let callers: Vec<_> = callers.collect();
+    let until_300_more_replies = async || {
+        let so_far = replies.load(Ordering::SeqCst);
+        until(|| replies.load(Ordering::SeqCst) > so_far + 300).await;
+    };
+
+    for has_new_ca in [false, false, true] {
+        if has_new_ca {
+            fixture.replace_ca();
+        }
+        let before = identity_digests(&nodes);
+        for (node, name) in nodes.iter().zip(["1", "2", "3"]) {
+            fixture.issue(name);
+            with_timeout(node.reload_tls()).await.unwrap();
+            until_300_more_replies().await;
+        }
+        until(|| {
+            let now = identity_digests(&nodes);
+            now.iter().zip(&before).all(|(now, before)| now != before)
+        })
+        .await;
+        until_300_more_replies().await;
+    }
+    let rotated = with_timeout(AdminHandle::new(&nodes[1]).rotate_keys()).await;
+    let newest = rotated.unwrap().newest_epoch;
+    until(|| {
+        let mut keys = nodes
+            .iter()
+            .map(|node| AdminHandle::new(node).gossip_keys());
+        keys.all(|keys| keys.unwrap().active_epoch == newest)
+    })
+    .await;
+    until_300_more_replies().await;
+
+    stop.store(true, Ordering::SeqCst);
+    for caller in callers {
+        with_timeout(caller).await.unwrap();
+    }
+    // Connections with former certificates are closed.
+    until(|| AdminHandle::new(&nodes[0]).stats().messaging.connections <= 4).await;
+    let _who = nodes[0]
+        .messenger()
+        .handle("who", async |request: phalanx::Request| {
+            let certificate = request.sender_certificate().copied();
+            Ok::<_, phalanx::HandlerError>(certificate.map_or_else(Vec::new, Vec::from))
+        });
+    let who = send_request(&nodes[1], "1", "who", "").await.unwrap();
+    assert_eq!(who[..], fixture.certificate("2").unwrap());
+}
+
+/// Returns the introduction of each member, as each node knows it. Each certificate has its own
+/// introduction.
+fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IdentityDigest>> {
+    let members = nodes.iter().flat_map(|node| node.members().to_vec());
+    members.map(|member| member.record().identity).collect()
+}
+
+#[tokio::test]
+async fn idle_connection_closes_and_reopens_on_demand() {
+    for fixture in NodeFixture::all() {
+        let options = MessagingConfig {
+            idle_timeout: Duration::from_millis(200),
+            ..MessagingConfig::default()
+        };
+        let (one, two) = fixture.pair_with(options).await;
+        let _echo = two.messenger().handle("echo", echo);
+        let mut before = 0;
+        for _ in 0..3 {
+            let reply = send_request(&one, "2", "echo", "x").await;
+            assert_eq!(reply.unwrap(), "x");
+            until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
+            until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
+            let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
+            assert!(bytes > before, "what has ended still counts");
+            before = bytes;
+        }
+        let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;
+        assert_eq!(suspected, 0);
+    }
+}
+
+/// A messenger may exist longer than its node. It does not keep the node running, and its calls
+/// end.
+#[tokio::test]
+async fn messenger_does_not_keep_node_alive() {
+    let fixture = NodeFixture::plain();
+    let (one, two) = fixture.pair().await;
+    let messenger = two.messenger();
+    let _echo = messenger.handle("echo", echo);
+    drop(two);
+    until(|| {
+        let left = phalanx_gossip::member::MemberState::Left;
+        one.member(&id("2")).is_some_and(|it| it.state() == left)
+    })
+    .await;
+    until(|| messenger.stats().subjects == 0).await;
+    let error = with_timeout(messenger.request(&id("1"), "x", ""))
+        .await
+        .unwrap_err();
+    assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+}

@@ -1,0 +1,360 @@
+//! Checks the architecture: the order of imports, the map in `ARCHITECTURE.md`, and the shape of the
+//! public API. Cargo itself refuses cycles between packages.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The packages below `src`. The other files there are the package `phalanx`.
+const PACKAGES: [&str; 9] = [
+    "admin",
+    "config",
+    "gossip",
+    "messages",
+    "node",
+    "protocol",
+    "simulation",
+    "time",
+    "trust",
+];
+
+/// The modules of the protocol's two packages, the lowest first. A module may import only lower
+/// ones.
+const LAYERS: [(&str, &[&str]); 2] = [
+    ("gossip", &["member", "wire", "event", "swim"]),
+    ("protocol", &["crypto", "admission", "membership"]),
+];
+
+/// The most names on the first page of the documentation, including modules.
+const FIRST_PAGE_NAMES_MAX: usize = 40;
+
+#[test]
+fn modules_import_only_lower_layers() {
+    for (package, layers) in LAYERS {
+        let layer = |module: &str| layers.iter().position(|layer| *layer == module);
+        for (path, code) in sources(package) {
+            let module = path.iter().next().expect("a file name").to_string_lossy();
+            let module = module.trim_end_matches(".rs");
+            let Some(own) = layer(module) else { continue };
+            for import in imports_of(&code) {
+                let is_below = layer(&import).is_none_or(|below| below <= own);
+                assert!(is_below, "{} imports `{import}`", path.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn functions_named_in_architecture_md_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let map = fs::read_to_string(root.join("ARCHITECTURE.md")).expect("readable map");
+    let mut files = BTreeSet::new();
+    let mut dir = root.join("src");
+    for line in map.lines() {
+        if let Some((_, head)) = line.split_once("| file in `") {
+            dir = root.join(head.split('`').next().expect("a directory"));
+            files.clear();
+        }
+        for reference in line.split("`; `").filter(|_| line.starts_with("| ")) {
+            let Some((file, functions)) = reference.split_once(".rs`: `") else {
+                continue;
+            };
+            let file = file.rsplit('`').next().expect("a path").to_owned() + ".rs";
+            let code = fs::read_to_string(dir.join(&file)).expect(&file);
+            for function in functions
+                .split('`')
+                .map(word)
+                .filter(|name| !name.is_empty())
+            {
+                let exists = ["(", "<"]
+                    .iter()
+                    .any(|end| code.contains(&format!("fn {function}{end}")));
+                assert!(exists, "{file} has no function `{function}`");
+            }
+            files.insert(file);
+            assert!(files.len() <= 10, "{files:#?}");
+        }
+    }
+}
+
+/// The facade names everything that it exports.
+#[test]
+fn crate_root_exports_few_names() {
+    let names = exported();
+    let modules = [
+        "admin", "errors", "members", "messages", "metrics", "options",
+    ];
+    let modules = modules.len() + ["simulation", "testing", "tls"].len();
+    let first_page = names.iter().filter(|name| name.starts_with("::")).count() + modules;
+    println!(
+        "{} public types, {first_page} names on the first page",
+        names.len()
+    );
+    assert!(
+        (20..=FIRST_PAGE_NAMES_MAX).contains(&first_page),
+        "{names:#?}"
+    );
+    let last = |name: &String| name.rsplit("::").next().map(str::to_owned);
+    let distinct: BTreeSet<_> = names.iter().map(last).collect();
+    assert_eq!(distinct.len(), names.len(), "{names:#?}");
+}
+
+/// Returns the types that the facade exports, each with its module.
+fn exported() -> Vec<String> {
+    let (_, facade) = sources("phalanx")
+        .into_iter()
+        .find(|(path, _)| path == Path::new("lib.rs"))
+        .expect("the facade is there");
+    let mut names = Vec::new();
+    let mut module = String::new();
+    for item in facade.split(';') {
+        if let Some((_, head)) = item.rsplit_once("pub mod ") {
+            module = word(head);
+        }
+        let Some((_, path)) = item.split_once("pub use ") else {
+            continue;
+        };
+        let last = path.rsplit("::").next().unwrap_or_default();
+        let exported = path.split_once('{').map_or(last, |(_, group)| group);
+        let exported = exported.split(',').map(|name| word(name.trim()));
+        let is_type = |name: &String| name.chars().any(char::is_lowercase);
+        names.extend(
+            exported
+                .filter(is_type)
+                .map(|name| format!("{module}::{name}")),
+        );
+    }
+    names
+}
+
+/// Otherwise, a new variant would be a breaking release.
+#[test]
+fn public_enums_are_non_exhaustive() {
+    // Every reader of one of these must know all of its variants.
+    let closed = [
+        "Delivery",
+        "NotACa",
+        "Participation",
+        "PeerRole",
+        "Protocol",
+        "Role",
+        "RuleKind",
+    ];
+    let exported: BTreeSet<String> = exported()
+        .iter()
+        .map(|name| name.rsplit("::").next().expect("a name").to_owned())
+        .collect();
+    let mut count = 0;
+    for package in PACKAGES {
+        for (path, code) in sources(package) {
+            // This package has its own `Event`, which embedders do not see.
+            if package == "messages" && path.starts_with("session") {
+                continue;
+            }
+            let mut is_open = false;
+            for line in code.lines() {
+                if let Some(name) = line.strip_prefix("pub enum ").map(word)
+                    && exported.contains(&name)
+                {
+                    let is_allowed = is_open || closed.contains(&name.as_str());
+                    assert!(is_allowed, "{package}/{}: `{name}`", path.display());
+                    count += 1;
+                }
+                is_open = line == "#[non_exhaustive]" || is_open && line.starts_with('#');
+            }
+        }
+    }
+    assert!(count > 20, "{count}");
+}
+
+/// Their `Debug` output is for people, because a program prints it if its `main` returns the error.
+#[test]
+fn public_errors_have_readable_debug_output() {
+    let errors = exported().into_iter().filter_map(|name| {
+        let name = name.rsplit("::").next()?.to_owned();
+        name.ends_with("Error").then_some(name)
+    });
+    let errors: BTreeSet<String> = errors.collect();
+    let mut readable = BTreeSet::new();
+    for package in PACKAGES {
+        for (_, code) in sources(package) {
+            for list in code.split("debug_as_text! {").skip(1) {
+                let list = list.split('}').next().unwrap_or_default();
+                readable.extend(list.split(';').map(|entry| word(entry.trim())));
+            }
+        }
+    }
+    // This error has nothing but its text.
+    readable.insert("HandlerError".to_owned());
+    // No function returns these errors. They are causes of others.
+    readable.extend(["CertificateError", "NameError", "PemError"].map(str::to_owned));
+    assert!(errors.len() > 12, "{errors:?}");
+    let missing: Vec<_> = errors.difference(&readable).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn only_dev_dependencies_enable_fault_injection() {
+    let features = |edges: &str| {
+        let output = Command::new(env!("CARGO"))
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .args(["tree", "--offline", "--format", "{p} {f}", "--edges", edges])
+            .args(["--package", "phalanx", "--package", "phalanx-simulation"])
+            .arg("--all-features")
+            .output()
+            .expect("Cargo runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("Cargo prints UTF-8")
+    };
+    assert!(features("normal,dev").contains("fault-injection"));
+    let of_users = features("normal,build");
+    assert!(!of_users.contains("fault-injection"), "{of_users}");
+}
+
+/// Otherwise, a program could compile in debug builds and fail to compile in release builds.
+#[test]
+fn no_item_depends_on_debug_assertions() {
+    for package in PACKAGES.into_iter().chain(["phalanx"]) {
+        for (path, code) in sources(package) {
+            let path = path.display();
+            assert!(!code.contains("debug_assertions"), "{package}/{path}");
+        }
+    }
+}
+
+#[test]
+fn import_scanner_ignores_comments_and_tests() {
+    let source = "use crate::{swim::Swim, wire::{frame, hash}};\nlet x = crate::time::Timestamp::ZERO;\n\
+                  // crate::cli\n/// [`crate::admin`]\nimpl<T: Ord> Held<T> {\n    fn a(&self) {}\n    pub(crate) const fn b() {}\n}\n\
+                  impl Clone for Held<u8> {\n    fn clone(&self) {}\n}\n\
+                  #[cfg(test)]\nmod tests {\n    use crate::node;\n}\n";
+    let code = without_tests(source);
+    assert_eq!(
+        imports_of(&code),
+        BTreeSet::from(["swim", "time", "wire"].map(String::from))
+    );
+}
+
+/// Returns the code of one package as paths and texts, without unit tests.
+fn sources(package: &str) -> Vec<(PathBuf, String)> {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let (root, others): (PathBuf, Vec<PathBuf>) = match package {
+        "phalanx" => (src.clone(), PACKAGES.map(|other| src.join(other)).into()),
+        package => (src.join(package), Vec::new()),
+    };
+    let mut files = Vec::new();
+    collect(&root, &others, &mut files);
+    let test_modules: Vec<PathBuf> = files.iter().flat_map(|file| test_modules(file)).collect();
+    let is_test = |file: &PathBuf| test_modules.iter().any(|module| file.starts_with(module));
+    files
+        .into_iter()
+        .filter(|file| !is_test(&file.with_extension("")))
+        .map(|file| {
+            let text = fs::read_to_string(&file).expect("readable source");
+            let path = file.strip_prefix(&root).expect("below the package");
+            (path.to_owned(), without_tests(&text))
+        })
+        .collect()
+}
+
+/// Returns the modules that a file declares for tests only, as paths without `.rs`.
+fn test_modules(file: &Path) -> Vec<PathBuf> {
+    let is_root = ["lib.rs", "main.rs", "mod.rs"]
+        .iter()
+        .any(|root| file.ends_with(root));
+    let dir = match is_root {
+        true => file.parent().expect("a file is in a directory").to_owned(),
+        false => file.with_extension(""),
+    };
+    let source = fs::read_to_string(file).expect("readable source");
+    let attributes = ["#[cfg(test)]", "#[cfg(all(test"];
+    let declarations = source.split("\n#[").filter_map(|item| {
+        let item = format!("#[{item}");
+        let is_test = attributes
+            .iter()
+            .any(|attribute| item.starts_with(attribute));
+        let (_, declaration) = item.split_once(']')?;
+        let (head, name) = declaration.split_once("mod ")?;
+        let is_module = !head.contains([';', '{']) && name.lines().next()?.ends_with(';');
+        (is_test && is_module).then(|| dir.join(word(name)))
+    });
+    declarations.collect()
+}
+
+fn collect(dir: &Path, others: &[PathBuf], files: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).expect("readable directory") {
+        let path = entry.expect("readable entry").path();
+        if others.contains(&path) {
+            continue;
+        }
+        if path.is_dir() {
+            collect(&path, others, files);
+        } else if path.extension().is_some_and(|ext| ext == "rs") {
+            files.push(path);
+        }
+    }
+}
+
+/// Returns a file without comments, and without items that are compiled only for tests.
+fn without_tests(source: &str) -> String {
+    let mut code = String::new();
+    let mut lines = source.lines();
+    while let Some(line) = lines.next() {
+        let bare = line.trim_start();
+        if bare.starts_with("#[cfg(test)]") || bare.starts_with("#[cfg(all(test") {
+            skip_item(&mut lines, line.len() - bare.len());
+        } else if !bare.starts_with("//") {
+            code.push_str(line);
+            code.push('\n');
+        }
+    }
+    code
+}
+
+/// Skips one item. It begins and ends at this indentation.
+fn skip_item<'a>(lines: &mut impl Iterator<Item = &'a str>, indent: usize) {
+    for line in lines {
+        let bare = line.trim_start();
+        let is_own = line.len() - bare.len() == indent && !bare.starts_with("#[");
+        if is_own && (bare.ends_with(';') || bare.ends_with(',') || bare.starts_with('}')) {
+            return;
+        }
+    }
+}
+
+fn word(text: &str) -> String {
+    text.chars()
+        .take_while(|c| c.is_alphanumeric() || *c == '_')
+        .collect()
+}
+
+/// Returns the names that directly follow `crate::` in code.
+fn imports_of(code: &str) -> BTreeSet<String> {
+    code.match_indices("crate::")
+        .flat_map(|(at, found)| names(&code[at + found.len()..]))
+        .collect()
+}
+
+fn names(rest: &str) -> Vec<String> {
+    let Some(group) = rest.strip_prefix('{') else {
+        return vec![word(rest)];
+    };
+    let mut depth = 0_usize;
+    let mut names = vec![String::new()];
+    for c in group.chars() {
+        match c {
+            '}' if depth == 0 => break,
+            '{' => depth += 1,
+            '}' => depth -= 1,
+            ',' if depth == 0 => names.push(String::new()),
+            _ if depth == 0 => names.last_mut().expect("never empty").push(c),
+            _ => {}
+        }
+    }
+    names
+        .iter()
+        .map(|name| word(name.trim()))
+        .filter(|name| !name.is_empty())
+        .collect()
+}

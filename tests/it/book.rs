@@ -1,9 +1,0 @@
-//! Tests of the book in `docs/`. They run its commands as written, follow its links, and check that
-//! its contents list every page.
-
-mod commands;
-mod first_hour;
-mod links;
-mod page;
-mod programs;
-mod session;

@@ -1,0 +1,162 @@
+//! Tests that Prometheus accepts the alerts and Grafana's queries, and that these use metrics that
+//! a live node has.
+
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use regex::Regex;
+use serde_json::Value;
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
+use crate::support::{is_installed, wait_until};
+
+#[test]
+fn alerts_and_panels_use_existing_metrics() {
+    let scrape = scrape();
+    let names: Vec<&str> = scrape
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(|line| line.split(['{', ' ']).next().unwrap())
+        .collect();
+    let name = Regex::new(r"\bphalanx_[a-z_]+").unwrap();
+    let selector = Regex::new(r"\b(phalanx_[a-z_]+)\{([^}]*)\}").unwrap();
+    let matcher = Regex::new(r#"(\w+)=~?"([^"]*)""#).unwrap();
+    let alerts = read("prometheus/alerts.yml");
+    let expressions = panels().into_iter().chain(
+        alerts
+            .lines()
+            .filter(|line| line.contains("phalanx_"))
+            .map(str::to_owned),
+    );
+    let mut found = 0;
+    for expression in expressions {
+        for used in name.find_iter(&expression) {
+            assert!(
+                names.contains(&used.as_str()),
+                "{}: {expression}\n{scrape}",
+                used.as_str()
+            );
+            found += 1;
+        }
+        for selected in selector.captures_iter(&expression) {
+            let lines = || {
+                scrape
+                    .lines()
+                    .filter(|line| line.starts_with(&format!("{}{{", &selected[1])))
+            };
+            let matchers = matcher.captures_iter(&selected[2]);
+            // The scraper adds these two labels.
+            for wanted in matchers.filter(|wanted| !["job", "instance"].contains(&&wanted[1])) {
+                for value in wanted[2].split('|') {
+                    let pair = format!("{}=\"{value}\"", &wanted[1]);
+                    assert!(
+                        lines().any(|line| line.contains(&pair)),
+                        "{pair}: {expression}\n{scrape}"
+                    );
+                }
+            }
+        }
+    }
+    assert!(found > 50, "{found} names were found");
+}
+
+#[test]
+fn alert_rules_pass_promtool_tests() {
+    let (alerts, tests) = (
+        read("prometheus/alerts.yml"),
+        read("prometheus/alerts_test.yml"),
+    );
+    let names: Vec<_> = alerts
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .collect();
+    for part in [
+        "expr: ",
+        "severity: ",
+        "summary: ",
+        "description: ",
+        "action: ",
+    ] {
+        assert_eq!(alerts.matches(part).count(), names.len(), "{part}");
+    }
+    for name in names {
+        assert_eq!(
+            tests.matches(&format!("alertname: {name}\n")).count(),
+            2,
+            "{name} is tried quiet and told"
+        );
+    }
+    if !is_installed("promtool") {
+        println!("skipped: promtool is not installed");
+        return;
+    }
+    promtool(&["check", "rules"], &file("prometheus/alerts.yml"));
+    promtool(&["test", "rules"], &file("prometheus/alerts_test.yml"));
+    // Grafana replaces this variable before it sends a query.
+    let mut rules = "groups:\n  - name: panels\n    rules:\n".to_owned();
+    for expression in panels() {
+        let expression = expression.replace("$__rate_interval", "5m");
+        writeln!(
+            rules,
+            "      - record: panel\n        expr: {}",
+            Value::from(expression)
+        )
+        .unwrap();
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let panels = directory.path().join("panels.yml");
+    std::fs::write(&panels, rules).unwrap();
+    promtool(&["check", "rules", "--lint=none"], &panels);
+}
+
+/// Returns the metrics of one of two nodes, after it has refused a stranger.
+fn scrape() -> String {
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let brokers = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0, 1]));
+    wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
+    let mut plaintext_broker = fixture.start_with(2, &BrokerSecurity::Plain, &[0]);
+    assert_eq!(plaintext_broker.wait().code(), Some(4));
+    wait_until("the refusal is counted", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        let is_counted = metrics.contains("phalanx_refusals_total{");
+        is_counted.then(|| metrics.clone()).ok_or(metrics)
+    })
+}
+
+/// Returns the queries of the dashboard's panels.
+fn panels() -> Vec<String> {
+    let dashboard: Value = serde_json::from_str(&read("grafana/phalanx.json")).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let targets = panels
+        .filter_map(|panel| panel["targets"].as_array())
+        .flatten();
+    targets
+        .map(|target| target["expr"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+fn promtool(args: &[&str], file: &Path) {
+    let output = Command::new("promtool")
+        .args(args)
+        .arg(file)
+        .output()
+        .unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&text)
+    );
+}
+
+fn file(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("docs/deploy")
+        .join(name)
+}
+
+fn read(name: &str) -> String {
+    std::fs::read_to_string(file(name)).unwrap()
+}

@@ -1,0 +1,271 @@
+//! Tests of the dashboard in a real browser.
+
+use crate::cli::daemon::log_flood::send_and_close;
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, all_but, request, wait_for_view,
+};
+use crate::support::browser::save_screenshot;
+use crate::support::wait_until;
+use crate::support::webdriver::BrowserPage;
+
+const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+const TAB: &str = "\u{E004}";
+const ENTER: &str = "\u{E007}";
+const DESKTOP: (u32, u32) = (1280, 1240);
+const PHONE: (u32, u32) = (390, 844);
+
+#[test]
+fn browser_dashboard_shows_joins_refusals_and_deaths() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(4);
+    let security = fixture.certificates();
+    let start = |id: usize| {
+        let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
+        variables.extend([
+            ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()),
+            // A slow browser must be able to see the suspicion.
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
+                "8s".to_owned(),
+            ),
+        ]);
+        fixture.start_with_env(id, &variables)
+    };
+    let mut brokers = vec![start(0)];
+    page.emulate("light", DESKTOP);
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "This node is alone in its cluster");
+    page.wait_for("#attention", "1 of 3 brokers are alive.");
+    brokers.extend([start(1), start(2)]);
+    page.wait_for("#verdict", "All 3 members are alive");
+    page.wait_for("#attention", "There are no problems.");
+    for words in ["1 joined", "2 joined"] {
+        page.wait_for("#timeline", words);
+    }
+    for id in ["1", "2"] {
+        let row = format!("#members tr[data-member='{id}']");
+        for words in ["alive", " % ", " of ", "29 days", "TLS 1.3, X25519MLKEM768"] {
+            page.wait_for(&row, words);
+        }
+        page.wait_for(&format!("{row} td[data-label='Round trip']"), "s");
+        page.wait_for(
+            &format!("#certificates li[data-member='{id}']"),
+            "29 days left",
+        );
+    }
+    assert_connectivity_check(&page);
+
+    assert_refusal_is_shown(&page, &fixture);
+    assert_death_is_shown(&page, &mut brokers);
+    screenshot(&page, "dashboard-light");
+    page.emulate("dark", DESKTOP);
+    screenshot(&page, "dashboard-dark");
+    assert_accessible(&page);
+    assert_no_external_requests(&page, &fixture);
+    assert_disconnect_is_shown(&page, brokers);
+}
+
+pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
+    wait_until("the page is there", TIMEOUT, || {
+        let (head, _) = request(fixture.admin_port(0), "GET", "/")?;
+        let is_served = head.starts_with("HTTP/1.0 200");
+        is_served.then_some(()).ok_or(head)
+    });
+    page.navigate(&url(fixture));
+}
+
+fn assert_connectivity_check(page: &BrowserPage) {
+    assert_eq!(cells(page, "verifies"), [""; 0]);
+    page.run("document.getElementById('examine').click()");
+    page.wait_for("#examined", "All 6 pairs are fine");
+    assert_eq!(cells(page, "sees"), ["0 sees 1", "0 sees 2"]);
+    let verified = cells(page, "verifies");
+    assert_eq!(verified.len(), 4, "{verified:?}");
+    assert!(
+        verified.contains(&"2 reaches and trusts 1".to_owned()),
+        "{verified:?}"
+    );
+}
+
+/// The stranger uses plaintext, and comes again and again.
+fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
+    let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
+    assert_eq!(plaintext_broker.wait().code(), Some(4));
+    let card = "#refusals article[data-code='SecurityMismatch']";
+    page.wait_for(
+        card,
+        "One of the two nodes has TLS on and the other has it off.",
+    );
+    page.wait_for(card, "Set security.enabled to the same on every node");
+    page.wait_for(
+        "#timeline li[data-kind='Refused']",
+        "was refused: SecurityMismatch",
+    );
+    page.wait_for("#attention", "one of the two nodes has TLS on");
+    page.wait_for("#verdict", "All 3 members are alive");
+}
+
+fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
+    brokers[2].process.stop();
+    wait_until("somebody suspects it", TIMEOUT, || {
+        let cells = cells(page, "suspects");
+        let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
+        is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
+    });
+    page.wait_for("#attention", "2 is suspected by ");
+    brokers[2].signal("KILL");
+    brokers[2].wait();
+    wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
+    page.wait_for("#verdict", "2 of 3 members are alive");
+    page.wait_for("#attention", "2 has been dead since ");
+    page.wait_for("#attention", "2 of 3 brokers are alive.");
+    page.wait_for("#members tbody tr:first-child", "dead");
+    page.wait_for(
+        "#timeline li[data-kind='MemberSuspected']",
+        "2 is suspected by ",
+    );
+    page.wait_for("#timeline li[data-kind='MemberDied']", "2 is dead, says ");
+    assert_eq!(cells(page, "holds-dead"), ["0 sees 2 as dead"]);
+    assert_eq!(cells(page, "verifies"), ["1 reaches and trusts 0"]);
+    let title = page.run("return document.title");
+    assert_eq!(title, "(!) 2 of 3 alive – Phalanx");
+    let label = page.run("return document.querySelector('#graph svg').getAttribute('aria-label')");
+    assert!(
+        label.as_str().unwrap().contains("0 sees 2 as dead"),
+        "{label}"
+    );
+}
+
+fn assert_accessible(page: &BrowserPage) {
+    page.emulate("dark", PHONE);
+    let widths = page.run("return [document.documentElement.scrollWidth, innerWidth]");
+    assert_eq!(widths[0], widths[1], "nothing is cut off at the side");
+    let heights = page.run(
+        "const { scrollHeight, clientHeight } = document.getElementById('timeline'); return [scrollHeight, clientHeight]",
+    );
+    assert_eq!(heights[0], heights[1], "every event is seen");
+    screenshot(page, "dashboard-phone");
+    let background = || page.run("return getComputedStyle(document.body).backgroundColor");
+    let dark = background();
+    page.emulate("light", PHONE);
+    assert_ne!(background(), dark);
+
+    page.run("document.activeElement.blur(); scrollTo(0, 0)");
+    let mut focused = Vec::new();
+    for _ in 0..6 {
+        page.press(TAB);
+        focused.push(page.focused());
+        let outline = page.run("return getComputedStyle(document.activeElement).outlineStyle");
+        assert_eq!(outline, "solid", "the focus is seen: {focused:?}");
+    }
+    let expected = [
+        ("link", "Go to the cluster"),
+        ("region", "Members"),
+        ("searchbox", "Show only events with these words"),
+        ("log", "Events"),
+        ("region", "All pairs"),
+        ("button", "Test all pairs"),
+    ];
+    let expected = expected.map(|(role, name)| (role.to_owned(), name.to_owned()));
+    assert_eq!(focused, expected);
+    page.run("document.getElementById('filter').focus()");
+    page.press("suspected");
+    page.wait_for("#timeline", "2 is suspected by ");
+    assert!(!page.text("#timeline").contains("joined"));
+}
+
+fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
+    let requested =
+        page.run("return performance.getEntriesByType('resource').map(({ name }) => name)");
+    let requested: Vec<_> = requested
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|name| name.as_str().unwrap())
+        .collect();
+    assert!(
+        requested.iter().any(|name| name.ends_with("/topology")),
+        "{requested:?}"
+    );
+    let is_ours = |name: &&str| name.starts_with(&url(fixture)) || name.starts_with("data:");
+    assert!(requested.iter().all(is_ours), "{requested:?}");
+    // A node that is not ready yet reports that with an HTTP status, which the browser takes for an
+    // error.
+    let mut errors = page.console_errors();
+    errors.retain(|error| !error.contains("/ready"));
+    assert_eq!(errors, [""; 0]);
+}
+
+fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
+    drop(brokers);
+    page.wait_for("#link", "no answer since ");
+    page.wait_for("#link", "the page shows the state of that time");
+    page.wait_for("#verdict", "2 of 3 members are alive");
+}
+
+#[test]
+fn browser_dashboard_keeps_token_in_session_storage() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0, 1]);
+    variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
+    let _broker = fixture.start_with_env(0, &variables);
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "This node requires its token");
+    let shown = page.run("return [panels.hidden, members.childElementCount]");
+    assert_eq!(shown, serde_json::json!([true, 0]));
+    assert_eq!(page.focused(), ("textbox".to_owned(), "Token".to_owned()));
+    page.press(&format!("8d6bff1b2c0e4a7f94{ENTER}"));
+    page.wait_for("#unlock-error", "This token is wrong.");
+    page.press(&format!("{TOKEN}{ENTER}"));
+    page.wait_for("#verdict", "1 of 2 voters answer");
+    page.wait_for("#certificates", "This cluster has no TLS");
+    let _other = fixture.start(1, &BrokerSecurity::Plain);
+    page.wait_for("#timeline", "1 joined");
+    page.navigate(&url(&fixture));
+    page.wait_for("#verdict", "All 2 members are alive");
+    let kept = page
+        .run("return [location.href, document.cookie, localStorage.length, sessionStorage.length]");
+    assert_eq!(
+        kept,
+        serde_json::json!([format!("{}/", url(&fixture)), "", 0, 1])
+    );
+    assert_refusals_are_collapsed(&page, &fixture);
+}
+
+/// Each stranger comes from another port.
+fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
+    for _ in 0..30 {
+        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+    }
+    page.wait_for("#timeline li[data-kind='Refused']", "the last of 10");
+    let lines =
+        page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
+    assert_eq!(lines, 1);
+    page.wait_for("#timeline", "1 joined");
+}
+
+/// Returns the spoken texts of the cells of one kind, in order.
+fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
+    let script = format!(
+        "return [...document.querySelectorAll('#matrix td.{kind}')].map((cell) => cell.getAttribute('aria-label'))"
+    );
+    let found = page.run(&script);
+    let found = found.as_array().unwrap().iter();
+    found
+        .map(|label| label.as_str().unwrap().to_owned())
+        .collect()
+}
+
+fn url(fixture: &BrokerFixture) -> String {
+    format!("http://127.0.0.1:{}", fixture.admin_port(0))
+}
+
+fn screenshot(page: &BrowserPage, name: &str) {
+    page.run("scrollTo(0, 0)");
+    save_screenshot(name, &page.screenshot());
+}

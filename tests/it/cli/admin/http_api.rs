@@ -1,0 +1,531 @@
+//! The management port, and the commands that use it.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use phalanx_trust::{DevCertificates, certificates_from_pem, certificates_to_pem};
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request, request_with,
+    wait_for_view,
+};
+use crate::support::{is_installed, now, wait_until};
+
+const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+
+/// One cluster serves the whole test, because its start takes longer than all requests.
+#[test]
+fn admin_commands_inspect_and_remove_members() {
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let mut brokers = fixture.start_cluster(&security);
+    assert_metrics_pass_promtool(&fixture);
+    assert_commands_show_cluster(&fixture);
+
+    // A live member cannot be forgotten, and the other id is unknown.
+    for (id, status) in [(1, "409"), (9, "404")] {
+        let path = format!("/members/{id}/forget");
+        let (head, body) = request(fixture.admin_port(0), "POST", &path).unwrap();
+        assert_eq!(&head[9..12], status, "{body}");
+    }
+    brokers[2].signal("KILL");
+    brokers[2].wait();
+    wait_for_view(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
+    let (code, out, err) = run_admin(&fixture, 0, &["forget", "2"]);
+    assert_eq!(code, Some(0), "{err}");
+    assert!(out.contains("remove 2"), "{out}");
+    wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
+    let recent = brokers[1].get("/events/recent").unwrap().to_string();
+    for kind in ["MemberSuspected", "MemberDied", "MemberForgotten"] {
+        assert!(recent.contains(kind), "{kind}: {recent}");
+    }
+    brokers[2] = fixture.start(2, &security[2]);
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+
+    let (code, out, _) = run_admin(&fixture, 1, &["leave"]);
+    assert_eq!((code, out.as_str()), (Some(0), "the node has left\n"));
+    assert_eq!(brokers[1].wait().code(), Some(0));
+    wait_for_view(&[&brokers[0]], &all_but(0..3, 1, "left"));
+}
+
+fn assert_commands_show_cluster(fixture: &BrokerFixture) {
+    let topology = wait_until("a probe of each member is over", TIMEOUT, || {
+        let (_, out, err) = run_admin(fixture, 0, &["topology", "--format", "json"]);
+        let topology: Value = serde_json::from_str(&out).map_err(|_| err)?;
+        let links = topology["links"].as_array().unwrap();
+        let is_measured = |link: &Value| link["probes"]["round_trip_micros"].is_u64();
+        let are_measured = links.len() == 2 && links.iter().all(is_measured);
+        are_measured.then(|| topology.clone()).ok_or(out)
+    });
+    assert_eq!(topology["observer"], "0");
+    assert_eq!(topology["links"][0]["member"], "1");
+    for (args, expected_text) in [
+        (&["topology"][..], "X25519MLKEM768"),
+        (&["members"], "this node"),
+        (
+            &["top", "--count", "1"],
+            "3 of 3 members are live, as 0 sees them",
+        ),
+        (&["events"], "2 joined"),
+    ] {
+        let (code, out, err) = run_admin(fixture, 0, args);
+        assert_eq!(code, Some(0), "{args:?}: {err}");
+        assert!(out.contains(expected_text), "{args:?}: {out}");
+    }
+}
+
+fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
+    wait_until("a probe is answered", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        let count = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("phalanx_probe_round_trip_seconds_count "));
+        let is_acked = count.is_some_and(|count| count != "0");
+        is_acked.then_some(()).ok_or(metrics)
+    });
+    let (head, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
+    assert!(head.contains("text/plain; version=0.0.4"), "{head}");
+    for line in [
+        "phalanx_members{state=\"alive\"} 3\n",
+        "phalanx_live_members{role=\"broker\"} 3\n",
+        "phalanx_live_members{role=\"gateway\"} 0\n",
+        "phalanx_cluster_size 3\n",
+        "phalanx_ready 1\n",
+        "phalanx_pairs_without_udp{reason=\"lost\"} 0\n",
+        "key_exchange=\"X25519MLKEM768\"",
+    ] {
+        assert!(metrics.contains(line), "{line}: {metrics}");
+    }
+    if !is_installed("promtool") {
+        println!("skipped: promtool is not installed");
+        return;
+    }
+    let mut check = Command::new("promtool")
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    check
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(metrics.as_bytes())
+        .unwrap();
+    let output = check.wait_with_output().unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{}\n{metrics}",
+        String::from_utf8_lossy(&text)
+    );
+}
+
+#[test]
+fn event_stream_resumes_from_last_event_id() {
+    let fixture = BrokerFixture::new(2);
+    let security = [BrokerSecurity::Plain, BrokerSecurity::Plain];
+    let mut brokers = fixture.start_cluster(&security);
+    let mut stream = EventStreamClient::open(fixture.admin_port(0), "");
+    let (event, _, snapshot) = stream.next();
+    assert_eq!(event, "snapshot");
+    assert_eq!(snapshot["members"].as_array().unwrap().len(), 2);
+    brokers[1].signal("TERM");
+    brokers[1].wait();
+    let left = loop {
+        let (event, id, data) = stream.next();
+        assert_eq!(
+            (event.as_str(), data["id"].as_str()),
+            ("happened", Some(id.as_str()))
+        );
+        if data["kind"] == "MemberLeft" {
+            assert_eq!(
+                (&data["member"], &data["text"]),
+                (&"1".into(), &"1 left".into())
+            );
+            break id;
+        }
+    };
+    brokers[1] = fixture.start(1, &security[1]);
+    let next = stream.next();
+
+    // A client that connects again receives the events that it has missed, and no snapshot.
+    let mut resumed =
+        EventStreamClient::open(fixture.admin_port(0), &format!("Last-Event-ID: {left}\r\n"));
+    assert_eq!(resumed.next(), next);
+    let mut unknown_id = EventStreamClient::open(fixture.admin_port(0), "Last-Event-ID: 1-1\r\n");
+    assert_eq!(unknown_id.next().0, "missed");
+    assert_eq!(unknown_id.next().0, "snapshot");
+
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let mut follow = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+        .args([
+            "events",
+            "--follow",
+            "--format",
+            "json",
+            "--admin",
+            &url(&fixture, 0),
+        ])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let lines = BufReader::new(follow.stdout.take().unwrap()).lines();
+    wait_until("the stream is open", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
+        let is_open = metrics.contains("phalanx_management_streams 4");
+        is_open.then_some(()).ok_or(metrics)
+    });
+    brokers[1].signal("TERM");
+    let mut events = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let left = events.find(|event| event["kind"] == "MemberLeft").unwrap();
+    follow.kill().unwrap();
+    follow.wait().unwrap();
+    assert_eq!(left["member"], "1");
+}
+
+#[test]
+fn admin_server_requires_token_over_tls() {
+    let fixture = BrokerFixture::new(1);
+    let (ca, chain, key) = certificate(fixture.directory(), "management");
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.extend([
+        ("MANAGEMENT_SERVER_ADDRESS", "0.0.0.0".to_owned()),
+        ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
+    ]);
+    let _broker = fixture.start_with_env(0, &variables);
+    let https = url(&fixture, 0)
+        .replace("http:", "https:")
+        .replace("127.0.0.1", "localhost");
+    let list_members = |token: &str| {
+        let mut command = phalanx(&[]);
+        command.env("PHALANX_ADMIN_CA", &ca);
+        if !token.is_empty() {
+            command.env("PHALANX_ADMIN_TOKEN", token);
+        }
+        run(command.args(["members", "--format", "json", "--admin", &https]))
+    };
+    wait_until("it answers", TIMEOUT, || {
+        let (code, _, err) = list_members(TOKEN);
+        (code == Some(0)).then_some(()).ok_or(err)
+    });
+    for (token, expected_text) in [
+        ("", "the node requires a token. Set PHALANX_ADMIN_TOKEN"),
+        (
+            "8d6bff1b2c0e4a7f94",
+            "the token in PHALANX_ADMIN_TOKEN is wrong",
+        ),
+    ] {
+        let (code, out, err) = list_members(token);
+        assert_eq!((code, out.as_str()), (Some(1), ""));
+        assert!(
+            err.starts_with("error: answer from https://localhost:"),
+            "{err}"
+        );
+        assert!(err.contains(expected_text), "{err}");
+    }
+    let (code, _, err) =
+        run(phalanx(&[("PHALANX_ADMIN_TOKEN", TOKEN.to_owned())])
+            .args(["members", "--admin", &https]));
+    assert_eq!(code, Some(1));
+    assert!(err.contains("PHALANX_ADMIN_CA"), "{err}");
+    let plain = request(fixture.admin_port(0), "GET", "/members");
+    assert!(plain.is_err() || plain.is_ok_and(|(head, _)| !head.contains("200")));
+}
+
+#[test]
+fn admin_server_needs_token_beyond_loopback() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.push(("MANAGEMENT_SERVER_ADDRESS", "0.0.0.0".to_owned()));
+    let (code, _, err) = run(phalanx(&variables).arg("broker"));
+    assert_eq!(code, Some(2), "{err}");
+    for named in ["management.server.address", "management.server.token"] {
+        assert!(err.contains(named), "{named}: {err}");
+    }
+    // The configurations of Camunda's charts have no certificate for the management port.
+    variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
+    let broker = fixture.start_with_env(0, &variables);
+    wait_until("it warns", TIMEOUT, || {
+        let log = broker.process.stderr();
+        let warns = log.contains("has no certificate") && log.contains("ssl.certificate");
+        warns.then_some(()).ok_or(log)
+    });
+}
+
+#[test]
+fn admin_server_rejects_bad_token_host_and_origin() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
+    variables.push(("MANAGEMENT_SERVER_BASEPATH", "/zeebe/".to_owned()));
+    let broker = fixture.start_with_env(0, &variables);
+    let port = fixture.admin_port(0);
+    let bearer = format!("Authorization: Bearer {TOKEN}\r\n");
+    let status = |method, path, headers: &str| {
+        let response = request_with(port, method, path, headers);
+        response.map_or_else(|error| error, |(head, _)| head[9..12].to_owned())
+    };
+    wait_until("it is ready", TIMEOUT, || {
+        let ready = status("GET", "/ready", "");
+        (ready == "204").then_some(()).ok_or(ready)
+    });
+    for (method, path, headers, expected) in [
+        ("GET", "/startup", "", "204"),
+        ("GET", "/actuator/health", "", "204"),
+        ("GET", "/actuator/health/liveness", "", "204"),
+        ("GET", "/actuator/health/startup", "", "204"),
+        ("GET", "/actuator/prometheus", "", "401"),
+        ("GET", "/zeebe/actuator/health/readiness", "", "204"),
+        ("GET", "/zeebe/members", "", "401"),
+        ("GET", "/health", "Host: rebound.example\r\n", "204"),
+        ("GET", "/members", "", "401"),
+        ("GET", "/metrics", "", "401"),
+        ("GET", "/openapi.json", "", "401"),
+        ("POST", "/leave", "", "401"),
+        ("GET", "/members", "Authorization: Bearer x\r\n", "401"),
+        ("GET", "/members", &bearer, "200"),
+        (
+            "GET",
+            "/members",
+            &format!("{bearer}Host: rebound.example\r\n"),
+            "421",
+        ),
+        (
+            "POST",
+            "/leave",
+            &format!("{bearer}Host: localhost\r\nOrigin: https://example.org\r\n"),
+            "403",
+        ),
+        (
+            "GET",
+            "/doctor",
+            &format!("{bearer}Sec-Fetch-Site: cross-site\r\n"),
+            "403",
+        ),
+    ] {
+        assert_eq!(
+            status(method, path, headers),
+            expected,
+            "{method} {path} {headers}"
+        );
+    }
+    // Each path accepts exactly the methods in the OpenAPI document.
+    let (_, document) = request_with(port, "GET", "/openapi.json", &bearer).unwrap();
+    let document: Value = serde_json::from_str(&document).unwrap();
+    for (path, operations) in document["paths"].as_object().unwrap() {
+        let (head, _) = request_with(port, "OPTIONS", path, &bearer).unwrap();
+        let head = head.to_lowercase();
+        let allowed = head.lines().find_map(|line| line.strip_prefix("allow: "));
+        let allowed = allowed.unwrap_or_else(|| panic!("{path}: {head}"));
+        let allowed: BTreeSet<&str> = allowed.split(',').filter(|it| *it != "head").collect();
+        let described = operations.as_object().unwrap().keys();
+        assert!(described.eq(allowed), "{path}: {head}");
+    }
+    // The node records events from its start.
+    let (_, events) = request_with(port, "GET", "/events/recent", &bearer).unwrap();
+    let events: Value = serde_json::from_str(&events).unwrap();
+    let first = &events["events"][0];
+    assert!(first["id"].as_str().unwrap().ends_with("-1"), "{first}");
+
+    let (_, metrics) = request_with(port, "GET", "/actuator/prometheus", &bearer).unwrap();
+    for (reason, count) in [("foreign_host", 1), ("foreign_origin", 2), ("no_token", 7)] {
+        let line = format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {count}\n");
+        assert!(metrics.contains(&line), "{line}{metrics}");
+    }
+    let (_, config) = request_with(port, "GET", "/config", &bearer).unwrap();
+    assert!(
+        !config.contains(TOKEN) && config.contains("MANAGEMENT_SERVER_TOKEN"),
+        "{config}"
+    );
+    let log = broker.process.stderr();
+    assert!(!log.contains(TOKEN), "{log}");
+}
+
+/// Half of the clients stream events, and the others read metrics, more often than any scraper.
+/// Measurements with and without them alternate, so that other work on this machine affects both.
+/// The test repeats them if the machine is too busy.
+#[test]
+fn admin_load_does_not_delay_probes() {
+    let fixture = BrokerFixture::new(2);
+    let brokers = [0, 1].map(|id| {
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
+        variables.push((
+            "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL",
+            "300ms".to_owned(),
+        ));
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let port = fixture.admin_port(0);
+    let failed = || {
+        let names = ["phalanx_suspicions_total", "phalanx_probe_failures_total"];
+        names.map(|name| metric(port, name))
+    };
+    let is_undisturbed = |_| {
+        let before = failed();
+        let windows = (0..7).map(|_| (mean_round_trip(port, 4), round_trip_under_load(port, 4)));
+        let (mut quiet, mut busy): (Vec<f64>, Vec<f64>) = windows.unzip();
+        let (quiet, busy) = (median(&mut quiet), median(&mut busy));
+        let (ratio, after) = (busy / quiet, failed());
+        println!(
+            "round trips: {:.3} ms with nobody else asking, {:.3} ms among a hundred clients: {ratio:.2} times; suspicions and failures: {before:?}, {after:?}",
+            quiet * 1e3,
+            busy * 1e3
+        );
+        ratio <= RATIO_MAX && before == after
+    };
+    assert!((0..3).any(is_undisturbed));
+}
+
+/// The most by which these clients may multiply the time of a probe.
+const RATIO_MAX: f64 = 3.0;
+/// The time between two reads of one client.
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Like [`mean_round_trip`], while a hundred clients are active.
+fn round_trip_under_load(port: u16, count: u32) -> f64 {
+    let _streams: Vec<_> = (0..50).map(|_| EventStreamClient::open(port, "")).collect();
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        for _ in 0..50 {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    let (head, _) = request(port, "GET", "/metrics").unwrap();
+                    assert!(head.starts_with("HTTP/1.0 200"), "{head}");
+                    thread::sleep(SCRAPE_INTERVAL);
+                }
+            });
+        }
+        let round_trip = mean_round_trip(port, count);
+        is_done.store(true, Ordering::Relaxed);
+        round_trip
+    })
+}
+
+fn median(values: &mut [f64]) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// Returns the average time of the next `count` answers to a broker's probes, in seconds.
+fn mean_round_trip(port: u16, count: u32) -> f64 {
+    let read = |part| metric(port, &format!("phalanx_probe_round_trip_seconds_{part}"));
+    let (count_before, sum_before) = (read("count"), read("sum"));
+    wait_until("probes are answered", TIMEOUT, || {
+        let acked = read("count") - count_before;
+        let is_enough = acked >= f64::from(count);
+        is_enough.then_some(()).ok_or_else(|| acked.to_string())
+    });
+    (read("sum") - sum_before) / (read("count") - count_before)
+}
+
+fn metric(port: u16, name: &str) -> f64 {
+    let (_, metrics) = request(port, "GET", "/metrics").unwrap();
+    let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));
+    let found = lines.find(|(metric, _)| *metric == name);
+    found
+        .unwrap_or_else(|| panic!("no {name} in {metrics}"))
+        .1
+        .parse()
+        .unwrap()
+}
+
+#[test]
+fn cli_writes_completions_and_man_pages() {
+    let fixture = BrokerFixture::new(1);
+    for shell in ["bash", "zsh", "fish"] {
+        let (code, out, _) = run(phalanx(&[]).args(["completions", shell]));
+        assert_eq!(code, Some(0));
+        assert!(out.contains("topology"), "{shell}");
+    }
+    let dir = fixture.directory().join("man");
+    let (code, _, err) = run(phalanx(&[]).args(["man", "--dir"]).arg(&dir));
+    assert_eq!(code, Some(0), "{err}");
+    for page in ["phalanx.1", "phalanx-forget.1", "phalanx-certs-reload.1"] {
+        let text = std::fs::read_to_string(dir.join(page)).unwrap();
+        assert!(text.contains(".TH"), "{page}: {text}");
+    }
+}
+
+/// A stream of events, which is read message by message.
+struct EventStreamClient(BufReader<TcpStream>);
+
+impl EventStreamClient {
+    fn open(port: u16, headers: &str) -> Self {
+        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        stream
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
+        write!(stream, "GET /events HTTP/1.0\r\n{headers}\r\n").unwrap();
+        let mut reader = BufReader::new(stream);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(reader.read_line(&mut head).unwrap(), 0, "{head}");
+        }
+        assert!(head.contains("text/event-stream"), "{head}");
+        Self(reader)
+    }
+
+    /// Returns the event, the id and the data of the next message.
+    fn next(&mut self) -> (String, String, Value) {
+        let (mut event, mut id, mut data) = <(String, String, String)>::default();
+        loop {
+            let mut line = String::new();
+            assert_ne!(self.0.read_line(&mut line).unwrap(), 0, "the stream ended");
+            match line.trim_end().split_once(": ") {
+                Some(("event", value)) => event = value.to_owned(),
+                Some(("id", value)) => id = value.to_owned(),
+                Some(("data", value)) => data = value.to_owned(),
+                _ if !data.is_empty() => return (event, id, serde_json::from_str(&data).unwrap()),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Creates a CA, and a certificate for `localhost`. Returns the files of the CA, of the certificate
+/// and of its key.
+pub(crate) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, PathBuf) {
+    let files = DevCertificates::new(now()).unwrap();
+    let files = files.write_node(directory, name).unwrap();
+    let chain = std::fs::read(&files.certificate_chain).unwrap();
+    let chain = certificates_from_pem(&chain).unwrap();
+    let ca = directory.join(format!("{name}-ca.pem"));
+    std::fs::write(&ca, certificates_to_pem(&chain[1..])).unwrap();
+    (ca, files.certificate_chain, files.private_key)
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+fn url(fixture: &BrokerFixture, id: usize) -> String {
+    format!("http://127.0.0.1:{}", fixture.admin_port(id))
+}
+
+/// Runs a command that asks a broker.
+fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
+    run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
+}
+
+/// Returns exit code, standard output and standard error.
+pub(crate) fn run(command: &mut Command) -> (Option<i32>, String, String) {
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}

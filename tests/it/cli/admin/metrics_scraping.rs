@@ -1,0 +1,324 @@
+//! Programs that read metrics. They use a certificate instead of the token, the paths of Zeebe, and
+//! the configuration in the documentation.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::http_api::certificate;
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
+};
+use crate::support::{ChildProcess, free_ports, is_installed, wait_until};
+
+const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+
+/// A broker whose management port has a certificate, a token, and a CA for scrapers.
+struct TlsAdminBroker {
+    broker: BrokerProcess,
+    fixture: BrokerFixture,
+    /// The CA of the server's certificate. `scraper` is the scraper's certificate and its key.
+    ca: PathBuf,
+    scraper: (PathBuf, PathBuf),
+}
+
+impl TlsAdminBroker {
+    fn start(client_auth: &str) -> Self {
+        let fixture = BrokerFixture::new(1);
+        let (ca, chain, key) = certificate(fixture.directory(), "management");
+        let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
+        let text = |path: &Path| path.display().to_string();
+        let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+        variables.extend([
+            ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
+            ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
+            ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
+            ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
+            ("MANAGEMENT_SERVER_SSL_CLIENTAUTH", client_auth.to_owned()),
+        ]);
+        let broker = fixture.start_with_env(0, &variables);
+        let server = Self {
+            broker,
+            fixture,
+            ca,
+            scraper: (client, client_key),
+        };
+        wait_until("metrics are answered", TIMEOUT, || {
+            let status = server.status("/metrics", true);
+            (status == "200").then_some(()).ok_or(status)
+        });
+        server
+    }
+
+    /// Returns the HTTP status of the answer, or `000` if there is no connection.
+    fn status(&self, path: &str, with_certificate: bool) -> String {
+        self.status_at(self.fixture.admin_port(0), path, with_certificate)
+    }
+
+    fn status_at(&self, port: u16, path: &str, with_certificate: bool) -> String {
+        let mut command = Command::new("curl");
+        command
+            .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
+            .arg(&self.ca);
+        if with_certificate {
+            let (chain, key) = &self.scraper;
+            command.arg("--cert").arg(chain).arg("--key").arg(key);
+        }
+        let url = format!("https://localhost:{port}{path}");
+        let output = command.args(["--ipv4", &url]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+}
+
+#[test]
+fn scraper_certificate_grants_only_metrics() {
+    if !is_installed("curl") {
+        println!("SKIPPED: curl is not installed");
+        return;
+    }
+    let wanting = TlsAdminBroker::start("want");
+    for (path, with, without) in [
+        ("/metrics", "200", "401"),
+        ("/actuator/prometheus", "200", "401"),
+        ("/members", "401", "401"),
+        ("/config", "401", "401"),
+        ("/ready", "204", "204"),
+    ] {
+        assert_eq!(wanting.status(path, true), with, "{path}");
+        assert_eq!(wanting.status(path, false), without, "{path}");
+    }
+    let needing = TlsAdminBroker::start("need");
+    for path in ["/metrics", "/ready"] {
+        assert_eq!(needing.status(path, false), "000", "{path}");
+    }
+    // The CA of the cluster's nodes cannot sign certificates for scrapers, and neither can the CA
+    // of this server.
+    let own = TlsAdminBroker {
+        scraper: (
+            needing.fixture.directory().join("management.pem"),
+            needing.fixture.directory().join("management.key"),
+        ),
+        ..needing
+    };
+    assert_eq!(own.status("/metrics", true), "000");
+}
+
+#[test]
+fn metrics_without_token_require_client_certificate() {
+    if !is_installed("curl") {
+        println!("SKIPPED: curl is not installed");
+        return;
+    }
+    let fixture = BrokerFixture::new(1);
+    let metrics_port = *free_ports(1).start();
+    let (ca, chain, key) = certificate(fixture.directory(), "management");
+    let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
+    let text = |path: &Path| path.display().to_string();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.extend([
+        ("MANAGEMENT_SERVER_METRICS_PORT", metrics_port.to_string()),
+        ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
+        ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
+    ]);
+    let server = TlsAdminBroker {
+        broker: fixture.start_with_env(0, &variables),
+        fixture,
+        ca,
+        scraper: (client, client_key),
+    };
+    for port in [metrics_port, server.fixture.admin_port(0)] {
+        for path in ["/metrics", "/actuator/prometheus"] {
+            wait_until("metrics are answered", TIMEOUT, || {
+                let status = server.status_at(port, path, true);
+                (status == "200").then_some(()).ok_or(status)
+            });
+            assert_eq!(server.status_at(port, path, false), "401", "{port}{path}");
+        }
+    }
+    assert_eq!(server.status("/members", false), "200");
+}
+
+/// The rest of the management port stays on loopback, or is off.
+#[test]
+fn metrics_port_serves_only_metrics() {
+    let fixture = BrokerFixture::new(1);
+    let port = *free_ports(1).start();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.extend([
+        ("MANAGEMENT_SERVER_METRICS_PORT", port.to_string()),
+        ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
+    ]);
+    let mut open = fixture.start_with_env(0, &variables);
+    assert_eq!(open.wait().code(), Some(2), "open to all by accident");
+    let log = open.process.stderr();
+    assert!(log.contains("management.server.metricsPublic"), "{log}");
+
+    variables.push(("MANAGEMENT_SERVER_METRICSPUBLIC", "true".to_owned()));
+    for is_alone in [false, true] {
+        if is_alone {
+            variables.push(("MANAGEMENT_SERVER_PORT", "-1".to_owned()));
+        }
+        let _broker = fixture.start_with_env(0, &variables);
+        let status = |port, method: &str, path: &str| {
+            let (head, _) = request(port, method, path)?;
+            Ok::<_, String>(head[9..12].to_owned())
+        };
+        wait_until("metrics are answered", TIMEOUT, || {
+            let status = status(port, "GET", "/metrics")?;
+            (status == "200").then_some(()).ok_or(status)
+        });
+        assert_eq!(status(port, "GET", "/actuator/prometheus").unwrap(), "200");
+        for path in ["/", "/config", "/members", "/openapi.json", "/ready"] {
+            assert_eq!(status(port, "GET", path).unwrap(), "404", "{path}");
+        }
+        assert_eq!(status(port, "POST", "/leave").unwrap(), "404");
+        let rest = status(fixture.admin_port(0), "GET", "/members");
+        assert_eq!(rest.is_err(), is_alone);
+    }
+}
+
+#[test]
+fn rejected_scraper_is_logged_with_remedy() {
+    if !is_installed("curl") {
+        println!("SKIPPED: curl is not installed");
+        return;
+    }
+    let server = TlsAdminBroker::start("need");
+    for _ in 0..3 {
+        assert_eq!(server.status("/metrics", false), "000");
+    }
+    let (chain, key) = (
+        server.fixture.directory().join("management.pem"),
+        server.fixture.directory().join("management.key"),
+    );
+    let foreign = TlsAdminBroker {
+        scraper: (chain, key),
+        ..server
+    };
+    assert_eq!(foreign.status("/metrics", true), "000");
+    assert!(request(foreign.fixture.admin_port(0), "GET", "/metrics").is_err());
+    wait_until("the log has each cause", TIMEOUT, || {
+        let log = foreign.broker.process.stderr();
+        let lines = log
+            .lines()
+            .filter(|line| line.contains("the management port refuses a request"));
+        let lines: Vec<_> = lines.collect();
+        let count = |what: &str| lines.iter().filter(|line| line.contains(what)).count();
+        // Of three attempts, the third one is only counted.
+        let counts = [
+            count("it has no certificate"),
+            count("its certificate"),
+            count("plain HTTP"),
+        ];
+        match counts == [2, 1, 1] && lines.iter().all(|line| line.contains("remedy=")) {
+            true => Ok(()),
+            false => Err(format!("{counts:?}: {lines:#?}")),
+        }
+    });
+}
+
+#[test]
+fn prometheus_scrapes_with_documented_config() {
+    if !is_installed("prometheus") || !is_installed("promtool") || !is_installed("curl") {
+        println!("SKIPPED: prometheus, promtool or curl is not installed");
+        return;
+    }
+    let server = TlsAdminBroker::start("want");
+    let (directory, port) = (server.fixture.directory(), *free_ports(1).start());
+    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/deploy/prometheus");
+    let install = |from: &Path, name: &str| fs::copy(from, directory.join(name)).unwrap();
+    install(&deploy.join("alerts.yml"), "alerts.yml");
+    install(&server.ca, "phalanx-ca.pem");
+    install(&server.scraper.0, "scraper.pem");
+    install(&server.scraper.1, "scraper.key");
+    let snippet = fs::read_to_string(deploy.join("prometheus.yml")).unwrap();
+    let target = format!("localhost:{}", server.fixture.admin_port(0));
+    let lines = snippet
+        .replace("/etc/prometheus", &directory.display().to_string())
+        .replace("15s", "1s")
+        .replace("node-0.example.org:9600", &target);
+    let lines = lines.lines().filter(|line| !line.contains("example.org"));
+    let config = directory.join("prometheus.yml");
+    fs::write(&config, lines.collect::<Vec<_>>().join("\n")).unwrap();
+    let checked = Command::new("promtool")
+        .args(["check", "config"])
+        .arg(&config)
+        .output()
+        .unwrap();
+    let text = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+    assert!(checked.status.success(), "{text}");
+
+    let mut command = Command::new("prometheus");
+    command
+        .arg(format!("--config.file={}", config.display()))
+        .arg(format!(
+            "--storage.tsdb.path={}",
+            directory.join("data").display()
+        ))
+        .arg(format!("--web.listen-address=127.0.0.1:{port}"));
+    let _prometheus = ChildProcess::spawn("prometheus", &mut command, directory);
+    wait_until("it has scraped the node", TIMEOUT, || {
+        let query = "/api/v1/query?query=phalanx_ready%7Bjob%3D%22phalanx%22%7D";
+        let (_, body) = request(port, "GET", query)?;
+        match body.contains("\"1\"") {
+            true => Ok(()),
+            false => Err(body),
+        }
+    });
+}
+
+/// Two identity rules are active. The list shows the members whose certificates match only the
+/// older one.
+#[test]
+fn certificate_list_shows_matching_identity_rules() {
+    let fixture = BrokerFixture::new(2);
+    let security = fixture.certificates();
+    let brokers = [0, 1].map(|id| {
+        let mut variables = fixture.variables(id, &security[id], &[0, 1]);
+        variables.push((
+            "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
+            "node[01],node0".to_owned(),
+        ));
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let list = wait_until("both are listed", TIMEOUT, || {
+        let view = brokers[0].get("/certificates")?;
+        let members = view["members"].as_array().unwrap().clone();
+        match members.len() {
+            2 => Ok(members),
+            _ => Err(view.to_string()),
+        }
+    });
+    let rules = |of: &Value| -> Vec<String> {
+        let rules = of["rules"].as_array().unwrap().iter();
+        rules
+            .map(|rule| rule.as_str().unwrap().to_owned())
+            .collect()
+    };
+    let older = "peerIdentity.commonName: node[01]".to_owned();
+    let newer = "peerIdentity.commonName: node0".to_owned();
+    assert_eq!(
+        (&list[0]["member"], &list[1]["member"]),
+        (&"0".into(), &"1".into())
+    );
+    assert_eq!(rules(&list[0]), [older.clone(), newer]);
+    assert_eq!(rules(&list[1]), [older]);
+    for certificate in &list {
+        assert_eq!(certificate["sha256"].as_str().unwrap().len(), 64);
+        assert!(certificate["days_left"].as_u64().unwrap() > 0);
+    }
+    // A successful verification is a counter and an event.
+    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
+    let secured = metrics
+        .lines()
+        .any(|line| line.starts_with("phalanx_handshakes_total{") && line.contains("secured"));
+    assert!(secured, "{metrics}");
+    let events = brokers[0].get("/events/recent").unwrap();
+    let mut events = events["events"].as_array().unwrap().iter();
+    assert!(events.any(|event| event["kind"] == "MemberJoined" && event["member"] == "1"));
+}

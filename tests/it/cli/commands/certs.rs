@@ -1,0 +1,541 @@
+//! Tests of `phalanx certs`. Nodes must start with its files, and it must write no file if it
+//! cannot write all.
+//!
+//! openssl checks the results, where it is installed.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use rcgen::KeyPair;
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, wait_for_view,
+};
+use crate::support::is_installed;
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// Runs `phalanx certs ARGS` in `directory`.
+fn certs(directory: &Path, args: &str) -> Output {
+    phalanx(&[])
+        .arg("certs")
+        .args(args.split(' '))
+        .current_dir(directory)
+        .output()
+        .unwrap()
+}
+
+/// Runs a command that must succeed. Returns its output and its warnings.
+fn assert_succeeds(directory: &Path, args: &str) -> (String, String) {
+    let output = certs(directory, args);
+    let [stdout, errors] =
+        [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+    assert_eq!(output.status.code(), Some(0), "{args}: {errors}");
+    (stdout, errors)
+}
+
+/// Runs a command that must fail with one line that has these words.
+fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
+    let output = certs(directory, args);
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(
+        (output.stdout.as_slice(), errors.lines().count()),
+        (&b""[..], 1),
+        "{args}: {errors}"
+    );
+    assert!(
+        matches!(output.status.code(), Some(1 | 2)),
+        "{args}: {errors}"
+    );
+    for word in words {
+        assert!(errors.contains(word), "{args}: {word}: {errors}");
+    }
+}
+
+/// Returns the output of openssl, or `None` if it is not installed.
+fn openssl(directory: &Path, args: &str) -> Option<String> {
+    if !is_installed("openssl") {
+        println!("skipped: openssl is not installed");
+        return None;
+    }
+    let mut command = Command::new("openssl");
+    let output = command
+        .args(args.split(' '))
+        .current_dir(directory)
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "openssl {args}: {errors}");
+    Some(String::from_utf8(output.stdout).unwrap())
+}
+
+/// One command creates files that work at once. A node that loads them warns that they are for
+/// development.
+#[test]
+fn dev_certificates_form_cluster() {
+    let fixture = BrokerFixture::new(2);
+    assert_succeeds(fixture.directory(), "dev shared");
+    assert_succeeds(fixture.directory(), "dev each --nodes 2");
+    for names in [["shared/dev"; 2], ["each/node0", "each/node1"]] {
+        let security = names.map(|name| {
+            let file = |ending| fixture.directory().join(format!("{name}.{ending}"));
+            BrokerSecurity::Tls(NodeCertFiles {
+                chain: file("pem"),
+                key: file("key"),
+                trusted: None,
+            })
+        });
+        let brokers = fixture.start_cluster(&security);
+        let log = brokers[0].process.stderr();
+        assert!(log.contains("was made for development"), "{log}");
+    }
+}
+
+/// The steps are a CA, certificates with settings, and the start. The third broker creates its
+/// private key itself.
+#[test]
+fn generated_certificates_and_configs_form_cluster() {
+    let fixture = BrokerFixture::new(3);
+    let directory = fixture.directory();
+    fs::write(directory.join("password"), "open sesame\n").unwrap();
+    assert_succeeds(directory, "ca authority --key-password-file password");
+    let contact = format!("--contact 127.0.0.1:{}", fixture.port(0));
+    let node = format!("--ca authority/ca.pem --ca-key-password-file password {contact}");
+    let (_, warnings) = assert_succeeds(directory, &format!("node nodes {node} --id 0,1"));
+    assert_eq!(warnings, "");
+    assert_succeeds(
+        directory,
+        "request nodes --id 2 --host node{memberId}.example",
+    );
+    let args = format!("node signed {node} --id 2 --request nodes/node2.csr --installed-in nodes");
+    let (stdout, _) = assert_succeeds(directory, &args);
+    assert!(
+        stdout.contains("2: CN=node-2, for node2.example, valid until"),
+        "{stdout}"
+    );
+    assert!(!directory.join("signed/node2.key").exists());
+    fs::rename(
+        directory.join("signed/node2.pem"),
+        directory.join("nodes/node2.pem"),
+    )
+    .unwrap();
+    let start = |(id, settings)| {
+        let variables = [
+            ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
+            (
+                "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT",
+                fixture.port(id).to_string(),
+            ),
+            ("MANAGEMENT_SERVER_PORT", fixture.admin_port(id).to_string()),
+        ];
+        fixture.start_with_args(id, &variables, &["--config", settings])
+    };
+    let settings = ["nodes/node0.yaml", "nodes/node1.yaml", "signed/node2.yaml"];
+    let brokers: Vec<BrokerProcess> = settings.into_iter().enumerate().map(start).collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    for broker in &brokers {
+        let log = broker.process.stderr();
+        assert!(!log.contains("WARN"), "{log}");
+    }
+}
+
+/// The broker accepts each file without a warning, and each binds certificates to member ids.
+#[test]
+fn generated_configs_pass_config_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_succeeds(dir, "ca ca");
+    for (options, file, expected) in [
+        (
+            "--id 0,1,2 --contact a.example:1",
+            "node2.yaml",
+            &["clusterSize: 3", "[\"a.example:1\"]"][..],
+        ),
+        ("--id 3 --contact a.example:1", "node3.yaml", &["nodeId: 3"]),
+        ("--id 4,5", "node5.yaml", &["nodeId: 5"]),
+        (
+            "--id gateway-1 --contact a.example:1",
+            "gateway-1.yaml",
+            &["memberId: \"gateway-1\""],
+        ),
+        (
+            "--id 0 --cn {memberId}.example",
+            "node0.yaml",
+            &["[\"{memberId}\\\\.example\"]"],
+        ),
+    ] {
+        let out = format!("{}-{file}", options.len());
+        let (_, warnings) = assert_succeeds(dir, &format!("node {out} --ca ca/ca.pem {options}"));
+        assert_eq!(
+            warnings.is_empty(),
+            options.contains("--contact"),
+            "{warnings}"
+        );
+        let file = format!("{out}/{file}");
+        let text = fs::read_to_string(dir.join(&file)).unwrap();
+        for words in [expected, &["enabled: true", "peerIdentity.commonName: "]].concat() {
+            assert!(text.contains(words), "{words}: {text}");
+        }
+        let section = if file.contains("gateway") {
+            "gateway"
+        } else {
+            "broker"
+        };
+        let mut check = phalanx(&[]);
+        check.args(["config", "check", "--section", section, "--config", &file]);
+        let output = check.current_dir(dir).output().unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            output.status.success() && errors.is_empty(),
+            "{options}: {errors}"
+        );
+    }
+    assert_succeeds(
+        dir,
+        "node variables --ca ca/ca.pem --id 0 --settings env --contact a:1 --contact b:2 --installed-in /etc/x",
+    );
+    let text = fs::read_to_string(dir.join("variables/node0.env")).unwrap();
+    for line in [
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b:2",
+        "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true",
+        "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=/etc/x/node0.key",
+        "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-{memberId}",
+    ] {
+        assert!(
+            text.lines().any(|written| written == line),
+            "{line}: {text}"
+        );
+    }
+}
+
+/// openssl verifies certificates with each kind of key, and in both roles.
+#[test]
+fn openssl_verifies_generated_certificates() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    for kind in ["ecdsa-p256", "ecdsa-p384", "ed25519", "rsa-3072"] {
+        assert_succeeds(dir, &format!("ca {kind} --key-algorithm {kind}"));
+        let names = "--host a.example --host 10.1.2.3 --spiffe spiffe://example.org/{memberId}";
+        assert_succeeds(
+            dir,
+            &format!("node {kind} --ca {kind}/ca.pem --id 0 --key-algorithm {kind} {names}"),
+        );
+        for purpose in ["sslserver", "sslclient"] {
+            let verify = format!(
+                "verify -x509_strict -CAfile {kind}/ca.pem -purpose {purpose} -verify_ip 127.0.0.1"
+            );
+            if openssl(dir, &format!("{verify} {kind}/node0.pem")).is_none() {
+                return;
+            }
+        }
+        let text = openssl(dir, &format!("x509 -noout -text -in {kind}/node0.pem")).unwrap();
+        for words in [
+            "CN = node-0",
+            "DNS:a.example",
+            "IP Address:10.1.2.3",
+            "URI:spiffe://example.org/0",
+        ] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
+    }
+    // This CA was created with the commands in Zeebe's documentation.
+    openssl(
+        dir,
+        "req -new -newkey rsa:2048 -nodes -out ca.csr -keyout ca.key -subj /O=Company/CN=ca",
+    );
+    openssl(
+        dir,
+        "x509 -trustout -signkey ca.key -days 9 -req -in ca.csr -out ca.pem",
+    );
+    let (stdout, _) = assert_succeeds(dir, "node ours --ca ca.pem --id 0");
+    assert!(stdout.contains("because the CA ends then"), "{stdout}");
+    assert_succeeds(dir, "verify ours/node0.pem --key ours/node0.key");
+}
+
+/// The command prints the facts of a file and the result of its checks, and has the right exit
+/// code.
+#[test]
+fn certs_verify_prints_details_and_verdict() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_succeeds(dir, "ca ca --name ours");
+    assert_succeeds(dir, "ca other --name theirs");
+    assert_succeeds(
+        dir,
+        "node nodes --ca ca/ca.pem --id 0,1 --host node{memberId}.example",
+    );
+    assert_succeeds(dir, "node strange --ca other/ca.pem --id 1");
+    let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap();
+    let node = read("nodes/node0.pem");
+    let (leaf, _) = node.split_at(node.rfind("-----BEGIN").unwrap());
+    fs::write(dir.join("alone.pem"), leaf).unwrap();
+    fs::write(
+        dir.join("mixed.pem"),
+        leaf.to_owned() + &read("other/ca.pem"),
+    )
+    .unwrap();
+    fs::write(dir.join("password"), "secret\n").unwrap();
+    fs::write(dir.join("rules.yaml"), "
+zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0.pem, privateKeyPath: nodes/node0.key,
+  peerIdentity: {commonName: 'node-{memberId}'}}
+").unwrap();
+    let verifier_args = "--chain nodes/node0.pem --key nodes/node0.key";
+    for (args, code, words) in [
+        (
+            "nodes/node0.pem --key nodes/node0.key".to_owned(),
+            0,
+            "the key belongs to it",
+        ),
+        ("alone.pem".to_owned(), 0, "does not have its CA, CN=ours"),
+        (
+            "mixed.pem".to_owned(),
+            1,
+            "refused: UnknownIssuer (unknown-issuer)",
+        ),
+        (
+            format!("nodes/node1.pem {verifier_args}"),
+            0,
+            "signed by CN=ours, which is in the chain file; valid until",
+        ),
+        (
+            format!("nodes/node1.pem {verifier_args} --host node1.example"),
+            0,
+            "ok: ",
+        ),
+        (
+            format!("nodes/node1.pem {verifier_args} --host node9.example"),
+            1,
+            "refused: NameMismatch",
+        ),
+        (
+            format!("strange/node1.pem {verifier_args}"),
+            1,
+            "signed by CN=theirs",
+        ),
+        (
+            format!("strange/node1.pem {verifier_args} --trust other/ca.pem"),
+            0,
+            "in the trusted certificates",
+        ),
+        (
+            "nodes/node1.pem --config rules.yaml --id 1".to_owned(),
+            0,
+            "ok: ",
+        ),
+        (
+            "nodes/node1.pem --config rules.yaml --id 2".to_owned(),
+            1,
+            "refused: IdentityMismatch",
+        ),
+    ] {
+        let output = certs(dir, &format!("verify {args}"));
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{args}: {stdout}");
+        for words in [words, "key's SHA-256"] {
+            assert!(stdout.contains(words), "{args}: {words}: {stdout}");
+        }
+        assert_eq!(
+            stdout.contains("\n  remedy: "),
+            code == 1,
+            "{args}: {stdout}"
+        );
+        let output = certs(dir, &format!("inspect {args} --format json"));
+        let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(json["verdict"]["ok"], code == 0, "{args}");
+        let has_facts = json["certificates"][0]["issuer"].is_string();
+        assert!(has_facts, "{args}");
+    }
+    for (args, code, words) in [
+        ("inspect none.pem", 2, "the file does not exist"),
+        ("inspect nodes/node0.key", 2, "it is PEM with PRIVATE KEY"),
+        (
+            "inspect nodes/node0.pem --key nodes/node1.key",
+            1,
+            "does not belong to the first certificate",
+        ),
+        (
+            "verify alone.pem --chain nodes/node0.pem --key ca/ca.key",
+            1,
+            "but to certificate 2, CN=ours",
+        ),
+    ] {
+        assert_eq!(certs(dir, args).status.code(), Some(code), "{args}");
+        assert_fails(dir, args, &[words]);
+    }
+    let export = "pkcs12 -export -in nodes/node0.pem -inkey nodes/node0.key -out node0.p12 -passout pass:secret";
+    if openssl(dir, export).is_some() {
+        let (stdout, _) = assert_succeeds(dir, "inspect node0.p12 --password-file password");
+        assert!(
+            stdout.starts_with("certificate 1\n  subject        CN=node-0\n"),
+            "{stdout}"
+        );
+        assert_fails(dir, "inspect node0.p12", &["passphrase is wrong"]);
+        let text = openssl(dir, "x509 -noout -fingerprint -sha256 -in nodes/node0.pem").unwrap();
+        let fingerprint = text
+            .trim()
+            .rsplit('=')
+            .next()
+            .unwrap()
+            .replace(':', "")
+            .to_lowercase();
+        assert!(stdout.contains(&fingerprint), "{stdout}");
+    }
+}
+
+/// Nodes accept certificates of public CAs if these have the name of a contact point. Only the
+/// configuration has the contact points.
+#[test]
+fn public_certificate_must_match_contact_point() {
+    if !is_installed("openssl") {
+        println!("skipped: openssl is not installed");
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let make = "
+        new() { openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $1.key -subj \"/CN=$1\" -out $1.csr; }
+        sign() { openssl x509 -req -in $1.csr -CA $2.pem -CAkey $2.key -set_serial $3 -days 9 -extfile $4 -out $1.pem; }
+        echo 'basicConstraints=critical,CA:TRUE' > ca
+        new root; openssl x509 -req -in root.csr -signkey root.key -days 9 -extfile ca -out root.pem
+        for node in 1 2; do
+            new ca$node; sign ca$node root $node ca
+            printf 'certificatePolicies=2.23.140.1.2.1\nsubjectAltName=DNS:*.nodes.example' > leaf
+            new node$node; sign node$node ca$node $node leaf
+            cat ca$node.pem >> node$node.pem
+        done";
+    let mut shell = Command::new("sh");
+    let output = shell
+        .args(["-ec", make])
+        .current_dir(dir.path())
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    for (host, code, words) in [
+        (
+            "",
+            0,
+            "if *.nodes.example is a contact point of the node that judges it",
+        ),
+        (
+            " --host a.nodes.example",
+            0,
+            "signed by CN=root, which is in the system roots",
+        ),
+        (" --host a.example", 1, "refused: NameMismatch"),
+    ] {
+        let root = dir.path().join("root.pem");
+        let args = format!("certs verify node2.pem --chain node1.pem --key node1.key{host}");
+        let mut command = phalanx(&[("SSL_CERT_FILE", root.display().to_string())]);
+        let output = command
+            .args(args.split(' '))
+            .current_dir(dir.path())
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{host}: {stdout}");
+        assert!(stdout.contains(words), "{host}: {stdout}");
+    }
+}
+
+/// Returns all files below a directory with their contents.
+fn tree(directory: &Path) -> Vec<(String, Vec<u8>)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        found.push((
+            path.display().to_string(),
+            fs::read(&path).unwrap_or_default(),
+        ));
+        if path.is_dir() {
+            found.extend(tree(&path));
+        }
+    }
+    found.sort();
+    found
+}
+
+#[test]
+fn failed_certs_command_writes_no_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join("password"), "right\n").unwrap();
+    fs::write(dir.join("empty"), "\n").unwrap();
+    assert_succeeds(dir, "ca ca");
+    assert_succeeds(dir, "ca other");
+    let (stdout, _) = assert_succeeds(dir, "ca locked --key-password-file password");
+    let next = "--ca locked/ca.pem --ca-key-password-file password ";
+    assert!(stdout.contains(next), "{stdout}");
+    assert_succeeds(dir, "node made --ca ca/ca.pem --id 0 --settings none");
+    let before = tree(dir);
+    for (args, words) in [
+        ("ca ca", &["ca/ca.key", "already exists"][..]),
+        ("ca empty/x", &["empty/x", "cannot write"]),
+        (
+            "ca out --key-password-file none",
+            &["none", "does not exist"],
+        ),
+        ("ca out --key-password-file empty", &["first line"]),
+        (
+            "node made --ca ca/ca.pem --id 1,0",
+            &["made/node0", "already exists"],
+        ),
+        ("node out --ca ca/ca.pem --id 0,0", &["--id", "0 twice"]),
+        (
+            "node out --ca none.pem --id 0",
+            &["none.pem", "does not exist"],
+        ),
+        (
+            "node out --ca made/node0.pem --id 0",
+            &["made/node0.pem", "CN=node-0", "not a CA"],
+        ),
+        (
+            "node out --ca ca/ca.pem --ca-key other/ca.key --id 0",
+            &["other/ca.key", "does not belong"],
+        ),
+        (
+            "node out --ca locked/ca.pem --id 0",
+            &["locked/ca.key", "is encrypted", "password file"],
+        ),
+        (
+            "node out --ca locked/ca.pem --ca-key-password-file empty --id 0",
+            &["passphrase is wrong"],
+        ),
+        (
+            "node out --ca ca/ca.pem --id 0 --host a..b",
+            &["`a..b`", "DNS name or address"],
+        ),
+        (
+            "node out --ca ca/ca.pem --id 0 --spiffe node1",
+            &["`node1`", "spiffe://"],
+        ),
+        ("node out --ca ca/ca.pem --id ../x", &["../x"]),
+        (
+            "node out --ca ca/ca.pem --id 0,1 --key made/node0.key",
+            &["--key", "one node"],
+        ),
+        (
+            "node out --ca ca/ca.pem --id 0 --request made/node0.key",
+            &["node0.key", "CERTIFICATE REQUEST"],
+        ),
+    ] {
+        assert_fails(dir, args, words);
+        assert!(tree(dir) == before, "{args} left something behind");
+    }
+}
+
+/// People may write the text of a key where its path belongs, and the error may end in a log.
+#[test]
+fn certs_error_never_echoes_private_key() {
+    let key = KeyPair::generate().unwrap().serialize_pem();
+    let mut command = phalanx(&[]);
+    let output = command
+        .args([
+            "certs", "verify", "a.pem", "--chain", "a.pem", "--key", &key,
+        ])
+        .output()
+        .unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(!errors.contains(key.lines().nth(1).unwrap()), "{errors}");
+}

@@ -1,0 +1,229 @@
+//! Tests of `phalanx doctor --admin` and `phalanx certs rehearse`. These commands ask the members
+//! of a running cluster to test each other, and to test certificates that one of them will get.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use phalanx_trust::{DevCertificates, DevNodeFiles, certificates_from_pem, certificates_to_pem};
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// This is longer than any of these tests takes, because no member may be declared dead.
+const FAILURE_TIMEOUT: (&str, &str) = ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT", "5m");
+
+/// With this setting, a member can lose trust in another one at once.
+const NO_TRUST_OVERLAP: (&str, &str) = ("ZEEBE_BROKER_NETWORK_SECURITY_TRUSTOVERLAP", "0s");
+
+fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
+    let start = |id: usize| {
+        let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
+        variables.push((FAILURE_TIMEOUT.0, FAILURE_TIMEOUT.1.to_owned()));
+        variables.push((NO_TRUST_OVERLAP.0, NO_TRUST_OVERLAP.1.to_owned()));
+        fixture.start_with_env(id, &variables)
+    };
+    let brokers: Vec<BrokerProcess> = (0..3).map(start).collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    brokers
+}
+
+/// Runs a command that asks broker 0. Returns its JSON output and its exit code.
+fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>) {
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let output: Output = phalanx(&[])
+        .args(args)
+        .args(["--admin", &admin, "--format", "json"])
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let found = serde_json::from_slice(&output.stdout);
+    (
+        found.unwrap_or_else(|error| panic!("{error}: {errors}")),
+        output.status.code(),
+    )
+}
+
+/// Returns the failures. Each has the member that refuses, the refused member, and the code.
+fn failures(found: &[Value]) -> Vec<(&str, &str, &str)> {
+    for one in found {
+        let is_ok = one["ok"].as_bool().unwrap();
+        assert_eq!(is_ok, one["code"].is_null(), "{one}");
+        assert_eq!(is_ok, one["mend"].is_null(), "{one}");
+    }
+    let failed = found.iter().filter(|one| one["ok"] == false);
+    failed
+        .map(|one| {
+            let part = |name: &str| one[name].as_str().unwrap();
+            (part("from"), part("to"), part("code"))
+        })
+        .collect()
+}
+
+/// Returns the certificates after the first one in a chain file.
+fn ca_certificates(pem: &str) -> String {
+    let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
+    certificates_to_pem(&certificates[1..])
+}
+
+fn files(security: &BrokerSecurity) -> &NodeCertFiles {
+    let BrokerSecurity::Tls(files) = security else {
+        panic!("it has TLS");
+    };
+    files
+}
+
+/// Replaces a broker's chain file, and waits until the broker has loaded it.
+fn reload(broker: &BrokerProcess, chain: &Path, pem: &str) {
+    let loads = || {
+        broker
+            .process
+            .stderr()
+            .matches("the certificate files are loaded")
+            .count()
+    };
+    let before = loads();
+    fs::write(chain, pem).unwrap();
+    broker.signal("HUP");
+    wait_until(
+        "the certificates are loaded anew",
+        TIMEOUT,
+        || match loads() {
+            count if count > before => Ok(()),
+            count => Err(format!("{count} times")),
+        },
+    );
+}
+
+#[test]
+fn connectivity_check_passes_in_healthy_cluster() {
+    let fixture = BrokerFixture::new(3);
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 3]] {
+        let brokers = start_cluster(&fixture, &security);
+        let (found, exit) = run_admin(&fixture, &["doctor"]);
+        assert_eq!((found.len(), exit), (6, Some(0)), "{found:#?}");
+        assert_eq!(failures(&found), []);
+        for broker in &brokers {
+            assert_eq!(broker.states().unwrap(), alive(0..3), "no view has changed");
+        }
+    }
+}
+
+/// There are two CAs. One member stops to trust the CA of another member.
+#[test]
+fn connectivity_check_finds_member_missing_ca() {
+    let fixture = BrokerFixture::new(3);
+    let cas = [0, 1].map(|_| DevCertificates::new(now()).unwrap());
+    let nodes = [0, 1, 0].map(|of| &cas[of]);
+    let nodes = std::array::from_fn::<_, 3, _>(|id| {
+        nodes[id]
+            .write_node(fixture.directory(), &format!("node{id}"))
+            .unwrap()
+    });
+    let own = nodes
+        .clone()
+        .map(|node| fs::read_to_string(node.certificate_chain).unwrap());
+    let mut security = Vec::new();
+    for (id, node) in nodes.into_iter().enumerate() {
+        let other = own[usize::from(id != 1)].clone();
+        fs::write(
+            &node.certificate_chain,
+            own[id].clone() + &ca_certificates(&other),
+        )
+        .unwrap();
+        security.push(BrokerSecurity::Tls(NodeCertFiles {
+            chain: node.certificate_chain,
+            key: node.private_key,
+            trusted: None,
+        }));
+    }
+    let brokers = start_cluster(&fixture, &security);
+    reload(&brokers[2], &files(&security[2]).chain, &own[2]);
+    let (found, exit) = run_admin(&fixture, &["doctor"]);
+    assert_eq!(exit, Some(1));
+    // The two CAs have the same name.
+    assert_eq!(failures(&found), [("2", "1", "BadSignature")], "{found:#?}");
+}
+
+#[test]
+fn connectivity_check_times_out_on_paused_member() {
+    let fixture = BrokerFixture::new(3);
+    let brokers = start_cluster(&fixture, &fixture.certificates());
+    brokers[2].process.stop();
+    let (found, exit) = run_admin(&fixture, &["doctor"]);
+    assert_eq!((found.len(), exit), (6, Some(1)));
+    let expected = [("0", "2"), ("1", "2"), ("2", "0"), ("2", "1")];
+    let expected = expected.map(|(from, to)| (from, to, "HandshakeTimeout"));
+    assert_eq!(failures(&found), expected, "{found:#?}");
+}
+
+/// A new certificate is refused if its CA is not trusted yet. The other order works.
+#[test]
+fn certs_check_rejects_certificate_of_untrusted_ca() {
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let brokers = start_cluster(&fixture, &security);
+    let other = DevCertificates::new(now()).unwrap();
+    let DevNodeFiles {
+        certificate_chain,
+        private_key,
+    } = other.write_node(fixture.directory(), "new").unwrap();
+    let new = fs::read_to_string(&certificate_chain).unwrap();
+    let check = |chain: &Path| {
+        let key = private_key.display().to_string();
+        let chain = chain.display().to_string();
+        run_admin(&fixture, &["certs", "rehearse", &chain, "--key", &key])
+    };
+
+    let (found, exit) = check(&certificate_chain);
+    assert_eq!(exit, Some(1));
+    // The two CAs have the same name, like a CA and its successor.
+    let both_ways = [("1", "0"), ("2", "0"), ("0", "1"), ("0", "2")];
+    let expected = both_ways.map(|(from, to)| (from, to, "BadSignature"));
+    assert_eq!(failures(&found), expected, "{found:#?}");
+
+    // First all nodes trust the new CA. Then one gets the new certificate, and its file also has
+    // the former CA.
+    let current_chain = |id: usize| fs::read_to_string(&files(&security[id]).chain).unwrap();
+    let both: PathBuf = fixture.directory().join("both.pem");
+    fs::write(&both, new.clone() + &ca_certificates(&current_chain(0))).unwrap();
+    for id in [1, 2] {
+        let chain = &files(&security[id]).chain;
+        reload(
+            &brokers[id],
+            chain,
+            &(current_chain(id) + &ca_certificates(&new)),
+        );
+    }
+    let (found, exit) = check(&both);
+    assert_eq!(
+        (failures(&found), found.len(), exit),
+        (Vec::new(), 4, Some(0)),
+        "{found:#?}"
+    );
+    for broker in &brokers {
+        assert_eq!(broker.states().unwrap(), alive(0..3), "nothing has changed");
+    }
+}
+
+/// The command finds a key that does not belong to the certificate without a request to other
+/// members.
+#[test]
+fn certs_check_rejects_mismatched_key_locally() {
+    let fixture = BrokerFixture::new(2);
+    let security = fixture.certificates();
+    let output = phalanx(&[])
+        .args(["certs", "rehearse"])
+        .arg(&files(&security[0]).chain)
+        .arg("--key")
+        .arg(&files(&security[1]).key)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("does not belong to"), "{errors}");
+}

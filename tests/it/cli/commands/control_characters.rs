@@ -1,0 +1,178 @@
+//! Commands print no control characters of a hostile management port.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Output, Stdio};
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
+use crate::support::wait_until;
+
+const PAYLOAD: &str = "marker\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{202e}\u{2066}\nforged";
+const COMMANDS: [&str; 7] = [
+    "members",
+    "topology",
+    "top --count 1",
+    "events",
+    "doctor",
+    "metadata",
+    "metadata remove a",
+];
+
+/// Starts a server that answers each path with a status and a body. Returns its address.
+fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let respond = move |mut stream: TcpStream| -> io::Result<()> {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let path = head.first().and_then(|line| line.split(' ').nth(1));
+        let (status, body) = handler(path.unwrap_or_default());
+        let length = body.len();
+        write!(
+            stream,
+            "HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}"
+        )
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // A command may end before it has read the answer.
+            let _ = respond(stream);
+        }
+    });
+    address
+}
+
+/// Replaces the free texts of a real answer with the payload.
+fn inject(value: &mut Value) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(inject),
+        Value::Object(entries) => {
+            for (key, value) in entries {
+                if ["id", "at", "member", "name", "observer", "text"].contains(&key.as_str()) {
+                    *value = json!(PAYLOAD);
+                }
+                inject(value);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn run(command: &str, admin: &str, format: &str) -> Output {
+    phalanx(&[])
+        .args(command.split(' '))
+        .args(["--admin", admin, "--format", format])
+        .output()
+        .unwrap()
+}
+
+fn assert_escaped(command: &str, output: &[u8]) {
+    let text = str::from_utf8(output).unwrap();
+    assert!(text.contains("marker"), "{command}: {text:?}");
+    assert!(!text.contains("\nforged"), "{command}: {text:?}");
+    let is_control = |it: char| it.is_control() || ['\u{202e}', '\u{2066}'].contains(&it);
+    assert!(
+        !text.replace('\n', "").contains(is_control),
+        "{command}: {text:?}"
+    );
+}
+
+fn assert_json_keeps_payload(command: &str, output: &[u8]) {
+    let value: Value = serde_json::from_slice(output).unwrap();
+    let payload = json!(PAYLOAD).to_string();
+    assert!(value.to_string().contains(&payload), "{command}: {value}");
+}
+
+#[test]
+fn cli_escapes_control_characters_in_responses() {
+    let fixture = BrokerFixture::new(2);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    let port = fixture.admin_port(0);
+    wait_until("there is an event", TIMEOUT, || {
+        let (_, body) = request(port, "GET", "/events/recent")?;
+        body.contains("\"text\"").then_some(()).ok_or(body)
+    });
+    wait_until("there is a link", TIMEOUT, || {
+        let (_, body) = request(port, "GET", "/topology")?;
+        body.contains("\"connections\"").then_some(()).ok_or(body)
+    });
+    let admin = serve(move |path| {
+        let metadata = json!({ "member": PAYLOAD, "version": 1, "values": { PAYLOAD: PAYLOAD }, "binary": {} });
+        let response = match path {
+            "/doctor" => json!([{ "from": PAYLOAD, "to": PAYLOAD, "ok": true }]),
+            "/metadata" => json!([metadata]),
+            "/metadata/a" => metadata,
+            _ => {
+                let (_, body) = request(port, "GET", path).unwrap();
+                let mut response = serde_json::from_str(&body).unwrap();
+                inject(&mut response);
+                response
+            }
+        };
+        (200, response.to_string())
+    });
+    for command in COMMANDS {
+        for format in ["human", "json"] {
+            let output = run(command, &admin, format);
+            assert!(output.status.success(), "{command}: {output:?}");
+            assert_escaped(command, &output.stdout);
+            if format == "json" {
+                assert_json_keeps_payload(command, &output.stdout);
+            }
+        }
+    }
+}
+
+#[test]
+fn cli_escapes_control_characters_in_errors() {
+    let admin = serve(|_| (500, json!({ "error": PAYLOAD }).to_string()));
+    let others = [
+        "ready",
+        "leave",
+        "forget 1",
+        "keys show",
+        "keys rotate",
+        "certs reload",
+    ];
+    for command in COMMANDS.into_iter().chain(others) {
+        for format in ["human", "json"] {
+            assert_escaped(command, &run(command, &admin, format).stderr);
+        }
+    }
+    // The error of the JSON parser repeats an unknown word.
+    let admin = serve(|_| {
+        (
+            200,
+            json!({ "members": [{ "state": PAYLOAD }] }).to_string(),
+        )
+    });
+    for format in ["human", "json"] {
+        assert_escaped("topology", &run("topology", &admin, format).stderr);
+    }
+}
+
+#[test]
+fn cli_escapes_control_characters_in_event_stream() {
+    let event = json!({ "id": "1", "at": PAYLOAD, "kind": "Ready", "text": PAYLOAD });
+    let admin = serve(move |_| (200, format!("event: happened\ndata: {event}\n\n")));
+    for format in ["human", "json"] {
+        let mut child = phalanx(&[])
+            .args(["events", "--follow", "--admin", &admin, "--format", format])
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut line = String::new();
+        let read = BufReader::new(child.stdout.take().unwrap()).read_line(&mut line);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        read.unwrap();
+        assert_escaped("events --follow", line.as_bytes());
+        if format == "json" {
+            assert_json_keeps_payload("events --follow", line.as_bytes());
+        }
+    }
+}

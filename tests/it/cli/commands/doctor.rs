@@ -1,0 +1,257 @@
+//! Tests of `phalanx doctor` before a node joins. It must find the same errors as a real join, with
+//! the same codes, and change nothing in the cluster.
+
+use std::process::Output;
+
+use phalanx_time::Timestamp;
+use phalanx_trust::{DevCertificates, DevNodeFiles};
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// Runs `phalanx doctor` for broker `id`.
+fn doctor(variables: &[(&str, String)]) -> Output {
+    let mut command = phalanx(variables);
+    command
+        .args(["doctor", "--format", "json"])
+        .output()
+        .unwrap()
+}
+
+/// Returns its findings, and whether its exit code is 0.
+fn findings(variables: &[(&str, String)]) -> (Vec<Value>, bool) {
+    let output = doctor(variables);
+    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    let status = output.status.code();
+    assert!(matches!(status, Some(0 | 1)), "{status:?}: {errors}");
+    let findings = serde_json::from_slice(&output.stdout).unwrap();
+    (findings, status == Some(0))
+}
+
+/// Returns the only finding, which must be a failure: its code, its step, and whether this node
+/// found it.
+fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
+    let (found, is_good) = findings(variables);
+    assert!(!is_good);
+    let [one] = &found[..] else {
+        panic!("{found:#?}");
+    };
+    assert_eq!(one["ok"], false);
+    assert!(one["mend"].as_str().is_some_and(|mend| !mend.is_empty()));
+    let part = |name: &str| one[name].clone();
+    (part("code"), part("step"), part("by_us"), one.clone())
+}
+
+fn pair(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> [BrokerProcess; 2] {
+    let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0, 1]));
+    wait_for_view(&[&cluster[0], &cluster[1]], &alive(0..2));
+    cluster
+}
+
+fn files(node: DevNodeFiles) -> BrokerSecurity {
+    BrokerSecurity::Tls(NodeCertFiles {
+        chain: node.certificate_chain,
+        key: node.private_key,
+        trusted: None,
+    })
+}
+
+/// The findings also tell how the connection would be secured.
+#[test]
+fn doctor_dry_run_leaves_cluster_unchanged() {
+    let fixture = BrokerFixture::new(3);
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 3]] {
+        let cluster = pair(&fixture, &security);
+        let variables = fixture.variables(2, &security[2], &[0, 1, 2]);
+        let (found, is_good) = findings(&variables);
+        assert!(is_good, "{found:#?}");
+        let targets: Vec<_> = found
+            .iter()
+            .map(|one| one["to"].as_str().unwrap())
+            .collect();
+        let itself = format!("127.0.0.1:{}", fixture.port(2));
+        assert_eq!(targets, ["0", "1", &itself]);
+        let is_tls = matches!(security[2], BrokerSecurity::Tls(_));
+        for one in &found[..2] {
+            let tls = one["tls"].as_str().unwrap_or_default();
+            assert_eq!(tls.starts_with("TLS 1.3 "), is_tls, "{one}");
+            assert_eq!((&one["code"], &one["from"]), (&Value::Null, &"2".into()));
+        }
+        for broker in &cluster {
+            assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+            assert_eq!(broker.get("/untrusted").unwrap(), Value::Array(Vec::new()));
+        }
+        let again = findings(&variables);
+        assert_eq!(again, (found, true), "nothing is left over either");
+        let third = fixture.start(2, &security[2]);
+        wait_for_view(&[&cluster[0], &cluster[1], &third], &alive(0..3));
+    }
+}
+
+/// The fault, the variable that causes it, the code of the refusal, the step of the join, and the side that refuses.
+const ROWS: &str = "
+an id of the contact | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse | prove | theirs
+an id of a member that is not asked | ZEEBE_BROKER_CLUSTER_NODEID=1 | MemberIdInUse | judge | theirs
+another cluster | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=other | ClusterNameMismatch | prove | theirs
+nobody there | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=127.0.0.1:NOBODY | Unreachable | connect | ours
+no such name | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=nowhere.invalid:1 | Unreachable | resolve | ours
+nobody where it says it is | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed | dial back | theirs";
+
+#[test]
+fn doctor_predicts_join_refusals() {
+    let fixture = BrokerFixture::new(4);
+    let certificates = fixture.certificates();
+    let cluster = pair(&fixture, &certificates);
+    let untrusted = DevCertificates::new(now()).unwrap();
+    let untrusted = untrusted
+        .write_node(fixture.directory(), "stranger")
+        .unwrap();
+    let with = |security: &BrokerSecurity| fixture.variables(2, security, &[0]);
+    let mut rows = vec![
+        (
+            with(&BrokerSecurity::Plain),
+            ["plaintext", "SecurityMismatch", "prove", "theirs"],
+        ),
+        (
+            with(&files(untrusted)),
+            ["a stranger", "BadSignature", "secure", "ours"],
+        ),
+    ];
+    let unused_port = fixture.port(3).to_string();
+    for row in ROWS.trim().lines() {
+        let row: Vec<_> = row.split(" | ").collect();
+        let (name, value) = row[1].split_once('=').unwrap();
+        let mut variables = with(&certificates[2]);
+        variables.retain(|(existing, _)| *existing != name);
+        variables.push((name, value.replace("NOBODY", &unused_port)));
+        rows.push((variables, [row[0], row[2], row[3], row[4]]));
+    }
+    for (variables, [what, code, step, side]) in rows {
+        let (found, failed_step, by_us, all) = only_failure(&variables);
+        let expected = (code.into(), step.into(), (side == "ours").into());
+        assert_eq!((found, failed_step, by_us), expected, "{what}: {all:#}");
+        cluster[0].wait_for_refusals(code, u64::from(side == "theirs"));
+    }
+    for broker in &cluster {
+        assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+    }
+}
+
+/// The node has TLS, and the cluster uses plaintext.
+#[test]
+fn doctor_detects_plaintext_cluster_from_tls_node() {
+    let fixture = BrokerFixture::new(3);
+    let _cluster = pair(&fixture, &[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    let variables = fixture.variables(2, &fixture.certificates()[2], &[0]);
+    let (code, step, _, all) = only_failure(&variables);
+    let expected = ("SecurityMismatch".into(), "secure".into());
+    assert_eq!((code, step), expected, "{all:#}");
+}
+
+/// An error that would prevent the start of the node has the same text and exit code as at the
+/// start.
+#[test]
+fn doctor_reports_same_certificate_error_as_startup() {
+    let fixture = BrokerFixture::new(1);
+    let expired = DevCertificates::new(Timestamp::from_secs(1_600_000_000))
+        .unwrap()
+        .write_node(fixture.directory(), "expired")
+        .unwrap();
+    let variables = fixture.variables(0, &files(expired), &[0]);
+    let found = doctor(&variables);
+    let started = phalanx(&variables).arg("broker").output().unwrap();
+    let error = |output: &Output| {
+        let log = String::from_utf8_lossy(&output.stderr).into_owned();
+        let line = log.lines().find(|line| line.starts_with("error: "));
+        (output.status.code(), line.map(str::to_owned))
+    };
+    assert_eq!(error(&found), error(&started));
+    assert_eq!(found.status.code(), Some(3));
+}
+
+/// An operator can run the command on the host of a node that runs but cannot join, with that
+/// node's configuration.
+#[test]
+fn doctor_works_while_node_is_running() {
+    let fixture = BrokerFixture::new(4);
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 4]] {
+        let cluster = pair(&fixture, &security);
+        let (found, is_good) = findings(&fixture.variables(1, &security[1], &[0, 1]));
+        assert!(is_good, "it is a member: {found:#?}");
+
+        // No process answers at the address that this node advertises.
+        let mut variables = fixture.variables(2, &security[2], &[0, 2]);
+        let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT";
+        variables.push((port, fixture.port(3).to_string()));
+        let outside = fixture.start_with_env(2, &variables);
+        wait_until("it is refused", TIMEOUT, || {
+            let refusals = outside.get("/refusals")?;
+            let is_refused = refusals[0]["code"] == "DialBackFailed";
+            is_refused.then_some(()).ok_or_else(|| refusals.to_string())
+        });
+        let (found, is_good) = findings(&variables);
+        assert!(!is_good);
+        let codes: Vec<_> = found
+            .iter()
+            .map(|one| (&one["code"], &one["cause"]))
+            .collect();
+        let refused = (&"DialBackFailed".into(), &"Unreachable".into());
+        assert_eq!(codes, [refused, (&Value::Null, &Value::Null)], "{found:#?}");
+        for broker in &cluster {
+            assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+        }
+
+        // If another program has the port, the command reports the same error as the start of the
+        // node.
+        let mut variables = fixture.variables(2, &security[2], &[0]);
+        let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT";
+        variables.push((port, fixture.port(0).to_string()));
+        let output = doctor(&variables);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(3), "{errors}");
+        assert!(errors.contains("another process"), "{errors}");
+    }
+}
+
+/// Both findings are warnings, because such clusters work.
+#[test]
+fn doctor_warns_about_shared_and_exposed_keys() {
+    let fixture = BrokerFixture::new(2);
+    let mut security = fixture.certificates();
+    security[1] = security[0].clone();
+    let cluster = pair(&fixture, &security);
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let output = phalanx(&[])
+        .args(["doctor", "--admin", &admin])
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        stderr.contains("members 0 and 1 have the same key"),
+        "{stderr}"
+    );
+    drop(cluster);
+
+    let created = phalanx(&[])
+        .args(["certs", "ca", "authority"])
+        .current_dir(fixture.directory())
+        .output()
+        .unwrap();
+    assert!(created.status.success());
+    let BrokerSecurity::Tls(files) = &security[0] else {
+        unreachable!("certificates are for TLS");
+    };
+    let variables = fixture.variables(0, &security[0], &[0]);
+    let stderr = || String::from_utf8(doctor(&variables).stderr).unwrap();
+    assert_eq!(stderr(), "");
+    for name in ["ca.pem", "ca.key"] {
+        let copy = files.key.with_file_name(name);
+        std::fs::copy(fixture.directory().join("authority").join(name), copy).unwrap();
+    }
+    let stderr = stderr();
+    assert!(stderr.contains("has the private key of the CA"), "{stderr}");
+}

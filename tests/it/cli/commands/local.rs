@@ -1,0 +1,228 @@
+//! Tests of `phalanx local` and `phalanx members`.
+
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Stdio};
+
+use serde_json::Value;
+
+use crate::cli::admin::http_api::run;
+use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request};
+use crate::support::{ChildProcess, free_ports, wait_until};
+
+#[test]
+fn local_check_reports_join_and_leave_times() {
+    for options in [
+        &["--keep"][..],
+        &["--nodes", "2", "--tls"],
+        &["--nodes", "5", "--tls", "--keep"],
+    ] {
+        let mut command = phalanx(&[("RUST_LOG", "phalanx=debug".to_owned())]);
+        let start = tokio::time::Instant::now();
+        let (code, text, errors) = run(command.args(["local", "--check"]).args(options));
+        let took = start.elapsed().as_secs_f64();
+        assert_eq!(code, Some(0), "{text}{errors}");
+        let figures = text.lines().last().unwrap();
+        let [formed, left] = seconds(figures);
+        // Both figures are parts of the run, and each is rounded to a tenth of a second.
+        assert!(formed + left <= took + 0.2, "{figures}");
+        let directory = logs(&text).next().and_then(Path::parent).unwrap();
+        assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");
+        if !directory.exists() {
+            continue;
+        }
+        for log in logs(&text) {
+            let log = std::fs::read_to_string(log).unwrap();
+            assert!(log.contains("left the cluster"), "{log}");
+            assert!(!log.contains("do not close in time"), "{log}");
+            // Before that, nodes may warn that they are alone, and that their certificates are for
+            // development.
+            let (_, end) = log.rsplit_once("member joined").unwrap();
+            // On a slow machine, the dial-back for a second join can arrive after that join has ended.
+            let is_unexpected =
+                |line: &str| line.contains(" WARN ") && !line.contains("code=NotPending");
+            assert!(!end.lines().any(is_unexpected), "{end}");
+        }
+        let keys = directory.join("certificates");
+        assert!(!keys.exists(), "keys are not kept");
+        std::fs::remove_dir_all(directory).unwrap();
+    }
+}
+
+/// Returns the paths of the logs in this text.
+fn logs(text: &str) -> impl Iterator<Item = &Path> {
+    let words = text.split_whitespace();
+    words.filter(|word| word.ends_with(".log")).map(Path::new)
+}
+
+/// Returns the two numbers of `formed in 0.1 s after the last start, left in 0.2 s`.
+fn seconds(figures: &str) -> [f64; 2] {
+    let rest = figures.strip_prefix("formed in ").unwrap();
+    let (formed, rest) = rest
+        .split_once(" s after the last start, left in ")
+        .unwrap();
+    let left = rest.strip_suffix(" s").unwrap();
+    [formed, left].map(|number| number.parse().unwrap())
+}
+
+#[test]
+fn local_cluster_reports_node_startup_failure() {
+    let base = *free_ports(16).start();
+    // Another program has the port of node 1.
+    let _taken = TcpListener::bind(("127.0.0.1", base + 10)).unwrap();
+    let mut command = phalanx(&[]);
+    command.args(["local", "--check", "--nodes", "2", "--base-port"]);
+    let (code, stdout, text) = run(command.arg(base.to_string()));
+    assert_eq!(code, Some(1), "{text}");
+    let kept = logs(&stdout).next().and_then(Path::parent).unwrap();
+    assert!(kept.join("node1.log").exists(), "{stdout}");
+    std::fs::remove_dir_all(kept).unwrap();
+    for words in [
+        "error: node 1 ended",
+        "exit status: 3",
+        "node1.log",
+        "in use",
+    ] {
+        assert!(text.contains(words), "{words}: {text}");
+    }
+}
+
+#[test]
+fn local_nodes_exit_with_parent_process() {
+    for (signal, exit) in [("INT", Some(0)), ("TERM", Some(0)), ("KILL", None)] {
+        let directory = tempfile::tempdir().unwrap();
+        let ports = free_ports(16);
+        let base = *ports.start();
+        let mut command = phalanx(&[]);
+        command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
+        let mut local = ChildProcess::spawn("local", &mut command, directory.path());
+        wait_until("both see both", TIMEOUT, || {
+            let text = String::from_utf8(local.stdout()).unwrap();
+            let has_converged =
+                text.contains("0     alive   alive") && text.contains("1     alive   alive");
+            has_converged.then_some(()).ok_or(text)
+        });
+        local.signal(signal);
+        assert_eq!(local.wait(TIMEOUT).code(), exit, "SIG{signal}");
+        for admin in [base + 5, base + 15] {
+            wait_until("no node is left", TIMEOUT, || {
+                match request(admin, "GET", "/members") {
+                    Ok((head, _)) => Err(head),
+                    Err(_) => Ok(()),
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn commands_exit_when_stdout_is_closed() {
+    let ports = free_ports(16);
+    let base = *ports.start();
+    let base_port = base.to_string();
+    let first_line = |args: &[&str]| {
+        let mut command = phalanx(&[]);
+        command.args(args).stdout(Stdio::piped());
+        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+        let mut reader = BufReader::new(child.stdout.take().unwrap());
+        let mut line = String::new();
+        reader.read_line(&mut line).unwrap();
+        (child, reader, line)
+    };
+    let wait = |mut child: Child| {
+        let status = wait_until("it ends", TIMEOUT, || {
+            let status = child.try_wait().unwrap();
+            status.ok_or_else(|| "it runs".to_owned())
+        });
+        assert_eq!(status.code(), Some(0));
+    };
+    let (local, reader, _) = first_line(&["local", "--nodes", "2", "--base-port", &base_port]);
+    // The cluster is at rest when both nodes see each other.
+    let admin = format!("127.0.0.1:{}", base + 5);
+    let mut members = phalanx(&[]);
+    members.args(["members", "--admin", &admin, "--until", "0=alive,1=alive"]);
+    assert!(members.output().unwrap().status.success());
+    let (events, followed, line) = first_line(&["events", "--follow", "--admin", &admin]);
+    assert_eq!(line, "members: 0 alive, 1 alive\n");
+    drop(followed);
+    wait(events);
+    drop(reader);
+    wait(local);
+    assert!(request(base + 5, "GET", "/members").is_err());
+}
+
+#[test]
+fn interrupted_local_check_leaves_gracefully() {
+    let mut command = phalanx(&[]);
+    command.args(["local", "--check", "--keep", "--nodes", "2"]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut check = ChildProcess::spawn("check", &mut command, directory.path());
+    let text = wait_until("both see both", TIMEOUT, || {
+        let text = String::from_utf8(check.stdout()).unwrap();
+        let has_converged = text.contains("1     alive   alive");
+        if has_converged { Ok(text) } else { Err(text) }
+    });
+    // It is measuring, or its nodes are already leaving.
+    check.signal("INT");
+    let code = check.wait(TIMEOUT).code();
+    assert!(matches!(code, Some(0 | 130)), "{code:?}");
+    for log in logs(&text) {
+        let log = std::fs::read_to_string(log).unwrap();
+        assert!(log.contains("left the cluster"), "{log}");
+    }
+    let kept = logs(&text).next().and_then(Path::parent).unwrap();
+    std::fs::remove_dir_all(kept).unwrap();
+}
+
+#[test]
+fn members_command_waits_for_expected_states() {
+    let fixture = BrokerFixture::new(2);
+    let url = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let members = |options: &[&str]| {
+        let mut command = phalanx(&[]);
+        command.args(["members", "--admin", &url]).args(options);
+        command
+    };
+    let (code, _, text) = run(&mut members(&[]));
+    assert_eq!((code, text.lines().count()), (Some(1), 1), "{text}");
+    assert!(text.starts_with("error: no answer from http:"), "{text}");
+    assert!(text.contains("Is the node running"), "{text}");
+
+    // The command also waits for the node to answer.
+    let mut command = members(&["--until", "0=alive,1=alive"]);
+    let mut waits = ChildProcess::spawn("waits", &mut command, fixture.directory());
+    let brokers = fixture.start_cluster(&fixture.certificates());
+    assert_eq!(waits.wait(TIMEOUT).code(), Some(0));
+    let stdout = String::from_utf8(waits.stdout()).unwrap();
+    assert_eq!(stdout.lines().count(), 5, "{stdout}");
+    assert!(stdout.contains(" of 2 voters answer\n"), "{stdout}");
+    assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
+
+    let (_, json, _) = run(&mut members(&["--format", "json"]));
+    let seen: Vec<Value> = serde_json::from_str(&json).unwrap();
+    assert_eq!(seen.len(), 2);
+    assert_eq!(seen[0]["voters"]["count"], 2, "{json}");
+    for (id, member) in seen.iter().enumerate() {
+        let address = format!("127.0.0.1:{}", fixture.port(id));
+        assert!(stdout.contains(&address), "{stdout}");
+        let expected = [
+            ("id", id.to_string().into()),
+            ("role", "broker".into()),
+            ("state", "alive".into()),
+            ("self", (id == 0).into()),
+            ("address", Value::from(address)),
+        ];
+        for (name, value) in expected {
+            assert_eq!(member[name], value, "{member}");
+        }
+        assert!(member["generation"].as_u64().unwrap() > 1_600_000_000_000);
+    }
+
+    brokers[1].signal("TERM");
+    let (code, _, _) = run(&mut members(&["--until", "1=left,2=unknown"]));
+    assert_eq!(code, Some(0));
+    let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
+    assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
+    assert_eq!(err, "error: after 1 s, 1 is left, not alive\n");
+}

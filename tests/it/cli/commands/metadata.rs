@@ -1,0 +1,89 @@
+//! Tests of `phalanx metadata`.
+
+use std::io::Write;
+use std::process::Stdio;
+
+use serde_json::Value;
+
+use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request_with};
+use crate::support::wait_until;
+
+/// Asks broker 0. Returns the exit code, standard output and standard error.
+fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Option<i32>, String, String) {
+    let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
+    let output = phalanx(&[]).args(args).args(["--admin", &admin]).output();
+    let output = output.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+#[test]
+fn metadata_set_by_cli_reaches_other_members() {
+    let fixture = BrokerFixture::new(2);
+    let brokers = fixture.start_cluster(&fixture.certificates());
+    let (code, out, err) = run_admin(&fixture, &["metadata", "set", "zone/a b", "Zürich"]);
+    assert_eq!(code, Some(0), "{err}");
+    assert!(out.contains("zone/a b  Zürich"), "{out}");
+    // The next line break belongs to the value, because the headers have ended.
+    let body = "Content-Length: 4\r\n\r\n\u{1}\u{2}";
+    let (head, _) = request_with(fixture.admin_port(0), "PUT", "/metadata/blob", body).unwrap();
+    assert!(head.starts_with("HTTP/1.0 200"), "{head}");
+    let own = wait_until("the other one has it", TIMEOUT, || {
+        let all = brokers[1].get("/metadata")?;
+        let one = all
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|one| one["member"] == "0");
+        let one = one.cloned().unwrap_or_default();
+        match one["version"].as_u64() {
+            Some(2) => Ok(one),
+            _ => Err(all.to_string()),
+        }
+    });
+    assert_eq!(own["values"]["zone/a b"], "Zürich");
+    assert_eq!(own["binary"]["blob"], "AQINCg==");
+
+    let (_, out, _) = run_admin(&fixture, &["metadata"]);
+    assert!(
+        out.contains("AQINCg== (Base64)") && out.contains("1       -"),
+        "{out}"
+    );
+    let (_, out, _) = run_admin(&fixture, &["metadata", "--of", "1", "--format", "json"]);
+    let shown: Vec<Value> = serde_json::from_str(&out).unwrap();
+    assert_eq!((shown.len(), &shown[0]["version"]), (1, &0.into()));
+    let (code, out, _) = run_admin(&fixture, &["metadata", "remove", "zone/a b"]);
+    assert!(code == Some(0) && !out.contains("Zürich"), "{out}");
+    let (code, _, err) = run_admin(&fixture, &["metadata", "set", &"k".repeat(129), "x"]);
+    assert_eq!(code, Some(1));
+    assert!(err.contains("1 to 128 bytes, not 129"), "{err}");
+
+    // Options may come before the command, and a value may come from another program.
+    let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
+    for (len, exit, words) in [(3, 0, "AP8A (Base64)"), (65_537, 1, "65536 is the most")] {
+        let mut command = phalanx(&[]);
+        command.args(["metadata", "--admin", &admin, "set", "blob", "-"]);
+        let streams = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = streams.stderr(Stdio::piped()).spawn().unwrap();
+        let value: Vec<u8> = [0, 255].into_iter().cycle().take(len).collect();
+        child.stdin.take().unwrap().write_all(&value).unwrap();
+        let output = child.wait_with_output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(exit), "{text}");
+        assert!(text.contains(words), "{text}");
+    }
+    let (code, _, err) = run_admin(&fixture, &["metadata", "remove", "zoen"]);
+    assert!(
+        code == Some(1) && err.contains("no value for the key"),
+        "{err}"
+    );
+    let (code, _, err) = run_admin(&fixture, &["metadata", "--of", "1", "set", "zone", "x"]);
+    assert!(
+        code == Some(2) && err.contains("only its own metadata"),
+        "{err}"
+    );
+}

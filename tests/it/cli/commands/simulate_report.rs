@@ -1,0 +1,157 @@
+//! Tests of a run's page in a real browser.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use phalanx_simulation::report::{ReportMeta, page};
+use phalanx_simulation::{FaultRule, Network, NetworkOptions, TranscriptDetail};
+use tempfile::TempDir;
+
+use crate::support::browser::HeadlessBrowser;
+
+/// Runs five nodes for 60 s. Two are cut off from 5 s to 35 s, and one crashes at 45 s.
+fn partitioned_run() -> Network {
+    let options = NetworkOptions {
+        detail: TranscriptDetail::Packets,
+        ..NetworkOptions::default()
+    };
+    let mut network = Network::new(options, 3);
+    let nodes = network.add_plain_nodes(5);
+    let run = |network: &mut Network, secs| {
+        let ran = network.run_for(Duration::from_secs(secs));
+        ran.expect("no promise is broken");
+    };
+    network.start_all();
+    run(&mut network, 5);
+    let cut = network.add_rule(FaultRule::partition(&[&nodes[..3], &nodes[3..]]));
+    run(&mut network, 30);
+    network.remove_rule(cut);
+    run(&mut network, 10);
+    network.crash(nodes[1]);
+    run(&mut network, 15);
+    network
+}
+
+fn write_report(dir: &Path) -> PathBuf {
+    let meta = ReportMeta {
+        title: "two of five are cut off",
+        description: "And one crashes <later>.",
+        replay_command: "phalanx simulate cut-off.yaml --seeds 3",
+        duration: Duration::from_secs(60),
+        ..ReportMeta::default()
+    };
+    let file = dir.join("report.html");
+    std::fs::write(&file, page(partitioned_run().transcript(), &meta)).unwrap();
+    file
+}
+
+#[test]
+fn browser_renders_simulation_report_timeline() {
+    let Some(browser) = HeadlessBrowser::find() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    let file = write_report(dir.path());
+    let drawn = browser.dump(&file, "");
+    for expected in [
+        r#"data-drawn="yes""#,
+        r#"class="pass">PASS<"#,
+        "And one crashes &lt;later&gt;.",
+        "phalanx simulate cut-off.yaml --seeds 3",
+        "packets cut between 0, 1, 2 | 3, 4",
+        ", 5 s to 35 s</title>",
+        "0 s – 60 s",
+    ] {
+        assert!(drawn.contains(expected), "{expected} is missing in {drawn}");
+    }
+    let count = |what: &str| drawn.matches(what).count();
+    assert_eq!(count(r#"role="button">"#), 5, "a name for each lane");
+    assert_eq!(count(r#"class="band""#), 5, "the fault touches all lanes");
+    assert_eq!(count(r#"class="curve""#), 1);
+    assert_eq!(
+        count(r#"<path class="dead""#),
+        5,
+        "all were held dead by somebody"
+    );
+    assert!(
+        !drawn.contains(r#"class="message"#),
+        "messages are drawn on demand"
+    );
+
+    let picture = browser.screenshot(&file, 900);
+    assert!(picture.starts_with(b"\x89PNG"));
+    // The picture of an empty page with this size has about 6 kB.
+    assert!(picture.len() > 20_000, "{} bytes", picture.len());
+}
+
+/// A scenario with three nodes that expects the third one to be dead, although it has no fault.
+const FAILING_SCENARIO: &str = "\
+version: 1
+name: disappointed
+about: Nothing happens, and yet n3 is expected to be seen dead.
+cost: quick
+duration: 20s
+nodes: {count: 3}
+expect:
+  eventually:
+    - {within: 10s, seen: {who: n3, as: dead}}
+";
+
+#[test]
+fn failed_run_report_shows_violated_expectation() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("disappointed.yaml");
+    std::fs::write(&file, FAILING_SCENARIO).unwrap();
+    let reports = dir.path().join("not/there/yet");
+    let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+        .current_dir(&dir)
+        .args(["simulate", "--seeds", "7", "--report"])
+        .args([&reports, &file])
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    let report = reports.join("disappointed-7.html");
+    assert!(
+        stderr.contains(&format!("see the page: {}", report.display())),
+        "{stderr}"
+    );
+    let Some(browser) = HeadlessBrowser::find() else {
+        return;
+    };
+    let drawn = browser.dump(&report, "");
+    for expected in [
+        r#"class="fail">FAIL<"#,
+        "expect.eventually[0], after 10 s",
+        "--seeds 7",
+        r#"role="button">n3<"#,
+        r#"id="broken-line""#,
+        r#"<li class="violation">"#,
+        "5 s – 11 s",
+    ] {
+        assert!(drawn.contains(expected), "{expected} is missing in {drawn}");
+    }
+    let closer = browser.dump(&report, "from=9&to=10&messages");
+    assert!(closer.contains("9 s – 10 s"));
+    assert!(closer.contains(r#"class="message""#), "{closer}");
+    assert!(closer.contains("ping, "), "{closer}");
+}
+
+#[test]
+fn unwritable_report_directory_is_usage_error() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("disappointed.yaml");
+    std::fs::write(&file, FAILING_SCENARIO).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+        .arg("simulate")
+        .args([&file, Path::new("--report"), &file])
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    assert!(
+        stderr.starts_with(&format!("error: --report {}: ", file.display())),
+        "{stderr}"
+    );
+}

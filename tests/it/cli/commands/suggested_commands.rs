@@ -1,0 +1,44 @@
+//! Tests that every `phalanx` command in an error, a warning or a refusal exists, with its options.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use regex::Regex;
+
+use crate::cli::fixture::phalanx;
+
+#[test]
+fn commands_suggested_in_messages_exist() {
+    let mut commands = BTreeSet::new();
+    collect(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
+        &mut commands,
+    );
+    assert!(commands.len() > 5, "{commands:?}");
+    for command in commands {
+        let arguments = command.split(' ').skip(1);
+        let output = phalanx(&[]).args(arguments).arg("--help").output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{command}: {error}");
+    }
+}
+
+/// Adds the commands between backticks in the texts of the source code.
+fn collect(directory: &Path, commands: &mut BTreeSet<String>) {
+    let line_end = Regex::new(r"\\\n\s*").unwrap();
+    let command = Regex::new("`(phalanx [^`]+)`").unwrap();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            collect(&path, commands);
+        } else if path.extension().is_some_and(|ending| ending == "rs") {
+            let source = fs::read_to_string(&path).unwrap();
+            let is_code = |line: &&str| !line.trim_start().starts_with("//");
+            let code: Vec<&str> = source.lines().filter(is_code).collect();
+            let code = line_end.replace_all(&code.join("\n"), "").into_owned();
+            let found = command.captures_iter(&code);
+            commands.extend(found.map(|found| found[1].to_owned()));
+        }
+    }
+}

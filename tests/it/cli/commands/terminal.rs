@@ -1,0 +1,57 @@
+//! Output that appears only in a terminal. The test uses `script` (util-linux) as a terminal.
+
+use std::process::{Command, Stdio};
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, all_but, phalanx, wait_for_view};
+use crate::support::is_installed;
+
+const RED: &str = "\x1b[1;31m 1 ";
+
+/// Returns everything that a terminal shows of a command, including standard error.
+fn run_in_terminal(args: &str, variables: &[(&str, String)]) -> String {
+    let binary = phalanx(variables);
+    let mut command = Command::new("script");
+    command.env_clear().env("PATH", "/usr/bin:/bin");
+    command.envs(
+        binary
+            .get_envs()
+            .filter_map(|(name, value)| Some((name, value?))),
+    );
+    let line = format!("{} {args}", binary.get_program().display());
+    let output = command
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn terminal_output_has_color_and_progress() {
+    if !is_installed("script") {
+        eprintln!("skipped: `script`, which is a terminal, is not installed");
+        return;
+    }
+    let fixture = BrokerFixture::new(2);
+    let mut brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    drop(brokers.pop());
+    wait_for_view(&[&brokers[0]], &all_but([0], 1, "dead"));
+    let variable = (
+        "PHALANX_ADMIN",
+        format!("127.0.0.1:{}", fixture.admin_port(0)),
+    );
+    let plain = [variable.clone(), ("NO_COLOR", "1".to_owned())];
+    for args in ["members", "top --count 1"] {
+        let text = run_in_terminal(args, std::slice::from_ref(&variable));
+        assert!(text.contains(RED), "{args}: {text:?}");
+        let text = run_in_terminal(args, &plain);
+        assert!(
+            text.contains("dead") && !text.contains("\x1b[1;31m"),
+            "{args}: {text:?}"
+        );
+    }
+    let text = run_in_terminal("members --until 1=alive --within 1", &plain);
+    assert!(text.contains("waiting: 1 is dead, not alive …"), "{text:?}");
+    let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
+    assert!(text.contains("asking all members, for at most"), "{text:?}");
+}

@@ -1,0 +1,192 @@
+//! The commands that ask a node, for a person who uses them for the first time, and for scripts.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::cli::admin::http_api::run;
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::support::{ChildProcess, wait_until};
+
+#[test]
+fn admin_address_comes_from_flag_or_env() {
+    let fixture = BrokerFixture::new(1);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let address = format!("127.0.0.1:{}", fixture.admin_port(0));
+    let by_variable = [("PHALANX_ADMIN", address.clone())];
+    for command in [
+        phalanx(&by_variable).arg("members"),
+        phalanx(&[]).args(["members", "--admin", &address]),
+        phalanx(&[("PHALANX_ADMIN", "nowhere:1".to_owned())]).args([
+            "members",
+            "--admin",
+            &format!("http://{address}"),
+        ]),
+    ] {
+        let (code, out, err) = run(command);
+        assert_eq!(code, Some(0), "{err}");
+        assert!(out.contains("this node"), "{out}");
+    }
+
+    // The node has answered, but it refuses the command.
+    let (code, _, err) = run(phalanx(&by_variable).args(["forget", "0"]));
+    assert_eq!(code, Some(1));
+    assert!(
+        err.starts_with(&format!("error: answer from http://{address}/: ")),
+        "{err}"
+    );
+}
+
+#[test]
+fn invalid_admin_address_is_usage_error() {
+    for wrong in ["ftp://127.0.0.1:9600", "127.0.0.1:9600/members", ""] {
+        for args in [
+            &["members", "--until", "0=alive"][..],
+            &["top"],
+            &["doctor"],
+        ] {
+            let (code, _, err) = run(phalanx(&[]).args(args).args(["--admin", wrong]));
+            assert_eq!(code, Some(2), "{args:?} {wrong:?}: {err}");
+            assert!(err.contains("http://host:port"), "{err}");
+        }
+    }
+}
+
+#[test]
+fn missing_certificate_file_is_usage_error() {
+    for command in ["inspect", "rehearse"] {
+        let (code, _, err) = run(phalanx(&[]).args(["certs", command, "missing.pem"]));
+        assert_eq!(code, Some(2), "{command}: {err}");
+        assert!(err.contains("missing.pem"), "{command}: {err}");
+    }
+}
+
+#[test]
+fn top_command_survives_node_restart() {
+    let fixture = BrokerFixture::new(1);
+    let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let address = format!("127.0.0.1:{}", fixture.admin_port(0));
+    let mut command = phalanx(&[("PHALANX_ADMIN", address)]);
+    let top = ChildProcess::spawn("top", command.arg("top"), fixture.directory());
+    let pages = || {
+        String::from_utf8(top.stdout())
+            .unwrap()
+            .matches("1 of 1 members are live")
+            .count()
+    };
+    let more_than = |seen: usize| {
+        wait_until("it shows more", TIMEOUT, || {
+            (pages() > seen).then_some(()).ok_or_else(|| top.stderr())
+        });
+    };
+    more_than(0);
+    drop(brokers);
+    wait_until("it says so", TIMEOUT, || {
+        let stderr = top.stderr();
+        stderr
+            .contains("no answer since 20")
+            .then_some(())
+            .ok_or(stderr)
+    });
+    let seen = pages();
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    more_than(seen);
+}
+
+#[test]
+fn ready_command_fails_until_node_joins() {
+    let fixture = BrokerFixture::new(2);
+    let unused_port = fixture.cluster_ports().last().unwrap().to_string();
+    let contact = fixture.start_with(0, &BrokerSecurity::Plain, &[0]);
+    let ready = |id: usize| {
+        let address = format!("127.0.0.1:{}", fixture.admin_port(id));
+        run(phalanx(&[("PHALANX_ADMIN", address)]).arg("ready"))
+    };
+    wait_until("the first is ready", TIMEOUT, || match ready(0) {
+        (Some(0), out, _) if out == "ready\n" => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    // This node runs, but it cannot join, because its advertised address does not reach it.
+    let mut variables = fixture.variables(1, &BrokerSecurity::Plain, &[0]);
+    variables.push((
+        "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
+        unused_port,
+    ));
+    let outside = fixture.start_with_env(1, &variables);
+    wait_until("it is refused", TIMEOUT, || {
+        outside.get("/members")?;
+        let count = outside.refusals("DialBackFailed") + contact.refusals("DialBackFailed");
+        (count > 0)
+            .then_some(())
+            .ok_or_else(|| outside.process.stderr())
+    });
+    let (code, out, err) = ready(1);
+    assert_eq!(code, Some(1), "{err}");
+    assert!(out.starts_with("not ready: "), "{out}");
+    drop(outside);
+    let (code, out, err) = ready(1);
+    assert_eq!((code, out.as_str()), (Some(1), ""));
+    assert!(err.starts_with("error: no answer from "), "{err}");
+}
+
+#[test]
+fn local_command_prints_json_lines() {
+    let (code, out, err) =
+        run(phalanx(&[]).args(["local", "--nodes", "2", "--check", "--format", "json"]));
+    assert_eq!(code, Some(0), "{err}");
+    let lines: Vec<Value> = out
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    let [nodes, sees, end] = &lines[..] else {
+        panic!("{out}");
+    };
+    assert_eq!(nodes["nodes"].as_array().unwrap().len(), 2);
+    assert!(
+        nodes["nodes"][1]["admin"]
+            .as_str()
+            .unwrap()
+            .starts_with("http://127.0.0.1:")
+    );
+    assert_eq!(sees["sees"]["0"]["1"], "alive");
+    assert!(
+        end["formed_secs"].is_f64() && end["left_secs"].is_f64(),
+        "{end}"
+    );
+}
+
+#[test]
+fn simulate_check_lists_scenarios_as_json() {
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/simulations/partitions/bridge-node.yaml"
+    );
+    let (code, out, err) =
+        run(phalanx(&[]).args(["simulate", file, "--check", "--format", "json"]));
+    assert_eq!(code, Some(0), "{err}");
+    let listed: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(listed[0]["scenario"], "bridge-node");
+    assert_eq!(listed[0]["file"], file);
+}
+
+#[test]
+fn startup_error_uses_configured_log_format() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("config.yaml");
+    fs::write(&config, "zeebe: {broker: {cluster: {nodeId: many}}}").unwrap();
+    let mut command = phalanx(&[]);
+    let config = config.display().to_string();
+    command.args(["broker", "--log-format", "json", "--config", &config]);
+    let (code, _, err) = run(&mut command);
+    assert_eq!(code, Some(2), "{err}");
+    let lines: Vec<Value> = err
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    let last = lines.last().unwrap();
+    assert_eq!(last["level"], "ERROR");
+    assert!(
+        last["message"].as_str().unwrap().contains("nodeId"),
+        "{last}"
+    );
+}

@@ -1,0 +1,233 @@
+//! A refused connection has the same name at both ends. It is in both logs, in the refusals and
+//! events of the refusing node, and in the last line of the refused one.
+
+use std::collections::BTreeSet;
+
+use phalanx_trust::DevCertificates;
+use serde_json::Value;
+
+use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT};
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// The codes that end a connection during the TLS handshake or before it. Such a connection has no
+/// span.
+const HANDSHAKE_CODES: [&str; 3] = ["BadSignature", "IdentityMismatch", "SecurityMismatch"];
+
+const CLIENT_AUTH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
+const CLUSTER_ID: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERID";
+const TOKEN: &str = "ZEEBE_BROKER_CLUSTER_TOKEN";
+
+/// Each row has the security of the member and of the joiner, a variable that makes the member
+/// refuse the joiner, and the code.
+const ROWS: &str = "
+plain | plain | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=another | ClusterNameMismatch
+plain | plain | ZEEBE_BROKER_CLUSTER_CLUSTERID=another | ClusterIdMismatch
+plain | plain | ZEEBE_BROKER_CLUSTER_TOKEN=another-token-1234567890 | TokenMismatch
+plain | plain | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse
+plain | plain | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed
+plain | tls | none=none | SecurityMismatch
+tls | tls | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=another | ClusterNameMismatch
+tls | tls | ZEEBE_BROKER_CLUSTER_TOKEN= | TokenRequired
+tls | tls | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse
+tls | plain | none=none | SecurityMismatch
+tls | stranger | none=none | BadSignature
+tls | tls | ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=nobody | IdentityMismatch
+demanding | believing | none=none | BadSignature";
+
+#[test]
+fn refusal_has_same_correlation_id_at_both_ends() {
+    let fixture = BrokerFixture::new(4);
+    let tls = fixture.certificates();
+    let ca = DevCertificates::new(now()).unwrap();
+    let directory = fixture.directory().join("strangers");
+    let files = ca.write_node(&directory, "node1").unwrap();
+    let untrusted = BrokerSecurity::Tls(NodeCertFiles {
+        chain: files.certificate_chain,
+        key: files.private_key,
+        trusted: None,
+    });
+    let trusts_cluster = trusting(&fixture, &untrusted, &tls[0]);
+    let unused_port = fixture.cluster_ports().last().unwrap().to_string();
+    let token = (TOKEN, "a-token-of-this-cluster-123456");
+    for (name, security, inside) in [
+        (
+            "plain",
+            &BrokerSecurity::Plain,
+            &[token, (CLUSTER_ID, "one")][..],
+        ),
+        ("tls", &tls[0], &[token]),
+        // In this row, the member does not trust the joiner's certificate.
+        ("demanding", &tls[0], &[(CLIENT_AUTH, "required")]),
+    ] {
+        let start = |id, security: &BrokerSecurity, extra: Option<(&str, &str)>| {
+            let mut variables: Vec<(&str, String)> = fixture.variables(id, security, &[0]);
+            for (name, value) in inside.iter().copied().chain(extra) {
+                variables.retain(|(known, _)| *known != name);
+                variables.push((name, value.replace("NOBODY", &unused_port)));
+            }
+            fixture.start_with_args(id, &variables, &["--log-format", "json"])
+        };
+        let member = start(0, security, None);
+        wait_until("the member answers", TIMEOUT, || member.states());
+        for row in ROWS.trim().lines() {
+            let columns: Vec<_> = row.split(" | ").collect();
+            let [of, joiner, variable, code] = columns[..] else {
+                panic!("{row}");
+            };
+            if of != name {
+                continue;
+            }
+            let security = match joiner {
+                "plain" => &BrokerSecurity::Plain,
+                "tls" => &tls[1],
+                "stranger" => &untrusted,
+                _ => &trusts_cluster,
+            };
+            let extra = variable.split_once('=').filter(|(name, _)| *name != "none");
+            expect_same_correlation_id(&member, start(1, security, extra), code);
+        }
+    }
+}
+
+/// Returns `one`, but it also trusts the CA of `other`.
+fn trusting(
+    fixture: &BrokerFixture,
+    one: &BrokerSecurity,
+    other: &BrokerSecurity,
+) -> BrokerSecurity {
+    let (BrokerSecurity::Tls(one), BrokerSecurity::Tls(other)) = (one, other) else {
+        panic!("both have certificates");
+    };
+    let trusted = fixture.directory().join("others.pem");
+    std::fs::copy(&other.chain, &trusted).unwrap();
+    BrokerSecurity::Tls(NodeCertFiles {
+        chain: one.chain.clone(),
+        key: one.key.clone(),
+        trusted: Some(trusted),
+    })
+}
+
+/// Waits until both ends have refused with this code, and checks that both use the same name for
+/// the connection.
+fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
+    let found = wait_until(&format!("both say {code}"), TIMEOUT, || {
+        let (member_side, joiner_side) = (
+            correlation_ids(member, code),
+            correlation_ids(&joiner, code),
+        );
+        let common: BTreeSet<_> = member_side.intersection(&joiner_side).cloned().collect();
+        match common.is_empty() {
+            true => Err(format!(
+                "{member_side:?}, {joiner_side:?}\n{}",
+                joiner.process.stderr()
+            )),
+            false => Ok(common),
+        }
+    });
+    for name in &found {
+        let is_short = name.len() == 8 && name.chars().all(|digit| digit.is_ascii_hexdigit());
+        assert!(is_short, "{name}");
+    }
+    expect_listed(member, &joiner, code);
+    if !HANDSHAKE_CODES.contains(&code) {
+        expect_spans(member, &joiner, &found);
+    }
+    expect_final_log_line(joiner, member, code);
+}
+
+/// Returns the names that the log gives to the connections that were refused with `code`.
+fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
+    lines(broker)
+        .iter()
+        .filter(|line| line["code"] == code)
+        .filter_map(|line| line["correlation"].as_str().map(str::to_owned))
+        .collect()
+}
+
+/// Returns the lines of the log, except a last line that is not complete.
+fn lines(broker: &BrokerProcess) -> Vec<Value> {
+    let log = broker.process.stderr();
+    let whole = log.rsplit_once('\n').map_or("", |(whole, _)| whole);
+    let object = |line| serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {line}"));
+    whole.lines().map(object).collect()
+}
+
+/// Checks that the member's refusals and events have names that are also in the joiner's log.
+fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
+    wait_until("refusals and events say so", TIMEOUT, || {
+        let joiner_side = correlation_ids(joiner, code);
+        let refusals = member.get("/refusals")?;
+        let mut refusals = refusals.as_array().unwrap().iter();
+        let listed = refusals.find(|refusal| refusal["code"] == code);
+        let listed = listed.and_then(|refusal| refusal["last_correlation"].as_str());
+        let events = member.get("/events/recent")?;
+        let has_event = events["events"].as_array().unwrap().iter().any(|event| {
+            event["code"] == code
+                && event["correlation"]
+                    .as_str()
+                    .is_some_and(|name| joiner_side.contains(name))
+        });
+        let is_listed = listed.is_some_and(|name| joiner_side.contains(name));
+        match is_listed && has_event {
+            true => Ok(()),
+            false => Err(format!(
+                "listed: {listed:?}, told: {has_event}, there: {joiner_side:?}"
+            )),
+        }
+    });
+}
+
+/// Checks that lines of both ends are within the span of the connection and the span of the join.
+fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet<String>) {
+    let within = |broker: &BrokerProcess| {
+        lines(broker).into_iter().find_map(|line| {
+            let spans = line["spans"].as_array()?.clone();
+            let connection = spans.iter().find(|span| {
+                span["name"] == "connection"
+                    && span["correlation"]
+                        .as_str()
+                        .is_some_and(|name| found.contains(name))
+            })?;
+            let join = spans.iter().find(|span| span["name"] == "join")?;
+            Some((connection.clone(), join["role"].clone()))
+        })
+    };
+    let ((member_side, contact), (joiner_side, role)) =
+        wait_until("both log within spans", TIMEOUT, || {
+            let both = within(member).zip(within(joiner));
+            both.ok_or_else(|| format!("{found:?}\n{}", joiner.process.stderr()))
+        });
+    assert_eq!((&contact, &role), (&"contact".into(), &"joiner".into()));
+    assert_eq!(
+        (&member_side["role"], &joiner_side["role"]),
+        (&"listener".into(), &"dialer".into())
+    );
+    for span in [&member_side, &joiner_side] {
+        assert_eq!(span["purpose"], "join", "{span}");
+        assert!(
+            span["peer"].as_str().unwrap().starts_with("127.0.0.1:"),
+            "{span}"
+        );
+    }
+}
+
+/// Checks that a node that is refused for good has the name in its last line.
+fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code: &str) {
+    if code == "DialBackFailed" {
+        return;
+    }
+    assert_eq!(joiner.wait().code(), Some(4), "{code}");
+    let last = lines(&joiner).pop().unwrap();
+    let message = last["message"].as_str().unwrap();
+    let ours = "this node cannot join, because it refuses ";
+    let is_final_error = message.starts_with(ours) || message.contains(" refused this node: ");
+    assert!(is_final_error, "{last}");
+    assert_eq!(last["level"], "ERROR", "{last}");
+    assert!(
+        correlation_ids(member, code)
+            .iter()
+            .any(|name| message.contains(name)),
+        "{last}"
+    );
+}

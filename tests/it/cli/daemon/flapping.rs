@@ -1,0 +1,81 @@
+//! A broker is paused again and again. The test checks what an operator sees.
+
+use crate::cli::admin::dashboard::visit;
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, all_but, phalanx, request, wait_for_view,
+};
+use crate::support::webdriver::BrowserPage;
+
+#[test]
+fn repeatedly_paused_broker_is_reported_as_flapping() {
+    let fixture = BrokerFixture::new(3);
+    let brokers = fixture.start_cluster(&[
+        BrokerSecurity::Plain,
+        BrokerSecurity::Plain,
+        BrokerSecurity::Plain,
+    ]);
+    let (others, paused) = ([&brokers[0], &brokers[1]], &brokers[2]);
+
+    paused.process.stop();
+    wait_for_view(&others, &all_but(0..3, 2, "dead"));
+    paused.signal("CONT");
+    wait_for_view(&others, &alive(0..3));
+    paused.process.stop();
+    wait_for_view(&others, &all_but(0..3, 2, "dead"));
+    paused.signal("CONT");
+    wait_for_view(&others, &alive(0..3));
+
+    assert_one_flapping_event(others[0]);
+    assert_counted_as_alive(&fixture);
+    assert_dashboard_shows_flapping(&fixture);
+}
+
+fn assert_one_flapping_event(broker: &BrokerProcess) {
+    let recent = broker.get("/events/recent").unwrap();
+    let events = recent["events"].as_array().unwrap().iter();
+    let kinds = events.filter(|event| event["member"] == "2");
+    let kinds: Vec<_> = kinds.map(|event| event["kind"].as_str().unwrap()).collect();
+    let ends = |kind: &&str| !["MemberSuspected", "MemberRefuted"].contains(kind);
+    let kinds: Vec<_> = kinds.into_iter().filter(ends).collect();
+    let expected = [
+        "MemberJoined",
+        "MemberDied",
+        "MemberJoined",
+        "MemberUnstable",
+    ];
+    assert_eq!(kinds, expected);
+}
+
+fn assert_counted_as_alive(fixture: &BrokerFixture) {
+    let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
+    let args = ["members", "--admin", &admin, "--until", "2=alive"];
+    let output = phalanx(&[]).args(args).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let port = format!("127.0.0.1:{}", fixture.port(2));
+    let shown = String::from_utf8(output.stdout).unwrap();
+    let row = shown.lines().find(|line| line.contains(&port));
+    assert!(row.is_some_and(|row| row.contains("unstable")), "{shown}");
+    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
+    for line in [
+        r#"phalanx_members{state="alive"} 3"#,
+        "phalanx_members_unstable 1",
+        r#"phalanx_live_members{role="broker"} 3"#,
+    ] {
+        assert!(
+            metrics.lines().any(|found| found == line),
+            "{line}: {metrics}"
+        );
+    }
+}
+
+fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    page.emulate("light", (1280, 1240));
+    visit(&page, fixture);
+    page.wait_for("#verdict", "All 3 members are alive");
+    page.wait_for("#attention", "2 is unstable.");
+    page.wait_for("#members tr[data-member='2']", "unstable");
+    page.wait_for("#timeline li[data-kind='MemberUnstable']", "2 is unstable");
+}

@@ -1,0 +1,223 @@
+//! Strangers cannot fill a log, however often they repeat something. Each kind of line is logged a
+//! few times, and after that only the number of further ones. The counters go on.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, Shutdown, TcpStream, UdpSocket};
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, all_but, phalanx, request_with,
+    wait_for_view,
+};
+use crate::support::wait_until;
+
+/// The number of repetitions. It is far above the number of lines that are logged of one kind.
+const REPETITIONS: usize = 60;
+/// The most lines of one kind in the log within a minute.
+const LINES_MAX: usize = 10;
+/// The number of strangers that connect after a death. It is above the number of events that a node
+/// keeps.
+const FLOOD_CONNECTIONS: u64 = 1_200;
+
+#[test]
+fn connection_flood_logging_is_rate_limited() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
+    variables.extend([
+        ("MANAGEMENT_SERVER_TOKEN", "8d6bff1b2c0e4a7f93".to_owned()),
+        ("ZEEBE_BROKER_NETWORK_TRANSPORT", "quic".to_owned()),
+    ]);
+    let broker = fixture.start_with_args(0, &variables, &["--log-format", "json"]);
+    wait_until("it is ready", TIMEOUT, || {
+        let (head, _) = request_with(fixture.admin_port(0), "GET", "/ready", "")?;
+        head.contains("204").then_some(()).ok_or(head)
+    });
+    let before = broker.process.stderr().lines().count();
+
+    // A TLS node receives plaintext frames, broken TLS, other data, and nothing at all.
+    let hello = b"PH\x01\x01\0\0\0\x04\0\0\0\0";
+    let garbage = b"\x16\x03\x01\0\x04garbage that is no ClientHello";
+    for bytes in [
+        &hello[..],
+        &garbage[..],
+        &b"GET / HTTP/1.1\r\n\r\n"[..],
+        &[],
+    ] {
+        for _ in 0..REPETITIONS {
+            send_and_close(fixture.port(0), bytes);
+        }
+    }
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    for port in [fixture.port(0), fixture.port(0) + 1] {
+        for length in 0..REPETITIONS {
+            // The datagram may be lost, because the node must neither answer nor log it.
+            let _ = socket.send_to(&[0xC3].repeat(length * 20), (Ipv4Addr::LOCALHOST, port));
+        }
+    }
+    for headers in [
+        "",
+        "Host: rebound.example\r\n",
+        "Origin: https://example.org\r\n",
+    ] {
+        for _ in 0..REPETITIONS {
+            request_with(fixture.admin_port(0), "GET", "/members", headers).unwrap();
+        }
+    }
+
+    let bearer = "Authorization: Bearer 8d6bff1b2c0e4a7f93\r\n";
+    let get = |path: &str| {
+        let (_, body) = request_with(fixture.admin_port(0), "GET", path, bearer)?;
+        Ok::<_, String>(body)
+    };
+    wait_until("all is counted", TIMEOUT, || {
+        let refusals: Value = serde_json::from_str(&get("/refusals")?).unwrap();
+        let count = |code: &str| {
+            let mut all = refusals.as_array().unwrap().iter();
+            let found = all.find(|one| one["code"] == code);
+            found.map_or(0, |one| one["count"].as_u64().unwrap())
+        };
+        let all = ["SecurityMismatch", "HandshakeFailed", "ProtocolViolation"];
+        let is_counted = all.iter().all(|code| count(code) >= REPETITIONS as u64);
+        is_counted.then_some(()).ok_or_else(|| refusals.to_string())
+    });
+    let metrics = get("/metrics").unwrap();
+    for reason in ["no_token", "foreign_host", "foreign_origin"] {
+        let line =
+            format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {REPETITIONS}\n");
+        assert!(metrics.contains(&line), "{line}{metrics}");
+    }
+
+    // There are only a few lines of each kind, and none about connections without data.
+    let kinds = kinds(&broker, before);
+    assert!(!kinds.is_empty(), "it is told");
+    for (kind, lines) in &kinds {
+        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
+    }
+    assert!(kinds.len() <= 6, "{kinds:?}");
+    wait_until(
+        "the rest is told as a number",
+        Duration::from_secs(90),
+        || {
+            let log = broker.process.stderr();
+            let is_logged = log.lines().any(|line| {
+                let line: Value = serde_json::from_str(line).unwrap_or_default();
+                line["code"] == "SecurityMismatch"
+                    && line["message"]
+                        .as_str()
+                        .is_some_and(|text| text.starts_with("suppressed lines"))
+                    && line["lines"].as_u64() >= Some((REPETITIONS - LINES_MAX) as u64)
+            });
+            is_logged.then_some(()).ok_or(log)
+        },
+    );
+}
+
+#[test]
+fn connection_flood_does_not_evict_death_event() {
+    let fixture = BrokerFixture::new(2);
+    let mut brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    drop(brokers.pop());
+    let survivor = &brokers[0];
+    wait_for_view(&[survivor], &all_but([0], 1, "dead"));
+
+    for _ in 0..FLOOD_CONNECTIONS {
+        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+    }
+    survivor.wait_for_refusals("ProtocolViolation", FLOOD_CONNECTIONS);
+
+    let events = survivor.get("/events/recent").unwrap();
+    let events = events["events"].as_array().unwrap();
+    let of_kind = |kind: &str| events.iter().filter(|event| event["kind"] == kind).count();
+    assert_eq!(of_kind("MemberDied"), 1);
+    let refused = of_kind("Refused");
+    assert!((1..=2 * LINES_MAX).contains(&refused), "{refused}");
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    for command in [&["events"][..], &["top", "--count", "1"]] {
+        let output = phalanx(&[])
+            .args(command)
+            .args(["--admin", &admin])
+            .output();
+        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(stdout.contains("1 is dead, says"), "{command:?}: {stdout}");
+        assert!(
+            stdout.contains("ProtocolViolation"),
+            "{command:?}: {stdout}"
+        );
+    }
+}
+
+#[test]
+fn file_descriptor_exhaustion_is_logged_once() {
+    let fixture = BrokerFixture::new(1);
+    let broker = fixture.start(0, &BrokerSecurity::Plain);
+    wait_until("it listens", TIMEOUT, || broker.states());
+    let process = broker.process.id().to_string();
+    let open = || {
+        let descriptors = fs::read_dir(format!("/proc/{process}/fd"));
+        descriptors.unwrap().count()
+    };
+    let limit = open() + 4;
+    let status = Command::new("prlimit")
+        .args(["--pid", &process, &format!("--nofile={limit}")])
+        .status();
+    assert!(status.unwrap().success());
+
+    let warnings = || {
+        let log = broker.process.stderr();
+        let is_warning = |line: &&str| line.contains("cannot accept connections");
+        log.lines()
+            .filter(is_warning)
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    let is_full = |wanted: bool| {
+        let open = open();
+        ((open >= limit) == wanted)
+            .then_some(())
+            .ok_or_else(|| format!("{open} descriptors of {limit}"))
+    };
+    let start = tokio::time::Instant::now();
+
+    // Each time connections end, the node accepts others, until there is no free descriptor again.
+    for _ in 0..20 {
+        // More than 4 descriptors can be free, because the count may include closing connections.
+        let connections: Vec<_> = (0..12)
+            .map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, fixture.port(0))).unwrap())
+            .collect();
+        wait_until("no descriptor is left", TIMEOUT, || is_full(true));
+        let warning = wait_until("the log has a warning", TIMEOUT, || {
+            warnings().pop().ok_or_else(|| broker.process.stderr())
+        });
+        assert!(warning.contains("LimitNOFILE"), "{warning}");
+        drop(connections);
+        wait_until("some are free", TIMEOUT, || is_full(false));
+    }
+    // The warning repeats once a minute.
+    let warnings = warnings();
+    let minutes = start.elapsed().as_secs() / 60;
+    assert!(warnings.len() as u64 <= 1 + minutes, "{warnings:#?}");
+}
+
+/// Connects, sends `bytes` and waits until the other end closes the connection.
+pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let _ = stream.write_all(bytes);
+    let _ = stream.shutdown(Shutdown::Write);
+    let _ = stream.read_to_end(&mut Vec::new());
+}
+
+/// Returns the number of lines of each kind, starting with line `before`.
+fn kinds(broker: &BrokerProcess, before: usize) -> std::collections::BTreeMap<String, usize> {
+    let mut kinds = std::collections::BTreeMap::new();
+    for line in broker.process.stderr().lines().skip(before) {
+        let line: Value = serde_json::from_str(line).unwrap();
+        let kind = format!("{} {}", line["message"], line["code"]);
+        *kinds.entry(kind).or_default() += 1;
+    }
+    kinds
+}

@@ -1,0 +1,140 @@
+//! The log of a node. A node runs on even if its output cannot be written or read.
+
+use std::fs::OpenOptions;
+use std::io::{PipeReader, Read, Write, pipe};
+use std::process::{Command, Stdio};
+use std::thread;
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
+use crate::support::{free_ports, wait_until};
+
+/// The ways in which a log cannot be written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BrokenOutput {
+    FullDisk,
+    ClosedPipe,
+    BlockedPipe,
+}
+
+const BROKEN_OUTPUTS: [BrokenOutput; 3] = [
+    BrokenOutput::FullDisk,
+    BrokenOutput::ClosedPipe,
+    BrokenOutput::BlockedPipe,
+];
+
+impl BrokenOutput {
+    /// Returns an output of this kind. It also returns the reader that stands still, because the
+    /// pipe must stay open.
+    fn open(self) -> (Stdio, Option<PipeReader>) {
+        if self == Self::FullDisk {
+            let full = OpenOptions::new().write(true).open("/dev/full");
+            return (full.unwrap().into(), None);
+        }
+        let (reader, writer) = pipe().unwrap();
+        let reader = (self == Self::BlockedPipe).then_some(reader);
+        if reader.is_some() {
+            // Fills the pipe, and waits until it is read.
+            let mut filler = writer.try_clone().unwrap();
+            thread::spawn(move || filler.write_all(&[b'\n'; 1 << 17]));
+        }
+        (writer.into(), reader)
+    }
+}
+
+/// Starts a command, and waits until the node at `admin` is ready and `is_as_expected` returns
+/// true. Then it ends the command, and returns the output that its reader can read after that.
+fn run_with_broken_output(
+    log: BrokenOutput,
+    command: &mut Command,
+    admin: u16,
+    is_as_expected: fn(&str) -> bool,
+) -> String {
+    let (stderr, reader) = log.open();
+    let mut child = command.stderr(stderr).spawn().unwrap();
+    wait_until(&format!("{log:?}: it serves"), TIMEOUT, || {
+        request(admin, "GET", "/ready")?;
+        let (_, metrics) = request(admin, "GET", "/metrics")?;
+        is_as_expected(&metrics).then_some(()).ok_or(metrics)
+    });
+    // If the reader goes on, it receives the last lines.
+    let reader = reader.map(|mut reader| {
+        thread::spawn(move || {
+            let mut text = String::new();
+            reader.read_to_string(&mut text).unwrap();
+            text
+        })
+    });
+    let id = child.id().to_string();
+    assert!(
+        Command::new("kill")
+            .args(["-TERM", &id])
+            .status()
+            .unwrap()
+            .success()
+    );
+    let status = wait_until(&format!("{log:?}: it ends"), TIMEOUT, || {
+        child
+            .try_wait()
+            .unwrap()
+            .ok_or_else(|| "it runs".to_owned())
+    });
+    assert_eq!(status.code(), Some(0), "{log:?}");
+    // The pipe must have no other writer.
+    *command = phalanx(&[]);
+    reader.map_or_else(String::new, |reader| reader.join().unwrap())
+}
+
+#[test]
+fn broker_survives_unwritable_log() {
+    for log in BROKEN_OUTPUTS {
+        let fixture = BrokerFixture::new(1);
+        let mut command = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[0]));
+        let admin = fixture.admin_port(0);
+        let is_expected = match log {
+            // Lines that wait for a reader are not lost.
+            BrokenOutput::BlockedPipe => {
+                |metrics: &str| metrics.contains("phalanx_log_lines_lost_total 0")
+            }
+            _ => |metrics: &str| {
+                let lost = metrics
+                    .lines()
+                    .find_map(|line| line.strip_prefix("phalanx_log_lines_lost_total "));
+                lost.is_some_and(|lost| lost != "0")
+            },
+        };
+        let text = run_with_broken_output(log, command.arg("broker"), admin, is_expected);
+        let is_logged = text.contains("broker started") && text.contains("left the cluster");
+        assert_eq!(is_logged, log == BrokenOutput::BlockedPipe, "{text}");
+    }
+}
+
+#[test]
+fn local_cluster_survives_unwritable_output() {
+    for log in BROKEN_OUTPUTS {
+        let base = *free_ports(16).start();
+        let mut command = phalanx(&[]);
+        command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
+        // The command ends if the reader of its picture is gone.
+        let (stdout, _reader) = match log {
+            BrokenOutput::ClosedPipe => (Stdio::null(), None),
+            log => log.open(),
+        };
+        let has_converged = |metrics: &str| metrics.contains("phalanx_members{state=\"alive\"} 2");
+        run_with_broken_output(log, command.stdout(stdout), base + 5, has_converged);
+    }
+}
+
+#[test]
+fn plaintext_node_logs_unauthenticated_gossip() {
+    let fixture = BrokerFixture::new(1);
+    let broker = fixture.start(0, &BrokerSecurity::Plain);
+    let line = wait_until("the start is logged", TIMEOUT, || {
+        let log = broker.process.stderr();
+        let line = log.lines().find(|line| line.contains("broker started"));
+        line.map(str::to_owned).ok_or(log)
+    });
+    assert!(
+        line.contains("unauthenticated") && !line.contains("signed"),
+        "{line}"
+    );
+}

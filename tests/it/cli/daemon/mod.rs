@@ -1,0 +1,11 @@
+//! Tests of broker processes: their configuration, startup, logs, restarts and networks.
+
+mod camunda_config;
+mod correlation_id;
+mod flapping;
+pub(super) mod log_flood;
+mod log_output;
+mod network_namespaces;
+mod restarts;
+mod start_failures;
+mod systemd;

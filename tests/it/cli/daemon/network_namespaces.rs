@@ -1,0 +1,362 @@
+//! Clusters on difficult networks, such as a host without a default route, with only IPv6, or with
+//! a path that drops long packets. Each node has its own network namespace. This needs root, `ip`
+//! and `nft`. Without them, a test reports that it is skipped.
+
+use std::io::Write;
+use std::pin::pin;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use phalanx::options::SwimConfig;
+use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
+use tokio::time::timeout;
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::support::{ChildProcess, wait_until};
+
+/// The number of nodes in each cluster.
+const NODES: u32 = 3;
+const ALL_ALIVE: [&str; 3] = ["0=alive", "1=alive", "2=alive"];
+
+/// A namespace for each node, numbered from 1. Namespace 0 has the bridge between them.
+struct NamespaceNetwork {
+    name: String,
+    nodes: u32,
+}
+
+impl NamespaceNetwork {
+    /// Creates a network whose interfaces have these addresses. `N` stands for the number of the
+    /// node. Returns `None` if this is not permitted.
+    fn new(nodes: u32, addrs: &[&str]) -> Option<Self> {
+        static NETWORKS: AtomicU32 = AtomicU32::new(0);
+        let count = NETWORKS.fetch_add(1, Ordering::Relaxed);
+        let network = Self {
+            name: format!("phalanx-{}-test{count}", std::process::id()),
+            nodes,
+        };
+        let mut hub = "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n\
+                       link set br0 up\n"
+            .to_owned();
+        for number in 0..=nodes {
+            let namespace = network.namespace(number);
+            if let Err(error) =
+                run_with_stdin(&["ip", "-batch", "-"], &format!("netns add {namespace}\n"))
+            {
+                println!("skipped, because network namespaces need root and iproute2: {error}");
+                return None;
+            }
+            if number > 0 {
+                hub += &format!(
+                    "link add p{number} type veth peer name eth0 netns {namespace}\n\
+                     link set p{number} master br0 up\n"
+                );
+            }
+        }
+        network.exec(0, &["ip", "-batch", "-"], &hub);
+        for number in 1..=nodes {
+            let mut text = "link set lo up\nlink set eth0 up\n\
+                            link add docker0 type bridge\nlink set docker0 up\n"
+                .to_owned();
+            for addr in addrs {
+                text += &format!("addr add {}\n", addr.replace('N', &number.to_string()));
+            }
+            network.exec(number, &["ip", "-batch", "-"], &text);
+        }
+        Some(network)
+    }
+
+    fn namespace(&self, number: u32) -> String {
+        format!("{}-{number}", self.name)
+    }
+
+    /// Runs a program in a namespace, with `text` as its input.
+    fn exec(&self, number: u32, program: &[&str], text: &str) {
+        let namespace = self.namespace(number);
+        let within = [&["ip", "netns", "exec", &namespace], program].concat();
+        run_with_stdin(&within, text).unwrap();
+    }
+
+    /// Returns the command that runs the binary at a node, with these arguments and variables.
+    fn phalanx(&self, number: u32, args: &[&str], variables: &[(&str, String)]) -> Command {
+        let bare = phalanx(&[]);
+        let mut command = Command::new("ip");
+        command
+            .args(["netns", "exec", &self.namespace(number)])
+            .arg(bare.get_program())
+            .args(args)
+            .envs(variables.iter().map(|(name, value)| (name, value)));
+        command
+    }
+
+    /// Starts a broker at each node, and waits until each sees all others. All listen on `host`,
+    /// and the first is their contact point.
+    fn start_cluster(
+        &self,
+        fixture: &BrokerFixture,
+        security: &[BrokerSecurity],
+        (host, contact): (&str, &str),
+    ) -> Vec<ChildProcess> {
+        let start = |number: u32| {
+            let id = number as usize - 1;
+            let mut variables = fixture.variables(id, &security[id], &[]);
+            for (name, value) in &mut variables {
+                let own = match *name {
+                    "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS" => contact,
+                    "ZEEBE_BROKER_NETWORK_HOST" => host,
+                    "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT" => "26502",
+                    "MANAGEMENT_SERVER_PORT" => "9600",
+                    _ => continue,
+                };
+                own.clone_into(value);
+            }
+            let mut command = self.phalanx(number, &["broker"], &variables);
+            ChildProcess::spawn(&format!("node{number}"), &mut command, fixture.directory())
+        };
+        let brokers = (1..=NODES).map(start).collect();
+        for number in 1..=NODES {
+            self.wait_until_seen(number, &ALL_ALIVE);
+        }
+        brokers
+    }
+
+    /// Waits until a node sees each of these members in its state.
+    fn wait_until_seen(&self, number: u32, states: &[&str]) {
+        let until = states.iter().flat_map(|state| ["--until", state]);
+        let args: Vec<_> = ["members"].into_iter().chain(until).collect();
+        wait_until(&format!("node {number} sees {states:?}"), TIMEOUT, || {
+            let output = self.phalanx(number, &args, &[]).output().unwrap();
+            let text = [output.stdout, output.stderr].concat();
+            match output.status.success() {
+                true => Ok(()),
+                false => Err(String::from_utf8_lossy(&text).into_owned()),
+            }
+        });
+    }
+
+    /// Waits until a node has this standing.
+    fn wait_for_quorum(&self, number: u32, quorum: &str) {
+        let args = ["members", "--format", "json"];
+        wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
+            let output = self.phalanx(number, &args, &[]).output().unwrap();
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            let is_reported = text.contains(&format!("\"standing\": \"{quorum}\""));
+            is_reported.then_some(()).ok_or(text)
+        });
+    }
+}
+
+impl Drop for NamespaceNetwork {
+    fn drop(&mut self) {
+        for number in 0..=self.nodes {
+            // Some are missing if the network could not be built.
+            let _ = run_with_stdin(&["ip", "netns", "del", &self.namespace(number)], "");
+        }
+    }
+}
+
+/// Runs a program with `text` as its input. Returns its error output if it fails.
+fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
+    let mut child = Command::new(program[0])
+        .args(&program[1..])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(|error| error.to_string())?;
+    // The program may have ended early. Its status shows the reason.
+    let _ = child.stdin.take().unwrap().write_all(text.as_bytes());
+    let output = child.wait_with_output().unwrap();
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
+
+#[test]
+fn cluster_forms_without_default_route() {
+    let addrs = ["172.17.0.1/16 dev docker0", "10.77.0.N/24 dev eth0"];
+    if let Some(network) = NamespaceNetwork::new(NODES, &addrs) {
+        let plain = [const { BrokerSecurity::Plain }; NODES as usize];
+        network.start_cluster(
+            &BrokerFixture::new(3),
+            &plain,
+            ("0.0.0.0", "10.77.0.1:26502"),
+        );
+    }
+}
+
+#[test]
+fn ipv6_only_cluster_needs_no_advertised_host() {
+    let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
+    if let Some(network) = NamespaceNetwork::new(NODES, &addrs) {
+        let plain = [const { BrokerSecurity::Plain }; NODES as usize];
+        network.start_cluster(&BrokerFixture::new(3), &plain, ("::", "[fd77::1]:26502"));
+    }
+}
+
+/// The network is like that of a pod in a cluster that has only IPv6, with no host in the settings.
+#[test]
+fn ipv4_bind_on_ipv6_only_host_warns() {
+    let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
+    let Some(network) = NamespaceNetwork::new(1, &addrs) else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.retain(|(name, _)| *name != "ZEEBE_BROKER_NETWORK_HOST");
+    let mut node = network.phalanx(1, &["broker"], &variables);
+    let node = ChildProcess::spawn("node", &mut node, fixture.directory());
+    wait_until("it warns", TIMEOUT, || {
+        let log = node.stderr();
+        let mut warnings = log.lines().filter(|line| line.contains("WARN"));
+        let is_reported = warnings
+            .any(|line| line.contains("only IPv6 addresses") && line.contains("Set host to"));
+        is_reported.then_some(()).ok_or(log)
+    });
+}
+
+#[test]
+fn tls_cluster_forms_despite_mtu_black_hole() {
+    let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    // The length includes the 14 bytes of Ethernet.
+    let rules = "table bridge hole {\n chain forward {\n  type filter hook forward priority 0;\n  \
+                 iifname \"p3\" meta length > 1294 drop\n  oifname \"p3\" meta length > 1294 drop\n }\n}\n";
+    network.exec(0, &["nft", "-f", "-"], rules);
+    let fixture = BrokerFixture::new(3);
+    network.start_cluster(
+        &fixture,
+        &fixture.certificates(),
+        ("0.0.0.0", "10.77.0.1:26502"),
+    );
+}
+
+/// The scenarios of partitions promise the same results, but with a model of the network.
+#[test]
+fn real_partition_heals_like_simulated_one() {
+    let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let contact = ("0.0.0.0", "10.77.0.1:26502");
+    let brokers = network.start_cluster(&fixture, &fixture.certificates(), contact);
+    for number in 1..=NODES {
+        network.wait_for_quorum(number, "majority");
+    }
+    // Addresses are still resolved, because a host that fails to do so reports an error at once.
+    let cut = "table bridge cut {\n chain forward {\n  type filter hook forward priority 0;\n  \
+               ether type arp accept\n  iifname \"p3\" drop\n  oifname \"p3\" drop\n }\n}\n";
+    network.exec(0, &["nft", "-f", "-"], cut);
+    for (number, seen, quorum) in [
+        (1, ["0=alive", "1=alive", "2=dead"], "majority"),
+        (2, ["0=alive", "1=alive", "2=dead"], "majority"),
+        (3, ["0=dead", "1=dead", "2=alive"], "minority"),
+    ] {
+        network.wait_until_seen(number, &seen);
+        network.wait_for_quorum(number, quorum);
+    }
+    network.exec(0, &["nft", "delete", "table", "bridge", "cut"], "");
+    for number in 1..=NODES {
+        network.wait_until_seen(number, &ALL_ALIVE);
+        network.wait_for_quorum(number, "majority");
+    }
+    let deaths = brokers.iter().map(|broker| {
+        let log = broker.stderr();
+        log.lines()
+            .filter(|line| line.contains("member died"))
+            .count()
+    });
+    assert_eq!(deaths.collect::<Vec<_>>(), [1, 1, 2]);
+
+    // A process that was paused does not lose the majority. It asks the others again before it
+    // answers.
+    brokers[2].stop();
+    network.wait_until_seen(1, &["0=alive", "1=alive", "2=dead"]);
+    network.wait_for_quorum(1, "majority");
+    brokers[2].signal("CONT");
+    network.wait_for_quorum(3, "majority");
+    let log = brokers[2].stderr();
+    let warnings = log
+        .lines()
+        .filter(|line| line.contains("WARN") && line.contains("voters"));
+    assert_eq!(warnings.count(), 1, "{log}");
+}
+
+/// The testbed promises the same results.
+#[test]
+fn requests_during_real_outage_match_simulation() {
+    const WITHIN: &str = "PHALANX_TEST_WITHIN";
+    if std::env::var_os(WITHIN).is_some() {
+        return request_across_outages();
+    }
+    if let Some(network) = NamespaceNetwork::new(1, &[]) {
+        // The test runs itself once more in the namespace, where it can cut the loopback interface.
+        let own = "cli::daemon::network_namespaces::requests_during_real_outage_match_simulation";
+        let status = Command::new("ip")
+            .args(["netns", "exec", &network.namespace(1)])
+            .arg(std::env::current_exe().unwrap())
+            .args(["--exact", own, "--nocapture"])
+            .env(WITHIN, "1")
+            .status();
+        assert!(status.unwrap().success());
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn request_across_outages() {
+    let mut nodes: Vec<Node> = Vec::new();
+    for id in 1..=3 {
+        let node = testing::node(id).membership(SwimConfig::lan());
+        let node = node.contact_points(nodes.iter().map(Node::addr));
+        nodes.push(node.start().await.unwrap());
+    }
+    testing::wait_converged(&nodes).await;
+    let reply = async |request: Request| request.into_payload();
+    nodes[2].messenger().handle("echo", reply).forever();
+    let call = async || {
+        let messenger = nodes[0].messenger();
+        let third = nodes[2].local().id().clone();
+        messenger.request(&third, "echo", "hello").await
+    };
+    let lost = MessageError::Closed {
+        code: RefusalCode::Unreachable,
+        delivery: DeliveryStatus::Unknown,
+    };
+    for (millis, expected) in [(500, Ok(())), (2_000, Ok(())), (30_000, Err(lost))] {
+        assert!(call().await.is_ok());
+        let cut = "table inet cut {\n chain input {\n  type filter hook input priority 0; policy drop;\n }\n}\n";
+        run_with_stdin(&["nft", "-f", "-"], cut).unwrap();
+        let mut reply = pin!(call());
+        let early = timeout(Duration::from_millis(millis), &mut reply).await;
+        run_with_stdin(&["nft", "delete", "table", "inet", "cut"], "").unwrap();
+        let reply = match early {
+            Ok(reply) => reply,
+            Err(_) => reply.await,
+        };
+        assert_eq!(reply.map(drop), expected, "in a cut of {millis} ms");
+        testing::wait_converged(&nodes).await;
+    }
+}
+
+#[test]
+fn advertising_loopback_to_remote_contact_point_warns() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    // This address is reserved for documentation, so no host has it.
+    let contact = (
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+        "192.0.2.1:26502".to_owned(),
+    );
+    variables.retain(|(name, _)| *name != contact.0);
+    variables.push(contact);
+    let broker = fixture.start_with_env(0, &variables);
+    wait_until("it warns", TIMEOUT, || {
+        let log = broker.process.stderr();
+        let is_named = log
+            .lines()
+            .any(|line| line.contains("WARN") && line.contains("set advertisedHost"));
+        is_named.then_some(()).ok_or(log)
+    });
+}

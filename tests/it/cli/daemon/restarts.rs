@@ -1,0 +1,180 @@
+//! Brokers die, pause, leave and come back, with Zeebe's default timings.
+//!
+//! These tests print their times and do not limit them, because real times depend on the machine.
+//! The scenarios in `simulations/basics` limit them in virtual time.
+
+use std::env;
+use std::time::{Duration, Instant};
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
+};
+use crate::support::wait_until;
+
+/// The number of runs. The figures in `docs/explanation/measured-results.md` need 10.
+const RUNS: &str = "PHALANX_KILL_RUNS";
+
+#[test]
+fn killed_broker_is_declared_dead_and_rejoins() {
+    let runs = env::var(RUNS).map_or(2, |runs| runs.parse().unwrap());
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let mut brokers = fixture.start_cluster(&security);
+    let mut deaths = Vec::new();
+    for run in 0..runs {
+        let victim = run % 3;
+        let killed = now();
+        brokers[victim].signal("KILL");
+        brokers[victim].wait();
+        let others = others(&brokers, victim);
+        let suspected = seen_by_all(&others, victim, &["suspect", "dead"], killed);
+        let dead = seen_by_all(&others, victim, &["dead"], killed);
+        for other in others {
+            let log = other.process.stderr();
+            let line = |what: &str| {
+                let wanted = format!("member {what} member={victim} addr=127.0.0.1:");
+                log.lines().any(|line| line.contains(&wanted))
+            };
+            assert!(line("suspected") && line("died"), "{log}");
+        }
+
+        let started = now();
+        brokers[victim] = fixture.start(victim, &security[victim]);
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+        let back = started.elapsed();
+        println!(
+            "run {run}: suspect at both after {suspected:.1?}, dead {dead:.1?}; back after {back:.1?}"
+        );
+        deaths.push(dead);
+    }
+    deaths.sort();
+    println!(
+        "dead at both others: median {:.1?} of {runs} runs",
+        deaths[deaths.len() / 2]
+    );
+}
+
+/// A machine is paused for some seconds while it is moved, and somebody starts a copy of it.
+#[test]
+fn duplicate_cannot_take_id_of_paused_member() {
+    let fixture = BrokerFixture::new(4);
+    let security = fixture.certificates();
+    let brokers: Vec<_> = (0..3)
+        .map(|id| fixture.start_with(id, &security[id], &[0]))
+        .collect();
+    let all: Vec<&BrokerProcess> = brokers.iter().collect();
+    wait_for_view(&all, &alive(0..3));
+    let mut variables = fixture.variables(3, &security[2], &[0]);
+    let id = variables.iter_mut();
+    let mut id = id.filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
+    id.next().expect("it is always set").1 = "2".to_owned();
+
+    brokers[2].signal("STOP");
+    let mut copy = fixture.start_with_env(3, &variables);
+    let stopped = now();
+    wait_until("three seconds have passed", TIMEOUT, || passed(stopped, 3));
+    brokers[2].signal("CONT");
+    let status = copy.wait();
+    let log = copy.process.stderr();
+    assert_eq!(status.code(), Some(4), "{log}");
+    assert!(log.contains("MemberIdInUse"), "{log}");
+    wait_for_view(&all, &alive(0..3));
+}
+
+#[test]
+fn broker_leaves_gracefully_on_signal() {
+    for signal in ["TERM", "INT"] {
+        let fixture = BrokerFixture::new(3);
+        let mut brokers = fixture.start_cluster(&fixture.certificates());
+        let signalled = now();
+        brokers[0].signal(signal);
+        wait_for_view(&others(&brokers, 0), &all_but(0..3, 0, "left"));
+        let left = signalled.elapsed();
+        println!("left as seen by all {left:.1?} after SIG{signal}");
+        assert_eq!(brokers[0].wait().code(), Some(0));
+    }
+}
+
+#[test]
+fn second_signal_stops_broker_immediately() {
+    let fixture = BrokerFixture::new(2);
+    let mut brokers = fixture.start_cluster(&fixture.certificates());
+    // The paused broker does not confirm that the other one leaves.
+    brokers[1].signal("STOP");
+    brokers[0].signal("TERM");
+    let leaving = "leaving the cluster; a second signal stops the process at once";
+    wait_until("it is leaving", TIMEOUT, || {
+        let log = brokers[0].process.stderr();
+        log.contains(leaving).then_some(()).ok_or(log)
+    });
+    brokers[0].signal("TERM");
+    assert_eq!(brokers[0].wait().code(), Some(130));
+}
+
+#[test]
+fn unresolvable_contact_point_does_not_block_readiness() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.push((
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS_0_",
+        "nobody.invalid:26502".to_owned(),
+    ));
+    variables.retain(|(name, _)| *name != "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS");
+    let mut broker = fixture.start_with_env(0, &variables);
+    let status = |path| {
+        let head = request(fixture.admin_port(0), "GET", path).map(|(head, _)| head);
+        head.map_or_else(|error| error, |head| head[9..12].to_owned())
+    };
+    wait_until("it is ready", TIMEOUT, || match status("/ready").as_str() {
+        "204" => Ok(()),
+        other => Err(other.to_owned()),
+    });
+    assert_eq!(
+        (status("/startup"), status("/health")),
+        ("204".into(), "204".into())
+    );
+    let log = broker.process.stderr();
+    assert!(log.contains("nobody.invalid:26502"), "{log}");
+    let (head, _) = request(fixture.admin_port(0), "POST", "/members").unwrap();
+    assert!(head.starts_with("HTTP/1.0 405"), "{head}");
+    broker.signal("TERM");
+    assert_eq!(broker.wait().code(), Some(0));
+}
+
+fn others(brokers: &[BrokerProcess], one: usize) -> Vec<&BrokerProcess> {
+    brokers.iter().filter(|broker| broker.id != one).collect()
+}
+
+/// Returns the time from `since` until all `brokers` see `member` in one of the states `wanted`.
+fn seen_by_all(
+    brokers: &[&BrokerProcess],
+    member: usize,
+    wanted: &[&str],
+    since: Instant,
+) -> Duration {
+    let what = format!("{member} is {wanted:?} at all others");
+    wait_until(&what, TIMEOUT, || {
+        brokers.iter().try_for_each(|broker| {
+            let states = broker.states()?;
+            let state = states.get(&member.to_string()).ok_or("not there")?;
+            let is_wanted = wanted.contains(&state.as_str());
+            is_wanted.then_some(()).ok_or_else(|| format!("{states:?}"))
+        })
+    });
+    since.elapsed()
+}
+
+fn passed(since: Instant, secs: u64) -> Result<(), String> {
+    let elapsed = since.elapsed();
+    (elapsed >= Duration::from_secs(secs))
+        .then_some(())
+        .ok_or_else(|| format!("{elapsed:?}"))
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "real processes run on the real clock"
+)]
+fn now() -> Instant {
+    Instant::now()
+}

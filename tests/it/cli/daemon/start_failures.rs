@@ -1,0 +1,168 @@
+//! The errors that prevent the start of a node. Each has its exit code, and one line with the
+//! setting, the variable, the file or address, and the remedy.
+
+use std::fs;
+use std::net::{TcpListener, UdpSocket};
+use std::process::Output;
+
+use phalanx_time::Timestamp;
+use phalanx_trust::{DevCertificates, DevNodeFiles};
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, phalanx};
+use crate::support::{free_ports, now};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// Each row has the exit code, the setting, its value, and more words that must be in the line.
+const ROWS: &str = "
+3 | zeebe.broker.network.security.certificateChainPath | none.pem | the file does not exist; existing file
+3 | zeebe.broker.network.security.certificateChainPath | directory.pem | it is a directory; source of a mount
+3 | zeebe.broker.network.security.certificateChainPath | empty.pem | it is empty; the right file
+3 | zeebe.broker.network.security.certificateChainPath | cut.pem | cut off; copy the file again
+3 | zeebe.broker.network.security.certificateChainPath | garbage.pem | line 1; Replace it
+3 | zeebe.broker.network.security.certificateChainPath | sound.key | PRIVATE KEY; swapped
+3 | zeebe.broker.network.security.certificateChainPath | old.pem | expired at 2020-10-13; issue a certificate
+3 | zeebe.broker.network.security.privateKeyPath | none.key | the file does not exist; existing file
+3 | zeebe.broker.network.security.privateKeyPath | sound.pem | CERTIFICATE; swapped
+3 | zeebe.broker.network.security.privateKeyPath | other.key | does not belong; CN=sound; Use the key
+3 | zeebe.broker.network.security.trustedCertificatesPath | none.pem | the file does not exist
+3 | zeebe.broker.network.internalApi.port | TCP_PORT | TCP 127.0.0.1:; in use; another process
+3 | zeebe.broker.network.internalApi.port | UDP_PORT | UDP 127.0.0.1:; in use; another process
+3 | management.server.port | TCP_PORT | 127.0.0.1:; in use; its own
+3 | zeebe.broker.network.host | 192.0.2.1 | does not have that address
+3 | zeebe.broker.network.host | nobody.invalid | cannot be resolved; use an IP address
+3 | zeebe.broker.network.advertisedHost | nobody.invalid | cannot be resolved
+2 | zeebe.broker.network.advertisedHost | ::1 | cannot reach ::1; listens on 127.0.0.1; Set host to `::`
+2 | management.server.address | 192.0.2.1 | management.server.token
+3 | management.server.address | nobody.invalid | cannot resolve
+2 | zeebe.broker.network.internalApi.port | a | accepted
+2 | zeebe.broker.cluster.nodeId | -1 | accepted
+2 | zeebe.broker.cluster.membership.probeInterval | 1.5s | accepted
+2 | zeebe.broker.cluster.initialContactPoints | broker-0 | write broker-0:26502
+2 | PHALANX_LOG | loud | write a level
+2 | PHALANX_LOG | info,phalanx=loud | write a level";
+
+#[test]
+fn startup_errors_name_setting_and_remedy() {
+    let fixture = BrokerFixture::new(1);
+    let made = |name: &str, at: Timestamp| {
+        let ca = DevCertificates::new(at).unwrap();
+        let made = ca.write_node(fixture.directory(), name).unwrap();
+        let DevNodeFiles {
+            certificate_chain: chain,
+            private_key: key,
+        } = made;
+        BrokerSecurity::Tls(NodeCertFiles {
+            chain,
+            key,
+            trusted: None,
+        })
+    };
+    let valid = made("sound", now());
+    made("other", now());
+    let old = made("old", Timestamp::from_secs(1_600_000_000));
+    let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
+    write("empty.pem", "");
+    write("cut.pem", "-----BEGIN CERTIFICATE-----\nMIIC");
+    let garbage = "-----BEGIN CERTIFICATE-----\nMIIC\n-----END CERTIFICATE-----\n";
+    write("garbage.pem", garbage);
+    fs::create_dir(fixture.directory().join("directory.pem")).unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let tcp_port = taken.local_addr().unwrap().port().to_string();
+    // The system never uses this port for outgoing connections. Such a connection would occupy its
+    // number for TCP.
+    let udp_port = *free_ports(1).start();
+    let _taken = UdpSocket::bind(("127.0.0.1", udp_port)).unwrap();
+
+    for row in ROWS.trim().lines() {
+        let columns: Vec<_> = row.split(" | ").collect();
+        let [exit, setting, value, words] = columns[..] else {
+            panic!("{row}");
+        };
+        let variable = setting.to_uppercase().replace('.', "_");
+        let value = value.replace("TCP_PORT", &tcp_port);
+        let value = value.replace("UDP_PORT", &udp_port.to_string());
+        let security = match setting.contains(".security.") {
+            _ if value == "old.pem" => &old,
+            true => &valid,
+            false => &BrokerSecurity::Plain,
+        };
+        let mut variables: Vec<(&str, String)> = fixture.variables(0, security, &[]);
+        variables.retain(|(name, _)| *name != variable);
+        variables.push((&variable, value.clone()));
+        let words = words.split("; ").chain([setting, &variable, &value]);
+        let output = phalanx(&variables)
+            .arg("broker")
+            .current_dir(fixture.directory())
+            .output()
+            .unwrap();
+        expect_line(row, &output, exit.parse().unwrap(), words);
+    }
+}
+
+#[test]
+fn gateway_startup_error_names_gateway_setting() {
+    let variables = [
+        ("ZEEBE_GATEWAY_CLUSTER_HOST", "127.0.0.1"),
+        ("ZEEBE_GATEWAY_CLUSTER_PORT", "0"),
+        ("MANAGEMENT_SERVER_PORT", "-1"),
+        ("ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED", "true"),
+        (
+            "ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATE_CHAIN_PATH",
+            "none.pem",
+        ),
+        ("ZEEBE_GATEWAY_CLUSTER_SECURITY_PRIVATEKEYPATH", "none.key"),
+    ]
+    .map(|(name, value)| (name, value.to_owned()));
+    let output = phalanx(&variables).arg("gateway").output().unwrap();
+    let words = [
+        "zeebe.gateway.cluster.security.certificateChainPath",
+        "ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATE_CHAIN_PATH",
+        "/none.pem",
+    ];
+    expect_line("missing", &output, 3, words);
+}
+
+/// One variable has a typing error, one switch lacks its files, and one file does not exist.
+#[test]
+fn broker_with_invalid_config_exits_with_2() {
+    let enabled = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned());
+    let key = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH";
+    let typo = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLE", "true".to_owned());
+    let no_files = [enabled, (key, "node.key".to_owned())];
+    let rows: [(&[_], &[&str], &[&str]); 3] = [
+        (
+            &[typo],
+            &["broker"],
+            &["did you mean ZEEBE_BROKER_NETWORK_SECURITY_ENABLED?"],
+        ),
+        (
+            &no_files,
+            &["broker"],
+            &["certificateChainPath", "set it to a PEM file"],
+        ),
+        (
+            &[],
+            &["broker", "--config", "none.yaml"],
+            &["/none.yaml", "--config"],
+        ),
+    ];
+    for (variables, args, words) in rows {
+        let output = phalanx(variables).args(args).output().unwrap();
+        expect_line(words[0], &output, 2, words.iter().copied());
+    }
+}
+
+fn expect_line<'a>(
+    what: &str,
+    output: &Output,
+    exit: i32,
+    words: impl IntoIterator<Item = &'a str>,
+) {
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(exit), "{what}: {text}");
+    assert_eq!(text.lines().count(), 1, "{what}: {text}");
+    assert!(text.starts_with("error: "), "{what}: {text}");
+    for word in words {
+        assert!(text.contains(word), "{what}: {word} is not in: {text}");
+    }
+}

@@ -1,0 +1,298 @@
+//! [`BrokerFixture`]: the brokers of one test, with their ports and certificates. [`BrokerProcess`]: a running
+//! broker.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
+
+use phalanx_trust::{DevCertificates, DevNodeFiles};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::support::{ChildProcess, free_ports, now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+/// This is longer than any wait takes, so only a test that fails reaches it.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The brokers of one test, numbered from 0. Each has all others as contact points.
+pub(crate) struct BrokerFixture {
+    directory: TempDir,
+    ports: Vec<u16>,
+    size: usize,
+}
+
+/// Plaintext, or TLS with these files. Their paths may be relative to the site's directory.
+#[derive(Clone, Debug)]
+pub(crate) enum BrokerSecurity {
+    Plain,
+    Tls(NodeCertFiles),
+}
+
+impl BrokerFixture {
+    /// Creates a site for `size` brokers.
+    pub(crate) fn new(size: u16) -> Self {
+        Self {
+            directory: tempfile::tempdir().unwrap(),
+            ports: free_ports(2 * size + 1).collect(),
+            size: size.into(),
+        }
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Returns certificates of one CA for all brokers.
+    pub(crate) fn certificates(&self) -> Vec<BrokerSecurity> {
+        let ca = DevCertificates::new(now()).unwrap();
+        let node = |id| {
+            let DevNodeFiles {
+                certificate_chain,
+                private_key,
+            } = ca
+                .write_node(&self.directory().join("certificates"), &format!("node{id}"))
+                .unwrap();
+            BrokerSecurity::Tls(NodeCertFiles {
+                chain: certificate_chain,
+                key: private_key,
+                trusted: None,
+            })
+        };
+        (0..self.size).map(node).collect()
+    }
+
+    pub(crate) fn port(&self, id: usize) -> u16 {
+        self.ports[id]
+    }
+
+    pub(crate) fn admin_port(&self, id: usize) -> u16 {
+        self.ports[self.size + id]
+    }
+
+    /// Returns the TCP and gossip ports of all brokers, and one more port that no program uses.
+    pub(crate) fn cluster_ports(&self) -> RangeInclusive<u16> {
+        self.ports[0]..=self.ports[0] + 2 * u16::try_from(self.size).expect("few brokers")
+    }
+
+    /// Returns the environment variables of broker `id`. `contacts` are its contact points.
+    pub(crate) fn variables(
+        &self,
+        id: usize,
+        security: &BrokerSecurity,
+        contacts: &[usize],
+    ) -> Vec<(&'static str, String)> {
+        let contacts = contacts
+            .iter()
+            .map(|id| format!("127.0.0.1:{}", self.port(*id)));
+        let mut variables = vec![
+            ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
+            ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", self.size.to_string()),
+            (
+                "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+                contacts.collect::<Vec<_>>().join(","),
+            ),
+            ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
+            (
+                "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT",
+                self.port(id).to_string(),
+            ),
+            ("MANAGEMENT_SERVER_PORT", self.admin_port(id).to_string()),
+        ];
+        if let BrokerSecurity::Tls(files) = security {
+            let text = |path: &Path| path.display().to_string();
+            variables.extend([
+                ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()),
+                (
+                    "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
+                    text(&files.chain),
+                ),
+                (
+                    "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH",
+                    text(&files.key),
+                ),
+            ]);
+            variables.extend(files.trusted.as_ref().map(|trusted| {
+                (
+                    "ZEEBE_BROKER_NETWORK_SECURITY_TRUSTEDCERTIFICATESPATH",
+                    text(trusted),
+                )
+            }));
+        }
+        variables
+    }
+
+    /// Starts broker `id` with all brokers as contact points, including itself.
+    pub(crate) fn start(&self, id: usize, security: &BrokerSecurity) -> BrokerProcess {
+        let all: Vec<usize> = (0..self.size).collect();
+        self.start_with(id, security, &all)
+    }
+
+    /// Starts broker `id` with these contact points.
+    pub(crate) fn start_with(
+        &self,
+        id: usize,
+        security: &BrokerSecurity,
+        contacts: &[usize],
+    ) -> BrokerProcess {
+        self.start_with_env(id, &self.variables(id, security, contacts))
+    }
+
+    /// Starts broker `id` with exactly these variables.
+    pub(crate) fn start_with_env(&self, id: usize, variables: &[(&str, String)]) -> BrokerProcess {
+        self.start_with_args(id, variables, &[])
+    }
+
+    /// Starts broker `id` with exactly these variables and arguments.
+    pub(crate) fn start_with_args(
+        &self,
+        id: usize,
+        variables: &[(&str, String)],
+        args: &[&str],
+    ) -> BrokerProcess {
+        let mut command = phalanx(variables);
+        command
+            .arg("broker")
+            .args(args)
+            .current_dir(self.directory());
+        BrokerProcess {
+            id,
+            admin_port: self.admin_port(id),
+            process: ChildProcess::spawn(&format!("broker{id}"), &mut command, self.directory()),
+        }
+    }
+
+    /// Starts all brokers, and waits until each sees all others as alive.
+    pub(crate) fn start_cluster(&self, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
+        let brokers: Vec<BrokerProcess> = security
+            .iter()
+            .enumerate()
+            .map(|(id, security)| self.start(id, security))
+            .collect();
+        let all: Vec<&BrokerProcess> = brokers.iter().collect();
+        wait_for_view(&all, &alive(0..brokers.len()));
+        brokers
+    }
+}
+
+/// A running broker. It is killed when this is dropped.
+pub(crate) struct BrokerProcess {
+    pub(crate) id: usize,
+    pub(crate) process: ChildProcess,
+    admin_port: u16,
+}
+
+impl BrokerProcess {
+    /// Returns the state of each member in its view, itself included, or an error if it does not
+    /// answer.
+    pub(crate) fn states(&self) -> Result<MemberStates, String> {
+        let members = self.get("/members")?;
+        let members = members.as_array().ok_or("no array")?;
+        let text = |member: &Value, name| member[name].as_str().unwrap().to_owned();
+        Ok(members
+            .iter()
+            .map(|member| (text(member, "id"), text(member, "state")))
+            .collect())
+    }
+
+    /// Returns how often it has refused another node, or was refused, with `code`.
+    pub(crate) fn refusals(&self, code: &str) -> u64 {
+        let refusals = self.get("/refusals").unwrap();
+        let mut refusals = refusals.as_array().unwrap().iter();
+        refusals
+            .find(|refusal| refusal["code"] == code)
+            .map_or(0, |refusal| refusal["count"].as_u64().unwrap())
+    }
+
+    /// Waits until it has counted refusals with `code`. It does that after it has sent them.
+    pub(crate) fn wait_for_refusals(&self, code: &str, count: u64) {
+        wait_until(code, TIMEOUT, || match self.refusals(code) {
+            seen if seen >= count => Ok(()),
+            seen => Err(format!("{seen} of {count} refusals")),
+        });
+    }
+
+    /// Returns an answer from its management port.
+    pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
+        let (head, body) = request(self.admin_port, "GET", path)?;
+        match head.starts_with("HTTP/1.0 200") {
+            true => serde_json::from_str(&body).map_err(|error| error.to_string()),
+            false => Err(head),
+        }
+    }
+
+    pub(crate) fn signal(&self, signal: &str) {
+        self.process.signal(signal);
+    }
+
+    /// Waits until it has ended by itself.
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        self.process.wait(TIMEOUT)
+    }
+}
+
+/// Member ids, each with the state in a view.
+pub(crate) type MemberStates = BTreeMap<String, String>;
+
+/// Returns these ids, all alive.
+pub(crate) fn alive(ids: impl IntoIterator<Item = usize>) -> MemberStates {
+    ids.into_iter()
+        .map(|id| (id.to_string(), "alive".to_owned()))
+        .collect()
+}
+
+/// Returns these ids, all alive except one.
+pub(crate) fn all_but(
+    ids: impl IntoIterator<Item = usize>,
+    one: usize,
+    state: &str,
+) -> MemberStates {
+    let mut states = alive(ids);
+    states.insert(one.to_string(), state.to_owned());
+    states
+}
+
+/// Waits until each of `brokers` sees exactly `expected`.
+pub(crate) fn wait_for_view(brokers: &[&BrokerProcess], expected: &MemberStates) {
+    wait_until(&format!("all see {expected:?}"), TIMEOUT, || {
+        brokers.iter().try_for_each(|broker| match broker.states() {
+            Ok(states) if states == *expected => Ok(()),
+            seen => Err(format!("by {}: {seen:?}", broker.id)),
+        })
+    });
+}
+
+/// Returns the command for the binary, with only `variables` in its environment.
+pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_phalanx"));
+    command
+        .env_clear()
+        .envs(variables.iter().map(|(name, value)| (name, value)));
+    command
+}
+
+/// Sends a request to a management port. Returns the head and the body of the answer.
+pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
+    request_with(port, method, path, "")
+}
+
+/// Like `request`, but with headers. Each ends with a line break.
+pub(crate) fn request_with(
+    port: u16,
+    method: &str,
+    path: &str,
+    headers: &str,
+) -> Result<(String, String), String> {
+    let text = |error: std::io::Error| error.to_string();
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
+    write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map_err(text)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or("no HTTP")?;
+    Ok((head.to_owned(), body.to_owned()))
+}

@@ -1,0 +1,283 @@
+//! A running broker reloads its certificates after SIGHUP, `POST /certificates/reload` and
+//! `phalanx certs reload`.
+
+use std::fs;
+use std::path::Path;
+
+use phalanx_trust::DevCertificates;
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, phalanx, request, request_with, wait_for_view,
+};
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+#[test]
+fn broker_reloads_certificates_on_request() {
+    let fixture = BrokerFixture::new(2);
+    let ca = DevCertificates::new(now()).unwrap();
+    let files: Vec<_> = (0..2).map(|id| issue(&fixture, &ca, id, "first")).collect();
+    let security: Vec<_> = files.iter().cloned().map(BrokerSecurity::Tls).collect();
+    let mut variables = fixture.variables(0, &security[0], &[0, 1]);
+    // The broker reloads only on request.
+    variables.push((
+        "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
+        "1d".to_owned(),
+    ));
+    let brokers = [
+        fixture.start_with_env(0, &variables),
+        fixture.start(1, &security[1]),
+    ];
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+
+    replace(&files[0], &issue(&fixture, &ca, 0, "second"));
+    brokers[0].signal("HUP");
+    wait_until("the log says so", TIMEOUT, || {
+        let log = brokers[0].process.stderr();
+        match log.contains("the certificate files are loaded") && log.contains("second-0") {
+            true => Ok(()),
+            false => Err(log),
+        }
+    });
+
+    replace(&files[0], &issue(&fixture, &ca, 0, "third"));
+    let (code, out, _) = reload(&fixture, &[]);
+    assert_eq!(code, Some(0));
+    let view: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(view["renewed"], true);
+    assert!(
+        view["subject"].as_str().unwrap().contains("third-0"),
+        "{view}"
+    );
+
+    let other_ca = DevCertificates::new(now()).unwrap();
+    replace(&files[0], &issue(&fixture, &other_ca, 0, "fourth"));
+    let (code, out, _) = reload(&fixture, &[]);
+    let view: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((code, &view["renewed"]), (Some(0), &Value::Bool(false)));
+    assert_eq!(view["waiting_for"][0], "1", "{view}");
+    let (code, out, err) = reload(&fixture, &["--files-alone"]);
+    assert_eq!((code, out.as_str()), (Some(1), ""));
+    assert!(
+        err.contains("no longer trust any of the 1 members"),
+        "{err}"
+    );
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    let certificates = brokers[0].get("/certificates").unwrap();
+    assert_eq!(certificates["members"][1]["member"], "1");
+    assert!(
+        certificates["days_left"].as_u64().unwrap() > 0,
+        "{certificates}"
+    );
+    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
+    for whose in ["own", "soonest"] {
+        let line = format!("phalanx_certificate_expiry_seconds{{certificate=\"{whose}\"}} ");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+    let (head, body) = request(fixture.admin_port(0), "GET", "/connections").unwrap();
+    assert!(head.starts_with("HTTP/1.0 200"), "{head}");
+    let seen: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(seen[0]["tls"]["key_exchange"], "X25519MLKEM768", "{seen}");
+}
+
+fn reload(fixture: &BrokerFixture, options: &[&str]) -> (Option<i32>, String, String) {
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let output = phalanx(&[])
+        .args(["certs", "reload", "--format", "json", "--admin", &admin])
+        .args(options)
+        .output()
+        .unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+fn issue(fixture: &BrokerFixture, ca: &DevCertificates, id: usize, name: &str) -> NodeCertFiles {
+    let directory = fixture.directory().join(format!("{name}-{id}"));
+    fs::create_dir_all(&directory).unwrap();
+    let files = ca.write_node(&directory, &format!("{name}-{id}")).unwrap();
+    NodeCertFiles {
+        chain: files.certificate_chain,
+        key: files.private_key,
+        trusted: None,
+    }
+}
+
+fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
+    let copy = |from: &Path, to: &Path| fs::write(to, fs::read(from).unwrap()).unwrap();
+    copy(&replacement.chain, &current.chain);
+    copy(&replacement.key, &current.key);
+}
+
+/// The rules for certificates are reloaded too. The command lists all other changed settings. An
+/// error in the file changes nothing.
+#[test]
+fn reload_applies_changed_tls_settings() {
+    let fixture = BrokerFixture::new(2);
+    let ca = DevCertificates::new(now()).unwrap();
+    let security: Vec<_> = (0..2)
+        .map(|id| BrokerSecurity::Tls(issue(&fixture, &ca, id, "node")))
+        .collect();
+    let config = fixture.directory().join("broker.yaml");
+    let write = |client_auth, name, fanout| {
+        let text = format!(
+            "zeebe:\n  broker:\n    cluster: {{membership: {{gossipFanout: {fanout}}}}}\n    network:\n      security:\n        \
+             clientAuth: {client_auth}\n        peerIdentity: {{commonName: ['{name}']}}\n"
+        );
+        fs::write(&config, text).unwrap();
+    };
+    write("none", "node-{memberId}", 2);
+    let file = config.to_str().unwrap();
+    let variables = fixture.variables(0, &security[0], &[0, 1]);
+    let brokers = [
+        fixture.start_with_args(0, &variables, &["--config", file]),
+        fixture.start(1, &security[1]),
+    ];
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+
+    write("required", "(node|other)-{memberId}", 5);
+    let (code, out, _) = reload(&fixture, &[]);
+    assert_eq!(code, Some(0));
+    let view: Value = serde_json::from_str(&out).unwrap();
+    let key = |name: &str| format!("zeebe.broker.{name}");
+    let applied = [
+        key("network.security.clientAuth"),
+        key("network.security.peerIdentity.commonName"),
+    ];
+    assert_eq!(view["applied"], serde_json::json!(applied));
+    assert_eq!(
+        view["needs_restart"],
+        serde_json::json!([key("cluster.membership.gossipFanout")])
+    );
+    let effective = |name: &str| {
+        let settings = brokers[0].get("/config").unwrap();
+        let mut settings = settings.as_array().unwrap().iter();
+        let found = settings.find(|setting| setting["key"] == key(name));
+        found.unwrap()["value"].clone()
+    };
+    assert_eq!(effective("network.security.clientAuth"), "required");
+    assert_eq!(effective("cluster.membership.gossipFanout"), 2);
+
+    // The broker does not apply a rule that excludes every member, nor a file with an error.
+    write("required", "nobody", 2);
+    let (code, _, err) = reload(&fixture, &[]);
+    assert_eq!(code, Some(1), "{err}");
+    fs::write(
+        &config,
+        "zeebe: {broker: {network: {security: {clientAuth: perhaps}}}}",
+    )
+    .unwrap();
+    brokers[0].signal("HUP");
+    wait_until("the log names the fault", TIMEOUT, || {
+        let log = brokers[0].process.stderr();
+        match log.contains("perhaps") && log.contains("SIGHUP") {
+            true => Ok(()),
+            false => Err(log),
+        }
+    });
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    assert_eq!(effective("network.security.clientAuth"), "required");
+}
+
+/// A node without certificates has nothing to load. It still lists the settings that need a
+/// restart.
+#[test]
+fn reload_cannot_enable_tls_without_restart() {
+    let fixture = BrokerFixture::new(1);
+    let config = fixture.directory().join("broker.yaml");
+    fs::write(&config, "zeebe: {broker: {}}").unwrap();
+    let variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    let broker = fixture.start_with_args(0, &variables, &["--config", config.to_str().unwrap()]);
+    wait_for_view(&[&broker], &alive(0..1));
+    let security = "{enabled: true, certificateChainPath: a.pem, privateKeyPath: a.key}";
+    let text = format!("zeebe: {{broker: {{network: {{security: {security}}}}}}}");
+    fs::write(&config, text).unwrap();
+    let (code, _, err) = reload(&fixture, &[]);
+    assert_eq!(code, Some(1));
+    for words in ["need a restart", "zeebe.broker.network.security.enabled"] {
+        assert!(err.contains(words), "{words}: {err}");
+    }
+}
+
+/// The log reports each time that files cannot be loaded, and each time that they are valid again.
+#[test]
+fn reload_logs_each_failure_and_recovery() {
+    let fixture = BrokerFixture::new(1);
+    let ca = DevCertificates::new(now()).unwrap();
+    let files = issue(&fixture, &ca, 0, "node");
+    let good = fs::read(&files.chain).unwrap();
+    let other = fs::read(issue(&fixture, &ca, 0, "other").chain).unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Tls(files.clone()), &[0]);
+    let every = ("ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL", "1s");
+    variables.push((every.0, every.1.to_owned()));
+    let broker = fixture.start_with_env(0, &variables);
+    wait_for_view(&[&broker], &alive(0..1));
+    for times in 1..=2 {
+        for (chain, text) in [
+            (&other, "keeping the old certificates"),
+            (&good, "the certificate files have no error any more"),
+        ] {
+            fs::write(&files.chain, chain).unwrap();
+            wait_until("the log says so", TIMEOUT, || {
+                let log = broker.process.stderr();
+                match log.matches(text).count() == times {
+                    true => Ok(()),
+                    false => Err(log),
+                }
+            });
+        }
+    }
+}
+
+/// A running node also reloads the join token and the token of the management port.
+#[test]
+fn reload_applies_changed_tokens() {
+    const OLD: &str = "8d6bff1b2c0e4a7f93";
+    const NEW: &str = "3f97a4e0c2b1ffb6d8";
+    let fixture = BrokerFixture::new(2);
+    let [join, admin] = ["join", "admin"].map(|name| fixture.directory().join(name));
+    let write = |token: &str| [&join, &admin].map(|file| fs::write(file, token).unwrap());
+    write(OLD);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    let text = |file: &Path| file.display().to_string();
+    variables.push(("ZEEBE_BROKER_CLUSTER_TOKENFILE", text(&join)));
+    variables.push(("MANAGEMENT_SERVER_TOKENFILE", text(&admin)));
+    let broker = fixture.start_with_env(0, &variables);
+    let get_members = |token: &str| {
+        let headers = format!("Authorization: Bearer {token}\r\n");
+        request_with(fixture.admin_port(0), "GET", "/members", &headers)
+    };
+    let is_accepted =
+        |token| get_members(token).is_ok_and(|(head, _)| head.starts_with("HTTP/1.0 200"));
+    let expect = |expected: [bool; 2]| {
+        wait_until(&format!("{expected:?} are taken"), TIMEOUT, || {
+            let accepted = [OLD, NEW].map(is_accepted);
+            (accepted == expected)
+                .then_some(())
+                .ok_or_else(|| format!("{accepted:?}"))
+        });
+    };
+    expect([true, false]);
+    write(&format!("{OLD}\n{NEW}\n"));
+    broker.signal("HUP");
+    expect([true, true]);
+    write(NEW);
+    broker.signal("HUP");
+    expect([false, true]);
+
+    let mut joiner = fixture.variables(1, &BrokerSecurity::Plain, &[0]);
+    joiner.push(("ZEEBE_BROKER_CLUSTER_TOKEN", NEW.to_owned()));
+    joiner.push(("ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "true".to_owned()));
+    let _joiner = fixture.start_with_env(1, &joiner);
+    wait_until("the newcomer is let in", TIMEOUT, || {
+        let (_, members) = get_members(NEW)?;
+        members
+            .contains("\"id\":\"1\"")
+            .then_some(())
+            .ok_or(members)
+    });
+}

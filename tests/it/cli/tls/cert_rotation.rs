@@ -1,0 +1,233 @@
+//! Certificate files change while brokers run. The scenarios in `simulations/rotation` also wait
+//! until the old certificates expire.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use phalanx_time::Timestamp;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
+};
+use serde_json::Value;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, wait_for_view,
+};
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+type IssuingCa = CertifiedIssuer<'static, KeyPair>;
+
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
+
+fn params(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    let date = |at: Timestamp| date_time_ymd(1970, 1, 1) + Duration::from_secs(at.as_secs());
+    params.not_before = date(now() - Duration::from_secs(60));
+    params.not_after = date(now() + YEAR);
+    params
+}
+
+fn new_ca(name: &str, signed_by: Option<&IssuingCa>) -> IssuingCa {
+    let mut params = params(name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    let key = KeyPair::generate().unwrap();
+    match signed_by {
+        Some(root) => CertifiedIssuer::signed_by(params, key, root),
+        None => CertifiedIssuer::self_signed(params, key),
+    }
+    .unwrap()
+}
+
+/// Files that all brokers share, like a Secret that is mounted into all of them.
+struct MountedSecret<'a> {
+    fixture: &'a BrokerFixture,
+}
+
+impl MountedSecret<'_> {
+    fn files(&self, id: usize) -> NodeCertFiles {
+        let directory = self.fixture.directory().join(id.to_string());
+        fs::create_dir_all(&directory).unwrap();
+        NodeCertFiles {
+            chain: directory.join("tls.crt"),
+            key: directory.join("tls.key"),
+            trusted: None,
+        }
+    }
+
+    /// Replaces the files of these brokers by one new certificate. If `with_ca` is true, the file also
+    /// has the CA.
+    fn replace(&self, ids: &[usize], issuer: &IssuingCa, with_ca: bool) {
+        let mut params = params("zeebe");
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        params.subject_alt_names = vec![SanType::IpAddress(IpAddr::V4(Ipv4Addr::LOCALHOST))];
+        let key = KeyPair::generate().unwrap();
+        let mut chain = params.signed_by(&key, issuer).unwrap().pem();
+        if with_ca {
+            chain += &issuer.pem();
+        }
+        for id in ids {
+            let files = self.files(*id);
+            fs::write(&files.chain, &chain).unwrap();
+            fs::write(&files.key, key.serialize_pem()).unwrap();
+        }
+    }
+
+    fn start(&self, id: usize) -> BrokerProcess {
+        let security = BrokerSecurity::Tls(self.files(id));
+        let mut variables = self.fixture.variables(id, &security, &[0, 1, 2]);
+        let interval = "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL";
+        variables.push((interval, "500ms".to_owned()));
+        self.fixture.start_with_env(id, &variables)
+    }
+
+    fn start_cluster(&self) -> Vec<BrokerProcess> {
+        let brokers: Vec<_> = (0..3).map(|id| self.start(id)).collect();
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+        brokers
+    }
+}
+
+/// Waits until all brokers present the certificate in their files, and trust only the certificates
+/// in their files.
+fn wait_for_rotation(brokers: &[BrokerProcess]) {
+    wait_until("the rotation is complete", TIMEOUT, || {
+        brokers.iter().try_for_each(|broker| {
+            let seen = broker.get("/certificates")?;
+            let is_complete = seen["next"].is_null() && seen["former"] == Value::Array(Vec::new());
+            let is_shown = broker.process.stderr().contains("is_renewed=true");
+            match is_complete && is_shown {
+                true => Ok(()),
+                false => Err(format!("by {}: {seen}", broker.id)),
+            }
+        })
+    });
+}
+
+/// Checks that no member was lost. A busy machine may cause a suspicion.
+fn assert_no_member_lost(brokers: &[BrokerProcess]) {
+    for broker in brokers {
+        let log = broker.process.stderr();
+        for word in ["member died", "member left"] {
+            assert!(!log.contains(word), "{word}: {log}");
+        }
+        assert_eq!(broker.states().unwrap(), alive(0..3));
+    }
+}
+
+/// One Secret has either only the new certificate, or the certificate and a new CA.
+#[test]
+fn simultaneous_certificate_rotation_loses_no_member() {
+    let (old, new) = (new_ca("old", None), new_ca("new", None));
+    for (next, with_ca) in [(&old, false), (&new, true)] {
+        let fixture = BrokerFixture::new(3);
+        let secret = MountedSecret { fixture: &fixture };
+        secret.replace(&[0, 1, 2], &old, with_ca);
+        let mut brokers = secret.start_cluster();
+        secret.replace(&[0, 1, 2], next, with_ca);
+        wait_for_rotation(&brokers);
+        assert_no_member_lost(&brokers);
+        brokers[0].signal("TERM");
+        brokers[0].wait();
+        brokers[0] = secret.start(0);
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    }
+}
+
+/// CAs such as Let's Encrypt use several intermediate certificates, and the root is in no file.
+#[test]
+fn rotation_to_new_intermediate_ca_succeeds() {
+    let root = new_ca("root", None);
+    let [one, two] = ["R12", "R13"].map(|name| new_ca(name, Some(&root)));
+    let fixture = BrokerFixture::new(3);
+    let secret = MountedSecret { fixture: &fixture };
+    secret.replace(&[0, 1, 2], &one, true);
+    let brokers = secret.start_cluster();
+    // The files change one after the other. The first brokers wait for the last one.
+    for (id, broker) in brokers.iter().enumerate() {
+        secret.replace(&[id], &two, true);
+        wait_until("the files are read", TIMEOUT, || {
+            let log = broker.process.stderr();
+            match log.contains("the node trusts new certificates") {
+                true => Ok(()),
+                false => Err(log),
+            }
+        });
+    }
+    wait_for_rotation(&brokers);
+    assert_no_member_lost(&brokers);
+}
+
+/// The broker trusts no member that presents the old certificate. The other members announce their
+/// next certificates, so it does not give up.
+#[test]
+fn broker_restarted_during_ca_rotation_rejoins() {
+    let (old, new) = (new_ca("old", None), new_ca("new", None));
+    let fixture = BrokerFixture::new(3);
+    let secret = MountedSecret { fixture: &fixture };
+    secret.replace(&[0, 1, 2], &old, true);
+    let mut brokers = secret.start_cluster();
+    secret.replace(&[0, 1], &new, true);
+    wait_until("they wait for the last one", TIMEOUT, || {
+        brokers[..2].iter().try_for_each(|broker| {
+            let seen = broker.get("/certificates")?;
+            match seen["next"]["doubted_by"][0]["member"] == "2" {
+                true => Ok(()),
+                false => Err(seen.to_string()),
+            }
+        })
+    });
+    brokers[1].signal("TERM");
+    brokers[1].wait();
+    brokers[1] = secret.start(1);
+    wait_until("it says why it is not in", TIMEOUT, || {
+        let log = brokers[1].process.stderr();
+        match log.contains("code=CertificateOutdated") {
+            true => Ok(()),
+            false => Err(log),
+        }
+    });
+    secret.replace(&[2], &new, true);
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+}
+
+/// The key of a CA has leaked, and a stranger has joined with a certificate of this CA. It is
+/// excluded as soon as an operator ends the trust.
+#[test]
+fn reload_without_overlap_distrusts_old_ca() {
+    let (leaked, new) = (new_ca("leaked", None), new_ca("new", None));
+    let fixture = BrokerFixture::new(3);
+    let secret = MountedSecret { fixture: &fixture };
+    secret.replace(&[0, 1, 2], &leaked, true);
+    let brokers = secret.start_cluster();
+    secret.replace(&[0, 1], &new, true);
+    let with_intruder = alive([0, 1, 2]);
+    for broker in &brokers[..2] {
+        wait_until("it waits for the stranger", TIMEOUT, || {
+            let seen = broker.get("/certificates")?;
+            match seen["next"]["doubted_by"][0]["member"] == "2" {
+                true => Ok(()),
+                false => Err(seen.to_string()),
+            }
+        });
+        assert_eq!(broker.states().unwrap(), with_intruder);
+    }
+    for id in 0..2 {
+        let admin = format!("http://127.0.0.1:{}", fixture.admin_port(id));
+        let reload = phalanx(&[])
+            .args(["certs", "reload", "--files-alone", "--admin", &admin])
+            .output()
+            .unwrap();
+        assert!(reload.status.success(), "{reload:?}");
+    }
+    let others: Vec<_> = brokers[..2].iter().collect();
+    wait_for_view(&others, &all_but(0..3, 2, "dead"));
+}

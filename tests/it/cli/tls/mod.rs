@@ -1,0 +1,10 @@
+//! Tests of TLS between broker processes, including certificate rotation and revocation.
+
+mod cert_reload;
+mod cert_rotation;
+mod mode_mismatch;
+mod openssl;
+mod openssl_recipes;
+mod revocation;
+mod rolling_migration;
+mod secrets;

@@ -1,0 +1,227 @@
+//! All members of a cluster use TLS, or none does. A node that differs ends with exit code 4, and
+//! both sides report `SecurityMismatch`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::support::{is_installed, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+#[test]
+fn tls_mode_mismatch_exits_with_4() {
+    for outsider_has_tls in [false, true] {
+        let fixture = BrokerFixture::new(3);
+        let tls = fixture.certificates();
+        let (inside, outside) = match outsider_has_tls {
+            true => (vec![BrokerSecurity::Plain; 2], &tls[2]),
+            false => (tls[..2].to_vec(), &BrokerSecurity::Plain),
+        };
+        let cluster = [fixture.start(0, &inside[0]), fixture.start(1, &inside[1])];
+        let all: Vec<&BrokerProcess> = cluster.iter().collect();
+        wait_for_view(&all, &alive(0..2));
+
+        let mut outsider = fixture.start_with(2, outside, &[0, 1]);
+        expect_refused(&mut outsider);
+        for broker in &cluster {
+            broker.wait_for_refusals("SecurityMismatch", 1);
+            assert_eq!(broker.states().unwrap(), alive(0..2), "nobody else");
+            wait_until("it is logged", TIMEOUT, || {
+                let log = broker.process.stderr();
+                log.contains("SecurityMismatch").then_some(()).ok_or(log)
+            });
+        }
+    }
+}
+
+/// Expects exit code 4 within ten seconds, and one line with the remedy.
+fn expect_refused(broker: &mut BrokerProcess) {
+    let status = broker.process.wait(Duration::from_secs(10));
+    let log = broker.process.stderr();
+    assert_eq!(status.code(), Some(4), "{log}");
+    let line = log.lines().find(|line| line.starts_with("error: "));
+    for word in [
+        "SecurityMismatch",
+        "127.0.0.1:",
+        "TLS",
+        "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED",
+    ] {
+        assert!(
+            line.is_some_and(|line| line.contains(word)),
+            "{word}: {log}"
+        );
+    }
+}
+
+/// A node that tries again has no last line. Therefore its log has the remedy, once.
+#[test]
+fn retrying_joiner_logs_remedy_once() {
+    let fixture = BrokerFixture::new(2);
+    let inside = fixture.start_with(0, &fixture.certificates()[0], &[]);
+    wait_for_view(&[&inside], &alive([0]));
+    let mut variables = fixture.variables(1, &BrokerSecurity::Plain, &[0]);
+    variables.push(("ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "true".to_owned()));
+    let outside = fixture.start_with_env(1, &variables);
+    let lines = || {
+        let log = outside.process.stderr();
+        let lines = log
+            .lines()
+            .filter(|line| line.contains("does not let this node in"));
+        lines.map(str::to_owned).collect::<Vec<_>>()
+    };
+    wait_until("it has tried again", TIMEOUT, || {
+        (lines().len() > 1)
+            .then_some(())
+            .ok_or_else(|| outside.process.stderr())
+    });
+    let lines = lines();
+    assert!(
+        lines[0].contains("set security.enabled to the same"),
+        "{lines:?}"
+    );
+    assert!(!lines[1].contains("remedy"), "{lines:?}");
+    let log = outside.process.stderr();
+    let mismatches = log.lines().filter(|line| line.contains("SecurityMismatch"));
+    assert!(
+        mismatches
+            .clone()
+            .all(|line| line.contains("does not let this node in")),
+        "one refusal is one line: {log}"
+    );
+}
+
+/// This is the most common mistake with instructions whose questions are answered with Enter. The
+/// chain files lack the CA, and all certificates have the same name.
+#[test]
+fn missing_ca_is_reported_at_both_ends() {
+    if !is_installed("openssl") {
+        println!("skipped: openssl is not installed");
+        return;
+    }
+    let fixture = BrokerFixture::new(2);
+    let make = "
+        openssl req -new -newkey rsa:2048 -nodes -out ca.csr -keyout ca.key -subj '/C=AU/O=Widgits'
+        openssl x509 -trustout -signkey ca.key -days 365 -req -in ca.csr -out ca.pem
+        for node in 0 1; do
+            openssl genpkey -out $node.key -algorithm RSA -pkeyopt rsa_keygen_bits:2048
+            openssl req -new -key $node.key -out $node.csr -subj '/C=AU/O=Widgits'
+            openssl x509 -req -days 365 -in $node.csr -CA ca.pem -CAkey ca.key -set_serial 01 -out $node.pem
+        done";
+    let created = Command::new("sh")
+        .args(["-ec", make])
+        .current_dir(fixture.directory())
+        .output()
+        .unwrap();
+    assert!(
+        created.status.success(),
+        "{}",
+        String::from_utf8_lossy(&created.stderr)
+    );
+    let security = |id: usize| {
+        BrokerSecurity::Tls(NodeCertFiles {
+            chain: fixture.directory().join(format!("{id}.pem")),
+            key: fixture.directory().join(format!("{id}.key")),
+            trusted: None,
+        })
+    };
+    // The contact point dials no other node. Otherwise it would be refused and end.
+    let contact = fixture.start_with(0, &security(0), &[]);
+    wait_for_view(&[&contact], &alive([0]));
+    let trusting = match security(1) {
+        BrokerSecurity::Tls(files) => BrokerSecurity::Tls(NodeCertFiles {
+            trusted: Some(fixture.directory().join("ca.pem")),
+            ..files
+        }),
+        BrokerSecurity::Plain => unreachable!("it has certificates"),
+    };
+    for (security, by, words) in [
+        (
+            security(1),
+            "This node refuses the other one",
+            "was signed by C=AU, O=Widgits, which is not among the",
+        ),
+        (
+            trusting,
+            "The other node refuses this one",
+            "the other node does not trust C=AU, O=Widgits",
+        ),
+    ] {
+        let output = phalanx(&fixture.variables(1, &security, &[0]))
+            .arg("doctor")
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert!(
+            stdout.contains(&format!("UnknownIssuer. {by}")) && stdout.contains(words),
+            "{stdout}"
+        );
+    }
+    let mut joiner = fixture.start_with(1, &security(1), &[0]);
+    assert_eq!(joiner.wait().code(), Some(4));
+    let log = joiner.process.stderr();
+    let last = log.lines().last().unwrap();
+    for words in [
+        "because it refuses 127.0.0.1:",
+        "UnknownIssuer",
+        "signed by C=AU, O=Widgits, which is not among the",
+    ] {
+        assert!(last.contains(words), "{words}: {log}");
+    }
+    wait_until("the contact point says it too", TIMEOUT, || {
+        let log = contact.process.stderr();
+        let is_logged =
+            log.contains("UnknownIssuer") && log.contains("does not trust C=AU, O=Widgits");
+        is_logged.then_some(()).ok_or(log)
+    });
+    for log in [log, contact.process.stderr()] {
+        let warning = "this node does not trust C=AU, O=Widgits, which signed its own certificate";
+        assert!(log.contains(warning), "{log}");
+    }
+}
+
+/// The certificate has a host name, but the node advertises an IP address. Other nodes expect the
+/// advertised name in the certificate.
+#[test]
+fn certificate_without_advertised_name_warns() {
+    let fixture = BrokerFixture::new(1);
+    let created = phalanx(&[])
+        .args(["certs", "ca", "ca"])
+        .current_dir(fixture.directory())
+        .status();
+    assert!(created.unwrap().success());
+    let created = phalanx(&[])
+        .args([
+            "certs",
+            "node",
+            "nodes",
+            "--ca",
+            "ca/ca.pem",
+            "--id",
+            "0",
+            "--dns",
+            "node0.example",
+        ])
+        .current_dir(fixture.directory())
+        .status();
+    assert!(created.unwrap().success());
+    let security = BrokerSecurity::Tls(NodeCertFiles {
+        chain: fixture.directory().join("nodes/node0.pem"),
+        key: fixture.directory().join("nodes/node0.key"),
+        trusted: None,
+    });
+    let mut variables = fixture.variables(0, &security, &[]);
+    let name = "ZEEBE_BROKER_NETWORK_SECURITY_HOSTNAMEVERIFICATION";
+    variables.push((name, "require".to_owned()));
+    let host = "ZEEBE_BROKER_NETWORK_ADVERTISEDHOST";
+    variables.push((host, "127.0.0.9".to_owned()));
+    let broker = fixture.start_with_env(0, &variables);
+    wait_for_view(&[&broker], &alive([0]));
+    let log = broker.process.stderr();
+    let words = "nodes with the same settings refuse this one: CN=node-0 is reached as 127.0.0.9";
+    assert!(
+        log.contains(words) && log.contains("set advertisedHost to a name"),
+        "{log}"
+    );
+}

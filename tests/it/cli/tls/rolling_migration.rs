@@ -1,0 +1,153 @@
+//! A cluster changes from plaintext to TLS and back, one broker after the other, as orchestrators
+//! do it.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
+};
+use crate::support::{now, wait_until};
+use crate::transport::packet_capture::pcap::PacketCapture;
+use crate::transport::packet_capture::tcpdump::Tcpdump;
+
+const SIZE: usize = 3;
+
+/// Starts broker `id` at its own address, so that a capture shows the sender of each packet. It is
+/// ready when it knows all others.
+fn start(
+    fixture: &BrokerFixture,
+    id: usize,
+    security: &BrokerSecurity,
+    more: &[(&'static str, &str)],
+) -> BrokerProcess {
+    let all: Vec<usize> = (0..SIZE).collect();
+    let mut variables = fixture.variables(id, security, &all);
+    let contacts = all
+        .iter()
+        .map(|id| format!("{}:{}", address(*id), fixture.port(*id)));
+    variables.extend([
+        ("ZEEBE_BROKER_NETWORK_HOST", address(id).to_string()),
+        (
+            "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+            contacts.collect::<Vec<_>>().join(","),
+        ),
+        ("ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "true".to_owned()),
+        ("ZEEBE_BROKER_CLUSTER_READYMEMBERS", SIZE.to_string()),
+    ]);
+    variables.extend(
+        more.iter()
+            .map(|(name, value)| (*name, (*value).to_owned())),
+    );
+    fixture.start_with_env(id, &variables)
+}
+
+fn address(id: usize) -> IpAddr {
+    Ipv4Addr::new(127, 0, 0, 2 + u8::try_from(id).unwrap()).into()
+}
+
+fn is_ready(fixture: &BrokerFixture, id: usize) -> Result<(), String> {
+    let (head, _) = request(fixture.admin_port(id), "GET", "/ready")?;
+    match head.starts_with("HTTP/1.0 204") {
+        true => Ok(()),
+        false => Err(head),
+    }
+}
+
+fn until_ready(fixture: &BrokerFixture, id: usize) {
+    wait_until(&format!("{id} is ready"), TIMEOUT, || is_ready(fixture, id));
+}
+
+/// Pods are replaced from the last to the first, and each must be ready before the next one is
+/// replaced.
+#[test]
+fn rolling_update_to_tls_sends_no_plaintext() {
+    let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
+    let security = fixture.certificates();
+    let mut brokers: Vec<_> = (0..SIZE)
+        .map(|id| start(&fixture, id, &BrokerSecurity::Plain, &[]))
+        .collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+
+    let mut last_restart = now();
+    for id in (0..SIZE).rev() {
+        brokers[id].signal("TERM");
+        brokers[id].wait();
+        let tcpdump = Tcpdump::start(&fixture.cluster_ports());
+        last_restart = now();
+        brokers[id] = start(&fixture, id, &security[id], &[]);
+        until_ready(&fixture, id);
+        if id > 0 {
+            let log = brokers[id].process.stderr();
+            assert!(log.contains("contact points have no TLS"), "{log}");
+        }
+        if let Some(tcpdump) = tcpdump {
+            assert_no_plaintext(&tcpdump.finish(), id);
+        }
+    }
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+    assert!(now().saturating_since(last_restart) < Duration::from_secs(20));
+}
+
+/// Checks that the brokers from `first` on have sent only TLS records, tagged datagrams, and the
+/// fixed answer to plaintext dialers. `it::capture::cluster` shows that such a check finds
+/// plaintext.
+fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
+    let have_tls: Vec<IpAddr> = (first..SIZE).map(address).collect();
+    let refusal = Frame::Refused {
+        code: RefusalCode::SecurityMismatch,
+        after_ms: 0,
+    };
+    let refusal = refusal.encode().unwrap();
+    let mut tls_streams = 0;
+    let streams = capture.streams.iter();
+    for stream in streams.filter(|stream| have_tls.contains(&stream.source.ip())) {
+        match &stream.head[..] {
+            [] => {}
+            [0x16, 0x03, ..] => tls_streams += 1,
+            head => assert_eq!(head, refusal, "{:?}", stream.source),
+        }
+    }
+    assert!(tls_streams > 0, "{:?}", capture.streams);
+    let datagrams = capture.datagrams.iter();
+    for sent in datagrams.filter(|sent| have_tls.contains(&sent.source.ip())) {
+        assert!(datagram::parse(&sent.payload).unwrap().tag.is_some());
+    }
+}
+
+/// TLS is dropped only with an explicit setting, because a broker whose switch was forgotten must
+/// not serve alone.
+#[test]
+fn rolling_update_to_plaintext_needs_explicit_setting() {
+    let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
+    let security = fixture.certificates();
+    let mut brokers: Vec<_> = (0..SIZE)
+        .map(|id| start(&fixture, id, &security[id], &[]))
+        .collect();
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+
+    brokers[2].signal("TERM");
+    brokers[2].wait();
+    brokers[2] = start(&fixture, 2, &BrokerSecurity::Plain, &[]);
+    wait_until("it is refused twice by both", TIMEOUT, || {
+        brokers[2].states()?;
+        match brokers[2].refusals("SecurityMismatch") {
+            4.. => Ok(()),
+            count => Err(count.to_string()),
+        }
+    });
+    assert!(is_ready(&fixture, 2).is_err());
+
+    let off = [("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false")];
+    for id in (0..SIZE).rev() {
+        brokers[id].signal("TERM");
+        brokers[id].wait();
+        brokers[id] = start(&fixture, id, &BrokerSecurity::Plain, &off);
+        until_ready(&fixture, id);
+    }
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..SIZE));
+}

@@ -1,0 +1,281 @@
+//! The commands of a page, their expected output, and the commands that cannot run here.
+//!
+//! * An `sh` block is pasted into a shell as written. All of its commands must succeed, except one
+//!   before each `echo $?`.
+//! * A `console` block is the whole output of the commands above it. `…` stands for varying text,
+//!   and, on a line of its own, for any number of lines. Several spaces count as one. Without such
+//!   a block, commands may print anything.
+//! * The commands of a page run in order, in one shell and in their own directory. They run once in
+//!   each of [`SHELLS`].
+//! * A block marked `sh,REASON` does not run. [`SKIP_REASONS`] has the possible reasons.
+//! * A block marked `file=NAME` is first written to that file.
+
+use regex::Regex;
+
+use super::page::{CodeBlock, MarkdownPage, pages};
+use super::shell::{PortMapping, SHELLS, ShellSession};
+
+/// The reasons why a block is not run. `.ci/run` has those with `cargo`, and `tests/scripts/deployment.sh`
+/// has those with `docker`. An `endless` one goes on until it is interrupted, a `long` one takes
+/// minutes, and one with `yours` has hosts, files or names of the reader.
+const SKIP_REASONS: &[&str] = &[
+    "cargo",
+    "docker",
+    "endless",
+    "kubernetes",
+    "long",
+    "root",
+    "systemd",
+    "yours",
+];
+
+/// The languages of blocks. Commands always have the language `sh`, so that they are run.
+const LANGUAGES: &[&str] = &[
+    "console", "json", "promql", "rust", "sh", "text", "toml", "yaml",
+];
+
+/// One step of a page.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PageStep {
+    Write { file: String, content: String },
+    Run(CommandBlock),
+}
+
+/// A block of commands, and the output that the page shows.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct CommandBlock {
+    /// The number of its first line on the page.
+    pub(super) line: usize,
+    pub(super) text: String,
+    /// The lines that the page shows, or `None` if it shows no output.
+    expected_output: Option<Vec<String>>,
+}
+
+impl CommandBlock {
+    /// Returns how many of them must fail. `echo $?` shows the exit code of the command before it.
+    pub(super) fn failures(&self) -> usize {
+        self.text.lines().filter(|line| *line == "echo $?").count()
+    }
+
+    /// Returns the difference between the output and the page, if there is one.
+    pub(super) fn mismatch(&self, output: &str) -> Option<String> {
+        let expected = self.expected_output.as_ref()?;
+        if pattern(expected).is_match(&normalize_whitespace(output)) {
+            return None;
+        }
+        let expected = expected.join("\n");
+        Some(format!("it should print\n{expected}\nand prints\n{output}"))
+    }
+}
+
+macro_rules! run_pages {
+    ($( $name:ident: $file:literal, )+) => {
+        /// The pages whose commands are run. Each has its own test.
+        const RUN: &[&str] = &[$( $file, )+];
+
+        $(
+            #[test]
+            fn $name() {
+                run($file);
+            }
+        )+
+    };
+}
+
+run_pages! {
+    certificates_howto_runs: "docs/howto/certificates.md",
+    configuration_reference_runs: "docs/reference/configuration.md",
+    join_troubleshooting_howto_runs: "docs/howto/troubleshoot-joins.md",
+    identity_howto_runs: "docs/howto/restrict-member-ids.md",
+    join_token_howto_runs: "docs/howto/join-token.md",
+    plaintext_to_tls_howto_runs: "docs/howto/plaintext-to-tls.md",
+    certificate_renewal_howto_runs: "docs/howto/renew-a-certificate.md",
+    ca_replacement_howto_runs: "docs/howto/replace-the-ca.md",
+    revocation_howto_runs: "docs/howto/revoke-a-certificate.md",
+    rolling_restart_howto_runs: "docs/howto/rolling-restart.md",
+    gossip_key_rotation_howto_runs: "docs/howto/rotate-gossip-keys.md",
+    readme_commands_run: "README.md",
+    scenario_howto_runs: "docs/howto/write-a-scenario.md",
+    simulation_reference_runs: "docs/reference/scenarios.md",
+    member_removal_howto_runs: "docs/howto/remove-a-member.md",
+    monitoring_howto_runs: "docs/howto/monitor-a-cluster.md",
+    environment_tutorial_runs: "docs/tutorial/environment.md",
+    first_cluster_tutorial_runs: "docs/tutorial/first-cluster.md",
+    partition_tutorial_runs: "docs/tutorial/partition.md",
+}
+
+fn run(file: &str) {
+    for shell in SHELLS {
+        let ports = PortMapping::new();
+        let page = MarkdownPage {
+            text: ports.apply(&MarkdownPage::open(file).text),
+            ..MarkdownPage::open(file)
+        };
+        let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
+        if let Some(session) = ShellSession::start(shell, &steps) {
+            let mismatches = session.mismatches(&steps, &page.file);
+            assert!(
+                mismatches.is_empty(),
+                "in {shell}: {}",
+                mismatches.join("\n\n")
+            );
+        }
+    }
+}
+
+#[test]
+fn every_page_with_commands_has_test() {
+    let mut wanted = Vec::new();
+    for page in pages() {
+        let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
+        if steps.iter().any(|step| matches!(step, PageStep::Run(_))) {
+            wanted.push(page.file);
+        }
+    }
+    let mut run = RUN.to_vec();
+    run.sort_unstable();
+    assert_eq!(wanted, run);
+}
+
+/// Returns the steps of a page, in order.
+fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
+    let mut steps = Vec::new();
+    let mut previous_info = "";
+    for block in page.blocks() {
+        let location = format!("{}:{}", page.file, block.line);
+        let (language, mark) = match block.info.split_once(',') {
+            Some((language, mark)) => (language, Some(mark)),
+            None => (block.info, None),
+        };
+        if !LANGUAGES.contains(&language) {
+            return Err(format!("{location}: a block of {language:?}"));
+        }
+        if language == "sh"
+            && let Some(line) = block.lines.iter().find(|line| !can_be_pasted(line))
+        {
+            return Err(format!("{location}: cannot be pasted into a shell: {line}"));
+        }
+        match (language, mark) {
+            ("sh", None) => steps.push(PageStep::Run(CommandBlock {
+                line: block.line,
+                text: block.lines.join("\n"),
+                expected_output: None,
+            })),
+            ("sh", Some(mark)) if SKIP_REASONS.contains(&mark) => {}
+            ("sh", Some(mark)) => return Err(format!("{location}: {mark:?} is no reason")),
+            ("console", _) => match steps.last_mut() {
+                Some(PageStep::Run(commands)) if previous_info == "sh" => {
+                    commands.expected_output = Some(owned(&block))
+                }
+                _ if previous_info.starts_with("sh,") => {}
+                _ => return Err(format!("{location}: output without commands above it")),
+            },
+            (_, mark) => {
+                if let Some(file) = mark.and_then(|mark| mark.strip_prefix("file=")) {
+                    if !page.text.contains(&format!("`{file}`")) {
+                        return Err(format!("{location}: the page does not name {file}"));
+                    }
+                    steps.push(PageStep::Write {
+                        file: file.to_owned(),
+                        content: block.lines.join("\n") + "\n",
+                    });
+                }
+            }
+        }
+        previous_info = block.info;
+    }
+    Ok(steps)
+}
+
+fn owned(block: &CodeBlock<'_>) -> Vec<String> {
+    block.lines.iter().map(|line| (*line).to_owned()).collect()
+}
+
+/// Returns whether both shells understand a line as intended when a reader pastes it. They take a
+/// prompt for a command, and replace `!WORD` by an earlier command. zsh has no comments at its
+/// prompt.
+fn can_be_pasted(line: &str) -> bool {
+    let has_prompt = line.starts_with("$ ") || line.starts_with("> ");
+    let has_comment = line.starts_with('#') || line.contains(" #");
+    let mut behind_marks = line.split('!').skip(1);
+    let has_history = behind_marks.any(|behind| !behind.is_empty() && !behind.starts_with(' '));
+    !(has_prompt || has_comment || has_history || line.contains('…'))
+}
+
+/// Returns a pattern for the whole output, with single spaces.
+fn pattern(expected: &[String]) -> Regex {
+    let mut pattern = String::from(r"\A");
+    for line in expected {
+        let line = normalize_whitespace(line);
+        if line.trim_end() == "…" {
+            pattern += r"(?:.*\n)*?";
+        } else {
+            let parts: Vec<_> = line.trim_end().split('…').map(regex::escape).collect();
+            pattern += &(parts.join(".*") + r"\n");
+        }
+    }
+    Regex::new(&(pattern + r"\z")).unwrap()
+}
+
+/// Returns the lines with single spaces and a line break each. Empty lines are left out.
+fn normalize_whitespace(text: &str) -> String {
+    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let lines = text.lines().map(words).filter(|line| !line.is_empty());
+    lines.map(|line| line + "\n").collect()
+}
+
+#[test]
+fn page_parser_separates_commands_from_output() {
+    let text = "`a.yaml`\n```yaml,file=a.yaml\nb: 1\n```\n```sh\nc \\\n    d\necho $?\n```\n```console\ne  …\n2\n```\n\
+                ```sh\nf\n```\n```sh,long\ng\n```\n```console\nh\n```\n";
+    let page = MarkdownPage {
+        file: "page.md".to_owned(),
+        text: text.to_owned(),
+    };
+    let file = PageStep::Write {
+        file: "a.yaml".to_owned(),
+        content: "b: 1\n".to_owned(),
+    };
+    let failing = CommandBlock {
+        line: 6,
+        text: "c \\\n    d\necho $?".to_owned(),
+        expected_output: Some(vec!["e  …".to_owned(), "2".to_owned()]),
+    };
+    assert_eq!(failing.failures(), 1);
+    let silent = CommandBlock {
+        line: 15,
+        text: "f".to_owned(),
+        expected_output: None,
+    };
+    let expected = [file, PageStep::Run(failing), PageStep::Run(silent)];
+    assert_eq!(steps(&page).unwrap(), expected);
+    for wrong in [
+        "bash\na",
+        "sh,tired\na",
+        "sh\n$ a",
+        "sh\na  # b",
+        "sh\na !b",
+        "console\na",
+        "text\n```\n```console\na",
+    ] {
+        let page = MarkdownPage {
+            text: format!("```{wrong}\n```\n"),
+            file: String::new(),
+        };
+        assert!(steps(&page).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn output_pattern_matches_whole_output() {
+    let shows = |expected: &[&str], output: &str| {
+        let expected: Vec<_> = expected.iter().map(|line| (*line).to_owned()).collect();
+        pattern(&expected).is_match(&normalize_whitespace(output))
+    };
+    assert!(shows(&["id state", "2 de…"], " id  state\n\n 2   dead\n"));
+    assert!(shows(&["…", "b"], "a\na\nb\n"));
+    assert!(shows(&["a", "…"], "a\n"));
+    assert!(!shows(&["a"], "a\nb\n"));
+    assert!(!shows(&["a b"], "a c\n"));
+    assert!(!shows(&["a", "b"], "b\na\n"));
+}

@@ -1,0 +1,120 @@
+//! Tests that the programs in the book are parts of those in `examples/`, which are built and run.
+
+use std::fs;
+use std::time::Duration;
+
+use phalanx::simulation::{self, FaultEffect, FaultRule, Latency};
+use phalanx::testing;
+use tokio::time::Instant;
+
+use super::page::{MarkdownPage, pages, root};
+
+#[path = "../../../examples/grpc.rs"]
+#[expect(dead_code, reason = "the test calls `run`")]
+mod grpc;
+#[path = "../../../examples/http.rs"]
+#[expect(dead_code, reason = "the test calls `run`")]
+mod http;
+
+#[path = "../../../examples/measure.rs"]
+mod measure;
+/// The page about the library shows parts of this program. The test runs the whole program.
+#[path = "../../../examples/messages.rs"]
+mod messages;
+#[path = "../../../examples/shards.rs"]
+mod shards;
+
+#[tokio::test]
+async fn messages_example_runs_as_documented() {
+    let program =
+        without_whitespace(&fs::read_to_string(root().join("examples/messages.rs")).unwrap());
+    let page = MarkdownPage::open("docs/howto/messages.md");
+    let shown: Vec<_> = page.text.split("```rust").skip(1).collect();
+    assert_eq!(shown.len(), 4);
+    for block in shown {
+        let block = block.split("```").next().unwrap();
+        assert!(
+            program.contains(&without_whitespace(block)),
+            "not in the program: {block}"
+        );
+    }
+    let output = messages::run().await.unwrap();
+    let failed = "the handler failed: invalid digit found in string";
+    assert_eq!(output, ["42, dear 1", failed, "it rains", "3 lines"]);
+}
+
+#[tokio::test]
+async fn http_and_grpc_route_by_member_id() {
+    let nodes = testing::cluster(2).await;
+    assert_eq!(http::run(&nodes).await.unwrap(), "hello, member 2");
+    assert_eq!(grpc::run(&nodes).await.unwrap(), "Serving");
+}
+
+#[tokio::test]
+async fn measure_example_reports_latency_and_throughput() {
+    let nodes = testing::cluster(2).await;
+    measure::serve(&nodes[1].messenger());
+    let other = nodes[1].local();
+    let measured = measure::measure(&nodes[0].messenger(), other.id()).await;
+    let measured = measured.unwrap();
+    let (round_trip, requests, bytes) = measured;
+    assert!(round_trip < Duration::from_secs(1));
+    assert!(requests > 0 && bytes > 0, "{measured:?}");
+}
+
+#[test]
+fn http_and_grpc_work_on_simulated_network() {
+    simulation::for_each_seed([1], async |network| {
+        let slow = FaultEffect::Delay(Latency::constant(Duration::from_millis(50)));
+        let nodes = [
+            network.node(1).start().await?,
+            network.node(2).start().await?,
+        ];
+        nodes[1].wait_until(|live| live.len() == 2).await?;
+        network.add_rule(FaultRule::everywhere(None, slow));
+        let began = Instant::now();
+        assert_eq!(http::run(&nodes).await?, "hello, member 2");
+        assert_eq!(grpc::run(&nodes).await?, "Serving");
+        assert!(began.elapsed() > Duration::from_millis(200));
+        Ok(())
+    });
+}
+
+/// `.ci/run` tries 200 seeds. It also checks that the same test finds a known bug.
+#[test]
+fn shard_never_has_two_owners() {
+    simulation::for_each_seed(1..=3, async |network| shards::test(network, false).await);
+}
+
+#[test]
+fn book_snippets_match_example_sources() {
+    let files = fs::read_dir(root().join("examples")).unwrap();
+    let files = files.map(|entry| entry.unwrap().path());
+    let programs: Vec<String> = files
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+        .chain(
+            [
+                "tests/it/api/cache_example.rs",
+                "examples/replicated_kv/src/leader_job.rs",
+            ]
+            .map(|path| root().join(path)),
+        )
+        .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
+        .collect();
+    let mut count = 0;
+    for page in pages() {
+        let blocks = page.blocks();
+        for block in blocks.iter().filter(|block| block.info == "rust") {
+            let shown = without_whitespace(&block.lines.concat());
+            let is_there = programs.iter().any(|program| program.contains(&shown));
+            assert!(is_there, "{}:{}: in no program", page.file, block.line);
+            count += 1;
+        }
+    }
+    assert!(count > 5, "{count} programs");
+}
+
+/// Returns the text without spaces and line breaks.
+fn without_whitespace(text: &str) -> String {
+    text.split_whitespace().collect()
+}

@@ -1,0 +1,196 @@
+//! Programs that embed a node. They must build as their pages say, the first one must print the
+//! output on its page, and the page must have the cost of each feature.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::page::{pages, root};
+use crate::support::doc_tables::assert_doc_table;
+
+const PAGE: &str = "docs/howto/embed.md";
+
+/// The purpose of each feature of the package.
+const FEATURES: &[(&str, &str)] = &[
+    (
+        "compression",
+        "messages and streams compressed with gzip or Snappy",
+    ),
+    ("http", "[HTTP and gRPC by member id](http-and-grpc.md)"),
+    ("metrics", "[metrics](#metrics) for Prometheus and others"),
+    (
+        "pkcs12",
+        "PKCS#12 files and encrypted private keys, with crates that are pre-releases",
+    ),
+    ("quic", "messages and streams over QUIC"),
+    (
+        "simulation",
+        "[a simulated network](test-under-partitions.md) for your tests",
+    ),
+    (
+        "system-roots",
+        "the trusted certificates of the operating system",
+    ),
+    ("testing", "[clusters for your tests](#tests)"),
+    (
+        "daemon",
+        "all of these, configuration files, the management port and the command line; on by default",
+    ),
+];
+
+/// The text of the first block of a language.
+fn block<'a>(page: &'a str, language: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+fn cargo() -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(root());
+    cargo
+}
+
+/// The repository has the program as an example, so it need not be built twice.
+#[test]
+fn embed_example_prints_documented_output() {
+    let mut run = cargo();
+    run.args(["run", "--quiet", "--example", "embed"]);
+    if !cfg!(debug_assertions) {
+        run.arg("--release");
+    }
+    let output = run.output().unwrap();
+    let example = fs::read_to_string(root().join("examples/embed.rs")).unwrap();
+    for page in ["README.md", PAGE] {
+        let page = fs::read_to_string(root().join(page)).unwrap();
+        let program = block(&page, "rust");
+        assert!(example.ends_with(program), "{program}");
+        let shown = block(&page, "text");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
+    }
+}
+
+/// Each list of dependencies on a page must suffice for the programs that the page names below it.
+#[ignore = "it builds most of the product again"]
+#[test]
+fn examples_build_with_documented_dependencies() {
+    let workspace = TempDir::new().unwrap();
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
+    let (profile, _) = profile.split_once("[profile.release]").unwrap();
+    // With the profile of the repository, much of the output of `cargo test` can be used here as
+    // well.
+    let manifest =
+        format!("[workspace]\nresolver = \"3\"\nmembers = [\"package*\"]\n[profile.dev]{profile}");
+    fs::write(workspace.path().join("Cargo.toml"), manifest).unwrap();
+    fs::copy(
+        root().join("Cargo.lock"),
+        workspace.path().join("Cargo.lock"),
+    )
+    .unwrap();
+
+    let mut count = 0;
+    // Packages with the same features of Phalanx are built together. Other packages would get
+    // features that they do not ask for.
+    let mut builds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for page in pages() {
+        for part in page.text.split("```toml\n[dependencies]\n").skip(1) {
+            let (dependencies, text) = part.split_once("```").unwrap();
+            if dependencies.contains("[dev-dependencies]") {
+                // The page is about tests.
+                continue;
+            }
+            let name = format!("package{}", builds.values().flatten().count());
+            let package = workspace.path().join(&name);
+            fs::create_dir_all(package.join("src/bin")).unwrap();
+            let here = format!("\"{}", root().display());
+            let manifest = format!(
+                "[package]\nname = \"{name}\"\nedition = \"2024\"\n[dependencies]\n{}",
+                dependencies.replace("\"../phalanx", &here)
+            );
+            fs::write(package.join("Cargo.toml"), manifest).unwrap();
+            for named in text.split("`examples/").skip(1) {
+                let program = named.split('`').next().unwrap();
+                if !program.ends_with(".rs") {
+                    continue;
+                }
+                let example = root().join("examples").join(program);
+                fs::copy(example, package.join("src/bin").join(program)).unwrap();
+                count += 1;
+            }
+            let ours = dependencies
+                .lines()
+                .filter(|line| line.starts_with("phalanx"));
+            builds.entry(ours.collect()).or_default().push(name);
+        }
+    }
+    assert!(count >= 9, "{count} programs");
+
+    let target = Path::new(env!("CARGO_BIN_EXE_phalanx")).ancestors().nth(2);
+    for packages in builds.values() {
+        let mut check = cargo();
+        check.args(["check", "--quiet", "--offline"]);
+        check.args(packages.iter().flat_map(|name| ["--package", name]));
+        check.env("CARGO_TARGET_DIR", target.unwrap());
+        let output = check.current_dir(&workspace).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
+    }
+}
+
+/// `UPDATE_DOCS=1 cargo test docs` updates the table.
+#[test]
+fn docs_list_crate_count_per_feature() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let (_, features) = manifest.split_once("[features]\n").unwrap();
+    let (features, _) = features.split_once("\n[").unwrap();
+    let declared: BTreeSet<_> = features
+        .lines()
+        .filter(|line| line.starts_with(char::is_alphabetic))
+        .map(|line| line.split(' ').next().unwrap())
+        .filter(|feature| *feature != "default")
+        .collect();
+    assert_eq!(
+        declared,
+        FEATURES.iter().map(|(feature, _)| *feature).collect()
+    );
+
+    let mut table = String::from("\n| feature | adds | crates |\n|---|---|---|\n");
+    table += &format!(
+        "| none | nodes, TLS, messages and streams | {} |\n",
+        crates("")
+    );
+    for (feature, adds) in FEATURES {
+        table += &format!("| `{feature}` | {adds} | {} |\n", crates(feature));
+    }
+    assert_doc_table(PAGE, "features", &(table + "\n"));
+}
+
+/// Returns the number of foreign crates that a program builds with this feature.
+fn crates(feature: &str) -> usize {
+    let tree = cargo()
+        .args([
+            "tree",
+            "--offline",
+            "--package",
+            "phalanx",
+            "--prefix",
+            "none",
+        ])
+        .args([
+            "--edges",
+            "normal,build",
+            "--no-default-features",
+            "--features",
+            feature,
+        ])
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{tree:?}");
+    let tree = String::from_utf8(tree.stdout).unwrap();
+    let names = tree.lines().filter_map(|line| line.split(' ').next());
+    let others = names.filter(|name| !name.is_empty() && !name.starts_with("phalanx"));
+    others.collect::<BTreeSet<_>>().len()
+}

@@ -1,0 +1,39 @@
+//! Tests that the README's pictures and results are true. [`super`] runs its commands.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::support::browser::{HeadlessBrowser, save_screenshot};
+
+fn readme() -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md")).unwrap()
+}
+
+/// Returns the text between two others. The first one must exist.
+fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
+    let (_, rest) = text.split_once(before).unwrap();
+    rest.split_once(after).unwrap().0
+}
+
+#[test]
+fn browser_renders_readme_simulation_report() {
+    let Some(browser) = HeadlessBrowser::find() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    let readme = readme();
+    let scenario = between(&readme, "<<'END'\n", "END\n");
+    fs::write(dir.path().join("halves.yaml"), scenario).unwrap();
+    let ran = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+        .current_dir(&dir)
+        .args(["simulate", "halves.yaml", "--report", "pages"])
+        .status();
+    assert!(ran.unwrap().success());
+    let page = dir.path().join("pages/halves-1.html");
+    assert!(browser.dump(&page, "").contains(r#"class="pass">PASS<"#));
+    // The picture ends below the lane of the last node.
+    save_screenshot("simulation", &browser.screenshot(&page, 580));
+}

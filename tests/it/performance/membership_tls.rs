@@ -1,0 +1,201 @@
+//! The most expensive figures with TLS. Every node verifies every record and every introduction.
+
+use std::time::Duration;
+
+use phalanx_gossip::member::{IdentityDigest, MemberState};
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::update::{SIGNATURE_LEN, encode_record};
+use phalanx_protocol::membership::SwimConfig;
+use phalanx_simulation::{
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
+};
+
+use crate::performance::membership::{
+    POLL_INTERVAL, longest_death, millis, print_figure, secs, shared_tls_context,
+};
+
+/// Returns `count` nodes with TLS. None of them runs yet.
+fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let trust = shared_tls_context(network.now());
+    let contact = plain_options(0).local.advertised;
+    let nodes = (0..count)
+        .map(|number| {
+            let mut options = plain_options(number);
+            options.certificate = Some((&trust).into());
+            options.params.tagged = true;
+            network.add_node(options, Some(trust.clone()), vec![contact.into()])
+        })
+        .collect();
+    (network, nodes)
+}
+
+fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
+    let (mut network, nodes) = nodes(count, seed);
+    network.start_all();
+    let formed = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
+    assert!(
+        formed.unwrap().is_some(),
+        "seed {seed}: {}",
+        network.transcript()
+    );
+    (network, nodes)
+}
+
+/// Starts `count` nodes at equal intervals within a second, with one contact point. Returns the
+/// time from the last start until all nodes know each other.
+fn mass_join(count: u32) -> Duration {
+    let (mut network, nodes) = nodes(count, 1);
+    for node in &nodes {
+        network.start(*node);
+        network.run_for(secs(1) / count).unwrap();
+    }
+    let known = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
+    let known = known
+        .unwrap()
+        .expect("everybody knows everybody within a minute");
+    let records = nodes
+        .iter()
+        .map(|node| network.membership(*node).unwrap().stats().records);
+    let (verified, fetched) = records.fold((0, 0), |(verified, fetched), records| {
+        (verified + records.verified, fetched + records.fetched)
+    });
+    let pairs = u64::from(count) * u64::from(count - 1);
+    print_figure(
+        &format!("TLS, {count} nodes join within 1 s, all pairs known after"),
+        millis(&[known]),
+    );
+    print_figure(
+        &format!(
+            "TLS, {count} nodes: records verified and introductions fetched, of {pairs} pairs"
+        ),
+        format!("{verified}, {fetched}"),
+    );
+    known
+}
+
+#[test]
+fn hundred_tls_nodes_converge_within_15s() {
+    assert!(mass_join(100) <= secs(15));
+}
+
+/// This takes a minute of processor time and a gigabyte of memory, because each node stores the
+/// introduction and the signature of every other one.
+#[test]
+#[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored a_thousand"]
+fn thousand_tls_nodes_converge_within_15s() {
+    assert!(mass_join(1_000) <= secs(15));
+}
+
+#[test]
+fn long_tls_partition_heals_within_15s() {
+    let (mut network, nodes) = formed(60, 1);
+    let (left, right) = nodes.split_at(30);
+    let before = network.transcript().entries().len();
+    let cut = network.add_rule(FaultRule::partition(&[left, right]));
+    network.run_for(secs(600)).unwrap();
+    network.remove_rule(cut);
+    let heal_time = network.run_until(secs(120), POLL_INTERVAL, Network::views_are_complete);
+    let heal_time = heal_time.unwrap().expect("whole within two minutes");
+    print_figure(
+        "TLS, halves of 60, cut for 10 min, whole after",
+        millis(&[heal_time]),
+    );
+    assert!(heal_time <= secs(15));
+    network.run_for(secs(30)).unwrap();
+    let is_left = |node: NodeId| node.index() < 30;
+    let own = |change: &&StateChange| is_left(change.observer) == is_left(change.subject);
+    let mut same_side = network.transcript().changes_since(before).filter(own);
+    assert_eq!(
+        same_side.find(|change| change.to.state != MemberState::Alive),
+        None
+    );
+}
+
+#[test]
+fn false_deaths_under_loss_are_refuted_quickly() {
+    let (mut network, _) = formed(60, 1);
+    let loss = network.add_rule(FaultRule::everywhere(
+        None,
+        FaultEffect::Lose(LossModel::percent(20)),
+    ));
+    network.run_for(secs(300)).unwrap();
+    let longest = longest_death(&network);
+    print_figure(
+        "TLS, 20 % loss for 300 s, 60 nodes: longest death",
+        millis(&[longest]),
+    );
+    assert!(longest <= secs(5));
+    network.remove_rule(loss);
+    let complete = network.run_until(secs(15), POLL_INTERVAL, Network::views_are_complete);
+    assert!(complete.unwrap().is_some());
+}
+
+/// Gossip and syncs repeat known updates over and over. A node verifies the signature of an update
+/// only while the update is new.
+#[test]
+fn known_update_is_never_verified_twice() {
+    let (mut network, nodes) = formed(30, 1);
+    let counted = |network: &Network| {
+        let stats = nodes
+            .iter()
+            .map(|node| network.membership(*node).unwrap().stats());
+        stats.fold((0, 0), |(verified, received), stats| {
+            (
+                verified + stats.records.verified,
+                received + stats.datagrams.received,
+            )
+        })
+    };
+    // Each node knows each other one in one version. A record that a node receives during a join
+    // needs no check of its own.
+    let (verified, received) = counted(&network);
+    let pairs = 30 * 29;
+    assert!(
+        (pairs / 2..=pairs).contains(&verified),
+        "{verified} of {pairs} pairs"
+    );
+    network.run_for(secs(120)).unwrap();
+    let (since, more) = counted(&network);
+    print_figure(
+        "TLS, 30 nodes: records verified as they join, and in the two minutes after",
+        format!("{verified}, {}", since - verified),
+    );
+    assert_eq!(since, verified, "with {} datagrams", more - received);
+    assert!(more - received > 30 * 120, "nobody has spoken");
+}
+
+/// The figures are for a record with an id of four digits and an IPv4 address.
+#[test]
+fn datagram_fits_eight_signed_records() {
+    let (network, nodes) = formed(1, 1);
+    let mut record = network
+        .membership(nodes[0])
+        .unwrap()
+        .local()
+        .record()
+        .clone();
+    record.id = plain_options(1_234).local.id;
+    record.identity = None;
+    let plain = encode_record(&record, &[]).len();
+    record.identity = Some(IdentityDigest([0xff; 16]));
+    let signed = encode_record(&record, &[0xff; SIGNATURE_LEN]).len();
+    let len_max = SwimConfig::lan().datagram_len_max;
+    // A message without fields takes one byte.
+    let fit = |len: usize, tagged| (len_max - datagram::overhead("1234", "5678", tagged) - 1) / len;
+    let updates = [fit(plain, false), fit(signed, true)];
+    print_figure(
+        "bytes of a record, plain and signed",
+        format!("{plain}, {signed}"),
+    );
+    print_figure(
+        "records in a datagram, plain and signed",
+        format!("{updates:?}"),
+    );
+    assert_eq!(
+        signed - plain,
+        SIGNATURE_LEN + 16,
+        "a signature and the name of an introduction"
+    );
+    assert!(updates[1] >= 8, "{updates:?}");
+}

@@ -1,0 +1,324 @@
+//! Mixed traffic among members that are killed and started again, for as long as you like.
+//! `docs/explanation/messaging-benchmarks.md` says how to run it.
+//!
+//! All members run in this process. Therefore the test finds every file and every byte that any of
+//! them does not release.
+
+use std::alloc::System;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{env, fs};
+
+use bytes::Bytes;
+use cap::Cap;
+use phalanx::{
+    HandlerError, IncomingStream, MemberId, MessagingConfig, Messenger, Node, Request, testing,
+};
+use phalanx_gossip::wire::hash::sha256;
+use phalanx_node::AdminHandle;
+use phalanx_node::transport::Transport;
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::support::now;
+
+#[global_allocator]
+static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
+
+const MEMBERS: usize = 4;
+/// The number of tasks of each member that send.
+const WORKERS: usize = 8;
+/// The time that a request, a message or the opening of a stream may take.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most time by which a time limit may be exceeded on a busy machine.
+const LATENESS_MAX: Duration = Duration::from_secs(10);
+/// The longest wait for anything else. It allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// In this time, the process makes all allocations that happen only once.
+const WARM_UP: Duration = Duration::from_secs(10);
+/// The lengths of payloads: empty, in one segment, in many, and the longest that there may be.
+const LENGTHS: [usize; 6] = [0, 128, 4 << 10, 65 << 10, 700 << 10, 4 << 20];
+const SUBJECTS: [&str; 8] = [
+    "echo",
+    "echo",
+    "slow",
+    "news",
+    "never",
+    "fails",
+    "nobody handles this",
+    "stream",
+];
+
+#[ignore = "it takes more than a minute"]
+#[tokio::test(flavor = "multi_thread")]
+async fn member_churn_leaks_no_memory_or_files() {
+    let seconds = env_number("PHALANX_SOAK_SECONDS").unwrap_or(60);
+    let seed = env_number("PHALANX_SOAK_SEED").unwrap_or_else(|| now().as_micros());
+    println!("soak: PHALANX_SOAK_SECONDS={seconds} PHALANX_SOAK_SEED={seed}");
+    let mut cluster = SoakCluster::new(seed);
+    for number in 1..=MEMBERS {
+        cluster.start(number).await;
+    }
+    sleep(WARM_UP).await;
+    let before = cluster.usage_when_idle(ResourceUsage::MAX).await;
+
+    let end = Instant::now() + Duration::from_secs(seconds);
+    let mut kills = 0;
+    while Instant::now() < end {
+        let pause = cluster.rng.random_range(200..2_000);
+        sleep(Duration::from_millis(pause)).await;
+        let victim = cluster.rng.random_range(1..=MEMBERS);
+        cluster.kill(victim).await;
+        cluster.start(victim).await;
+        kills += 1;
+    }
+    let after = cluster.usage_when_idle(before).await;
+    let outcomes = cluster.outcomes.lock().unwrap();
+    println!("soak: {kills} kills; {before:?} before, {after:?} after; {outcomes:#?}");
+    for subject in ["echo", "slow", "news", "stream"] {
+        assert!(
+            outcomes.contains_key(&format!("{subject}: done")),
+            "{subject}"
+        );
+    }
+}
+
+fn env_number(variable: &str) -> Option<u64> {
+    let text = env::var(variable).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{variable}={text} is no number")))
+}
+
+/// All members, and the results of all their operations.
+struct SoakCluster {
+    members: BTreeMap<usize, SoakMember>,
+    rng: Pcg64,
+    is_idle: watch::Sender<bool>,
+    outcomes: Arc<Mutex<BTreeMap<String, u64>>>,
+}
+
+struct SoakMember {
+    node: Node,
+    is_killed: Arc<AtomicBool>,
+    workers: JoinSet<()>,
+}
+
+impl SoakCluster {
+    fn new(seed: u64) -> Self {
+        Self {
+            members: BTreeMap::new(),
+            rng: Pcg64::seed_from_u64(seed),
+            is_idle: watch::Sender::new(false),
+            outcomes: Arc::default(),
+        }
+    }
+
+    /// Starts a member and its traffic. All members except the last one have QUIC.
+    async fn start(&mut self, number: usize) {
+        let options = MessagingConfig {
+            idle_timeout: Duration::from_secs(1),
+            ..MessagingConfig::default()
+        };
+        let builder = testing::node(number)
+            .messaging(options)
+            .transport(match number {
+                MEMBERS => Transport::Tcp,
+                _ => Transport::Quic,
+            });
+        let contacts = self.members.values().map(|member| member.node.addr());
+        let builder = contacts.fold(builder, |builder, addr| builder.contact_point(addr));
+        let node = builder.start().await.unwrap();
+        register_handlers(&node.messenger());
+        let is_killed = Arc::new(AtomicBool::new(false));
+        let mut workers = JoinSet::new();
+        for _ in 0..WORKERS {
+            let worker = TrafficGenerator {
+                messenger: node.messenger(),
+                rng: Pcg64::seed_from_u64(self.rng.random()),
+                is_idle: self.is_idle.subscribe(),
+                is_killed: Arc::clone(&is_killed),
+                outcomes: Arc::clone(&self.outcomes),
+            };
+            workers.spawn(worker.run());
+        }
+        let member = SoakMember {
+            node,
+            is_killed,
+            workers,
+        };
+        self.members.insert(number, member);
+    }
+
+    /// Kills a member. All operations that it had begun must end too.
+    async fn kill(&mut self, number: usize) {
+        let mut member = self.members.remove(&number).unwrap();
+        member.node.abort().await;
+        member.is_killed.store(true, Ordering::Relaxed);
+        let ended = async {
+            while let Some(worker) = member.workers.join_next().await {
+                worker.unwrap();
+            }
+        };
+        timeout(TIMEOUT, ended).await.expect("all work ends");
+    }
+
+    /// Lets all members rest until they use no more than `limit`. Returns their use at that time.
+    async fn usage_when_idle(&mut self, limit: ResourceUsage) -> ResourceUsage {
+        let nodes: Vec<_> = self.members.values().map(|it| it.node.clone()).collect();
+        testing::wait_converged(&nodes).await;
+        self.is_idle.send_replace(true);
+        let end = Instant::now() + TIMEOUT;
+        let usage = loop {
+            let connections = |node| AdminHandle::new(node).stats().messaging.connections;
+            let open: usize = nodes.iter().map(connections).sum();
+            let usage = ResourceUsage::now();
+            if open == 0 && usage.is_within(limit) {
+                break usage;
+            }
+            assert!(
+                Instant::now() < end,
+                "{open} connections, {usage:?}, and {limit:?} before"
+            );
+            sleep(Duration::from_millis(100)).await;
+        };
+        for member in self.members.values_mut() {
+            let failed = member.workers.try_join_next();
+            assert!(failed.is_none(), "{failed:?}");
+        }
+        self.is_idle.send_replace(false);
+        usage
+    }
+}
+
+/// The resources that this process uses.
+#[derive(Clone, Copy, Debug)]
+struct ResourceUsage {
+    files: usize,
+    allocated_kib: usize,
+}
+
+impl ResourceUsage {
+    const MAX: Self = Self {
+        files: usize::MAX / 2,
+        allocated_kib: usize::MAX / 2,
+    };
+
+    fn now() -> Self {
+        Self {
+            files: fs::read_dir("/proc/self/fd").unwrap().count(),
+            allocated_kib: ALLOCATOR.allocated() / 1024,
+        }
+    }
+
+    /// Links between members come and go, so each member may have one file more.
+    fn is_within(self, limit: Self) -> bool {
+        self.files <= limit.files + MEMBERS && self.allocated_kib <= limit.allocated_kib + 1024
+    }
+}
+
+/// Answers the subjects that have a handler.
+fn register_handlers(messenger: &Messenger) {
+    let echo = async |request: Request| Ok::<_, HandlerError>(request.into_payload());
+    messenger.handle("echo", echo).forever();
+    let slow = async |request: Request| {
+        sleep(Duration::from_millis(50)).await;
+        Ok::<_, HandlerError>(request.into_payload())
+    };
+    messenger.handle("slow", slow).forever();
+    let never = async |_| {
+        std::future::pending::<()>().await;
+        Ok::<_, HandlerError>("")
+    };
+    messenger.handle("never", never).forever();
+    let fails = async |_| Err::<Vec<u8>, _>(HandlerError::new("as it must"));
+    messenger.handle("fails", fails).forever();
+    let news = async |_| Ok::<_, HandlerError>("");
+    messenger.handle("news", news).forever();
+    let hash = async |stream: IncomingStream| {
+        let (mut stream, mut bytes) = (stream.accept(), Vec::new());
+        if stream.read_to_end(&mut bytes).await.is_ok() {
+            let _ = stream.write_all(&sha256(&bytes)).await;
+            let _ = stream.shutdown().await;
+        }
+    };
+    messenger.handle_streams("stream", hash).forever();
+}
+
+/// Sends messages, requests and streams, one after the other, until its member is killed.
+struct TrafficGenerator {
+    messenger: Messenger,
+    rng: Pcg64,
+    is_idle: watch::Receiver<bool>,
+    is_killed: Arc<AtomicBool>,
+    outcomes: Arc<Mutex<BTreeMap<String, u64>>>,
+}
+
+impl TrafficGenerator {
+    async fn run(mut self) {
+        while !self.is_killed.load(Ordering::Relaxed) {
+            let resumed = self.is_idle.wait_for(|is_idle| !is_idle);
+            if resumed.await.is_err() {
+                return;
+            }
+            let subject = SUBJECTS[self.rng.random_range(..SUBJECTS.len())];
+            let len = LENGTHS[self.rng.random_range(..LENGTHS.len())];
+            let mut bytes = vec![0; len];
+            self.rng.fill(&mut bytes[..]);
+            let to = self.rng.random_range(1..=MEMBERS).to_string();
+            let to = MemberId::new(&to).unwrap();
+            let sent = timeout(TIMEOUT, self.send(&to, subject, bytes.into())).await;
+            let ended = sent.unwrap_or_else(|_| panic!("{subject} with {len} bytes never ends"));
+            let outcome = ended.map_or_else(|error| error, |()| "done".to_owned());
+            let outcome = format!("{subject}: {outcome}");
+            *self.outcomes.lock().unwrap().entry(outcome).or_default() += 1;
+            let pause = self.rng.random_range(0..40);
+            sleep(Duration::from_millis(pause)).await;
+        }
+    }
+
+    /// Sends bytes, and checks the reply. Returns the name of the error if there is one.
+    async fn send(&self, to: &MemberId, subject: &str, bytes: Bytes) -> Result<(), String> {
+        if subject == "stream" {
+            return self.stream(to, &bytes).await;
+        }
+        let (messenger, began) = (&self.messenger, Instant::now());
+        let ended = if subject == "news" {
+            messenger
+                .send_with_timeout(REQUEST_TIMEOUT, to, subject, bytes)
+                .await
+        } else {
+            let request =
+                messenger.request_with_timeout(REQUEST_TIMEOUT, to, subject, bytes.clone());
+            request.await.map(|reply| {
+                assert!(["echo", "slow"].contains(&subject), "{subject} is answered");
+                assert!(reply == bytes, "{subject} returns other bytes");
+            })
+        };
+        let took = began.elapsed();
+        assert!(
+            took < REQUEST_TIMEOUT + LATENESS_MAX,
+            "{subject} takes {took:?}"
+        );
+        ended.map_err(|error| error.name().to_owned())
+    }
+
+    async fn stream(&self, to: &MemberId, bytes: &[u8]) -> Result<(), String> {
+        let text = |error: std::io::Error| error.kind().to_string();
+        let opened = self
+            .messenger
+            .open_stream_with_timeout(REQUEST_TIMEOUT, to, "stream");
+        let mut stream = opened.await.map_err(|error| error.name().to_owned())?;
+        stream.write_all(bytes).await.map_err(text)?;
+        stream.shutdown().await.map_err(text)?;
+        let mut reply = Vec::new();
+        stream.read_to_end(&mut reply).await.map_err(text)?;
+        assert!(reply == sha256(bytes), "a stream arrives with other bytes");
+        Ok(())
+    }
+}

@@ -1,0 +1,274 @@
+//! Makes one connection through the real `door`. One end presents certificates, and the other
+//! judges them. Returns the result at both ends.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::handshake::{self, SecuredStream};
+use phalanx_node::transport::link::{self, LinkEvent};
+use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
+use phalanx_node::transport::tls::established_code;
+use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_trust::{ALPN, PeerRole, TlsContext, VerifyError, certificates_from_pem};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// The end that presents certificates. It can be the dialer or the listener.
+pub(crate) enum CertPresenter {
+    /// A file that is sent unchanged, with any key and without any check. A hostile or careless
+    /// program can do this.
+    Files {
+        server: Arc<ServerConfig>,
+        client: Arc<ClientConfig>,
+    },
+    /// A node.
+    Node(TlsContext),
+}
+
+/// The result at both ends.
+#[derive(Debug)]
+pub(crate) struct HandshakeOutcome {
+    /// The reason of the refusal in the judge's log, and the code of the refusal.
+    pub(crate) refused: Option<(&'static str, RefusalCode)>,
+    /// The code that the presenter has received.
+    pub(crate) received: Option<RefusalCode>,
+}
+
+impl CertPresenter {
+    pub(crate) fn from_files(chain: &[u8], key: &[u8]) -> Self {
+        let chain = certificates_from_pem(chain).unwrap();
+        let key = PrivateKeyDer::from_pem_slice(key).unwrap();
+        let key = provider().key_provider.load_private_key(key).unwrap();
+        let resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
+        let server = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .unwrap();
+        let mut server = server
+            .with_no_client_auth()
+            .with_cert_resolver(resolver.clone());
+        server.alpn_protocols = vec![ALPN.to_vec()];
+        let client = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .unwrap();
+        let client = client
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert));
+        let mut client = client.with_client_cert_resolver(resolver);
+        client.alpn_protocols = vec![ALPN.to_vec()];
+        Self::Files {
+            server: Arc::new(server),
+            client: Arc::new(client),
+        }
+    }
+
+    /// Answers one connection. Returns the code that it has received.
+    async fn accept(self, listener: &ClusterListener) -> Option<RefusalCode> {
+        let stream = listener.accept().await.unwrap().stream;
+        match self {
+            Self::Files { server, .. } => match TlsAcceptor::from(server).accept(stream).await {
+                Ok(stream) => read_raw_refusal(stream).await,
+                Err(error) => Some(alert(&error)),
+            },
+            Self::Node(trust) => {
+                let security = TransportSecurity::Tls(trust);
+                match handshake::accept(stream, &security, TIMEOUT).await {
+                    Ok(secured) => read_link_refusal(secured).await,
+                    Err(error) => Some(error.expect("the judge has spoken").code),
+                }
+            }
+        }
+    }
+
+    /// Dials. Returns the code that it has received.
+    async fn dial(self, addr: std::net::SocketAddr) -> Option<RefusalCode> {
+        match self {
+            Self::Files { client, .. } => {
+                let stream = TcpStream::connect(addr).await.unwrap();
+                let name = ServerName::from(addr.ip());
+                match TlsConnector::from(client).connect(name, stream).await {
+                    Ok(stream) => read_raw_refusal(stream).await,
+                    Err(error) => Some(alert(&error)),
+                }
+            }
+            Self::Node(trust) => match dial(addr, trust).await {
+                Ok(secured) => read_link_refusal(secured).await,
+                Err(error) => Some(error.code),
+            },
+        }
+    }
+}
+
+/// Connects a judge and a presenter. `role` is the role of the presenter.
+pub(crate) async fn handshake(
+    verifier: &TlsContext,
+    presenter: CertPresenter,
+    role: PeerRole,
+) -> HandshakeOutcome {
+    let options = SocketOptions::default();
+    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+    let addr = listener.local_addr().unwrap();
+    let verifier = verifier.clone();
+    let (verified, received) = match role {
+        PeerRole::Server => {
+            let verified = async { drop_secured(dial(addr, verifier).await) };
+            tokio::join!(verified, presenter.accept(&listener))
+        }
+        PeerRole::Client => {
+            let security = TransportSecurity::Tls(verifier);
+            let verified = async {
+                let stream = listener.accept().await.unwrap().stream;
+                let accepted = handshake::accept(stream, &security, TIMEOUT).await;
+                drop_secured(accepted.map_err(|error| error.expect("it speaks")))
+            };
+            tokio::join!(verified, presenter.dial(addr))
+        }
+    };
+    HandshakeOutcome {
+        refused: verified.err(),
+        received,
+    }
+}
+
+async fn dial(addr: std::net::SocketAddr, trust: TlsContext) -> Result<SecuredStream, LinkError> {
+    let options = SocketOptions::default();
+    handshake::dial(
+        addr.into(),
+        &options,
+        &TransportSecurity::Tls(trust),
+        TIMEOUT,
+    )
+    .await
+}
+
+/// Closes an accepted connection, so that the presenter reads to the end of its stream.
+fn drop_secured(
+    result: Result<SecuredStream, LinkError>,
+) -> Result<(), (&'static str, RefusalCode)> {
+    let error = match result {
+        Ok(secured) => {
+            assert!(secured.peer.is_some(), "let in without a verified peer");
+            return Ok(());
+        }
+        Err(error) => error,
+    };
+    let source = error.source.as_ref().and_then(io::Error::get_ref);
+    let cause = source.and_then(|source| match error.code {
+        // The file has a trusted certificate after the end of its path. No node presents it in this
+        // way.
+        RefusalCode::CertificateOutdated => source.source()?.downcast_ref::<VerifyError>(),
+        _ => source.downcast_ref(),
+    });
+    let reason = match (cause, error.code) {
+        (Some(cause), _) => cause.reason(),
+        (None, RefusalCode::BadSignature) => "bad-signature",
+        (None, _) => panic!("not our verdict: {error:?}"),
+    };
+    Err((reason, error.code))
+}
+
+/// Returns the refusal that a program without Phalanx reads after the handshake, if there is one.
+async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalCode> {
+    let mut bytes = Vec::new();
+    match stream.read_to_end(&mut bytes).await {
+        // The judge closes the connection. If it has not read our session tickets, the system
+        // resets the connection.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
+            ) =>
+        {
+            return None;
+        }
+        Err(error) => return Some(alert(&error)),
+        Ok(0) => return None,
+        Ok(_) => {}
+    }
+    let (header, payload) = bytes.split_at(FRAME_HEADER_LEN);
+    let header = FrameHeader::decode(header.try_into().unwrap()).unwrap();
+    refusal(Frame::decode(header, payload).unwrap())
+}
+
+/// Returns the refusal that a node reads first, if there is one.
+async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
+    let (sender, mut events) = mpsc::channel(1);
+    let (_handle, task) = link::open(secured.stream, (), sender);
+    let task = tokio::spawn(task);
+    let event = events.recv().await.unwrap().1;
+    task.abort();
+    match event {
+        LinkEvent::Frame(frame) => refusal(frame),
+        LinkEvent::Closed(error) if error.code == RefusalCode::Unreachable => None,
+        LinkEvent::Closed(error) => Some(error.code),
+    }
+}
+
+fn refusal(frame: Frame) -> Option<RefusalCode> {
+    let Frame::Refused { code, .. } = frame else {
+        panic!("a refused peer was sent {}", frame.name());
+    };
+    Some(code)
+}
+
+fn alert(error: &io::Error) -> RefusalCode {
+    established_code(error).unwrap_or_else(|| panic!("no alert: {error}"))
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(aws_lc_rs::default_provider())
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A verifier that accepts every certificate, because the test checks only the other end.
+#[derive(Debug)]
+pub(crate) struct AcceptAnyServerCert;
+
+impl ServerCertVerifier for AcceptAnyServerCert {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        unreachable!("only TLS 1.3 is spoken")
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider()
+            .signature_verification_algorithms
+            .supported_schemes()
+    }
+}

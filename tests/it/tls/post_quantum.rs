@@ -1,0 +1,191 @@
+//! The key exchange. It is hybrid with ML-KEM if both ends support that, and `requirePostQuantum`
+//! can require it.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::handshake::{self, SecuredStream};
+use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
+use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_trust::{ALPN, TlsContext, TlsPem};
+use rustls::crypto::aws_lc_rs::{self, kx_group};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, ServerConfig};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::support::now;
+use crate::tls::certificates::handshake::AcceptAnyServerCert;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// A node that requires it refuses other nodes, as listener and as dialer, and the other end reads
+/// the code. A node that does not require it reports the key exchange that was agreed.
+#[tokio::test]
+async fn require_post_quantum_rejects_classical_key_exchange() {
+    let fixture = KeyExchangeFixture::new();
+    let classical = kx_group::X25519;
+    for required in [false, true] {
+        let (listened, dialer_read) = fixture.listen(required, classical).await;
+        let (dialed, listener_read) = fixture.dial(required, classical).await;
+        for (outcome, received) in [(listened, dialer_read), (dialed, listener_read)] {
+            match (required, outcome) {
+                (true, Err(error)) => {
+                    assert_eq!(error.code, RefusalCode::PostQuantumRequired);
+                    let text = error.source.unwrap().to_string();
+                    assert!(
+                        text.contains("X25519") && text.contains("requirePostQuantum"),
+                        "{text}"
+                    );
+                    let refused = Frame::Refused {
+                        code: RefusalCode::PostQuantumRequired,
+                        after_ms: 0,
+                    };
+                    assert_eq!(received, refused.encode().unwrap());
+                }
+                (false, Ok(secured)) => {
+                    let session = secured.session.unwrap();
+                    assert_eq!(session.key_exchange(), "X25519");
+                    assert!(!session.is_post_quantum());
+                }
+                (_, other) => panic!("required: {required}, {:?}", other.err()),
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn hybrid_key_exchange_is_negotiated() {
+    let fixture = KeyExchangeFixture::new();
+    let (listened, _) = fixture.listen(true, kx_group::X25519MLKEM768).await;
+    let (dialed, _) = fixture.dial(true, kx_group::X25519MLKEM768).await;
+    for secured in [listened, dialed] {
+        let session = secured.ok().unwrap().session.unwrap();
+        assert_eq!(session.key_exchange(), "X25519MLKEM768");
+        assert!(session.cipher_suite().starts_with("TLS13_"), "{session}");
+        assert!(session.is_post_quantum());
+    }
+}
+
+/// One self-signed certificate for a node and a peer. The key exchange of the peer can be chosen.
+struct KeyExchangeFixture {
+    chain: String,
+    key: String,
+    der: CertificateDer<'static>,
+    key_der: PrivateKeyDer<'static>,
+}
+
+impl KeyExchangeFixture {
+    fn new() -> Self {
+        let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+        Self {
+            chain: generated.cert.pem(),
+            key: generated.signing_key.serialize_pem(),
+            der: generated.cert.der().clone(),
+            key_der: PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap(),
+        }
+    }
+
+    fn security(&self, require_post_quantum: bool) -> TransportSecurity {
+        let pem = TlsPem {
+            certificate_chain: self.chain.as_bytes(),
+            private_key: self.key.as_bytes(),
+            require_post_quantum,
+            ..TlsPem::default()
+        };
+        TransportSecurity::Tls(TlsContext::from_pem(&pem, now()).unwrap().0)
+    }
+
+    /// A node listens, and the peer dials. Returns the node's result, and the bytes that the peer
+    /// has read.
+    async fn listen(
+        &self,
+        required: bool,
+        group: KxGroup,
+    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
+        let (listener, addr) = bind();
+        let mut client = ClientConfig::builder_with_provider(provider(group))
+            .with_protocol_versions(&[&TLS13])
+            .unwrap()
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert))
+            .with_no_client_auth();
+        client.alpn_protocols = vec![ALPN.to_vec()];
+        let peer = async {
+            let stream = TcpStream::connect(addr).await.unwrap();
+            let connector = TlsConnector::from(Arc::new(client));
+            let mut stream = connector.connect(LOOPBACK.into(), stream).await.unwrap();
+            let mut received = Vec::new();
+            // The node sends nothing unless it refuses the peer.
+            let _ = timeout(
+                Duration::from_millis(100),
+                stream.read_to_end(&mut received),
+            )
+            .await;
+            received
+        };
+        let security = self.security(required);
+        let node = async {
+            let accepted = listener.accept().await.unwrap();
+            let result = handshake::accept(accepted.stream, &security, TIMEOUT).await;
+            result.map_err(Option::unwrap)
+        };
+        tokio::join!(node, peer)
+    }
+
+    /// Like `listen`, but the node dials and the peer listens.
+    async fn dial(
+        &self,
+        required: bool,
+        group: KxGroup,
+    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
+        let (listener, addr) = bind();
+        let mut server = ServerConfig::builder_with_provider(provider(group))
+            .with_protocol_versions(&[&TLS13])
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![self.der.clone()], self.key_der.clone_key())
+            .unwrap();
+        server.alpn_protocols = vec![ALPN.to_vec()];
+        let peer = async {
+            let stream = listener.accept().await.unwrap().stream;
+            let acceptor = TlsAcceptor::from(Arc::new(server));
+            let mut stream = acceptor.accept(stream).await.unwrap();
+            let mut received = Vec::new();
+            let _ = timeout(
+                Duration::from_millis(100),
+                stream.read_to_end(&mut received),
+            )
+            .await;
+            received
+        };
+        let security = self.security(required);
+        let options = SocketOptions::default();
+        let node = handshake::dial(addr.into(), &options, &security, TIMEOUT);
+        tokio::join!(node, peer)
+    }
+}
+
+type KxGroup = &'static dyn SupportedKxGroup;
+
+fn bind() -> (ClusterListener, SocketAddr) {
+    let options = SocketOptions::default();
+    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+    let addr = listener.local_addr().unwrap();
+    (listener, addr)
+}
+
+fn provider(group: KxGroup) -> Arc<CryptoProvider> {
+    Arc::new(CryptoProvider {
+        kx_groups: vec![group],
+        ..aws_lc_rs::default_provider()
+    })
+}

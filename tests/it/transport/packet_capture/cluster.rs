@@ -1,0 +1,228 @@
+//! The traffic of a cluster of three nodes, from the first packet until the last node has left.
+//!
+//! With TLS, every TCP stream begins with a TLS handshake record in both directions. Every datagram
+//! is a tagged datagram of `docs/reference/protocol.md`, whose messages have no field for application bytes.
+//! The same check of a cluster without TLS finds neither, which shows that the check works.
+
+use std::time::Duration;
+
+use phalanx::{HandlerError, IncomingStream, Node, Request};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::message::GossipBody;
+use phalanx_node::transport::Transport;
+
+use super::pcap::PacketCapture;
+use super::tcpdump::Tcpdump;
+use crate::support::free_ports;
+use crate::tls::openssl_recipes::OpensslRecipe;
+use phalanx_node::AdminHandle;
+
+/// The metadata of a node reach all others, and its messages reach their recipients. The capture
+/// shows neither.
+#[tokio::test]
+async fn tls_cluster_sends_no_plaintext_payloads() {
+    let Some(recipe) = OpensslRecipe::chain_files() else {
+        return;
+    };
+    if let Some((capture, file)) = capture_of_nodes(Some(&recipe), Transport::Tcp).await {
+        assert_tls(&capture);
+        assert!(!contains(&file, METADATA) && !contains(&file, SECRET.as_bytes()));
+    }
+}
+
+/// With QUIC, datagrams carry the messages between members.
+#[tokio::test]
+async fn quic_cluster_sends_no_plaintext_payloads() {
+    let Some(recipe) = OpensslRecipe::chain_files() else {
+        return;
+    };
+    let Some((capture, file)) = capture_of_nodes(Some(&recipe), Transport::Quic).await else {
+        return;
+    };
+    assert!(!contains(&file, METADATA) && !contains(&file, SECRET.as_bytes()));
+    let mut prefixes = stream_prefixes(&capture).into_iter();
+    assert!(prefixes.all(|head| head.starts_with(&TLS_HANDSHAKE)));
+    let datagrams = capture.datagrams.iter().map(|captured| &captured.payload);
+    let (gossip, quic): (Vec<_>, Vec<_>) =
+        datagrams.partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
+    // Each of three pairs has made a handshake. Its datagrams must have at least this length (RFC
+    // 9000).
+    let long = quic.iter().filter(|payload| payload.len() >= 1_200);
+    assert!(long.count() >= 6 && !gossip.is_empty());
+}
+
+#[tokio::test]
+async fn plaintext_cluster_traffic_is_readable() {
+    if let Some((capture, file)) = capture_of_nodes(None, Transport::Tcp).await {
+        assert_plain(&capture);
+        let datagrams = capture.datagrams.iter();
+        assert!(contains(&file, METADATA) && contains(&file, SECRET.as_bytes()));
+        assert_eq!(
+            datagrams
+                .filter(|one| contains(&one.payload, METADATA))
+                .count(),
+            0
+        );
+    }
+}
+
+/// The metadata of each node.
+const METADATA: &[u8] = b"planted in the metadata";
+
+fn contains(bytes: &[u8], needle: &[u8]) -> bool {
+    bytes.windows(needle.len()).any(|window| window == needle)
+}
+
+/// Checks that nothing in a cluster's traffic is readable except the data that gossip shows by
+/// design.
+pub(super) fn assert_tls(capture: &PacketCapture) {
+    let prefixes = stream_prefixes(capture);
+    // Each of two joiners dials its contact point, and the contact point dials it back. Each pair
+    // has one connection for messages. Each connection has two streams.
+    assert!(prefixes.len() >= 14, "{:?}", capture.streams);
+    for head in prefixes {
+        assert!(head.starts_with(&TLS_HANDSHAKE), "{head:x?}");
+    }
+    assert!(!capture.datagrams.is_empty());
+    for captured in &capture.datagrams {
+        let datagram = datagram::parse(&captured.payload).unwrap();
+        assert!(datagram.tag.is_some(), "{captured:?}");
+        assert!(["0", "1", "2"].contains(&datagram.header.sender));
+        let body = GossipBody::decode(datagram.body).unwrap();
+        assert!(body.updates().all(|update| update.is_ok()), "{captured:?}");
+    }
+}
+
+/// Checks that the same check finds readable data without TLS.
+pub(super) fn assert_plain(capture: &PacketCapture) {
+    let prefixes = stream_prefixes(capture);
+    assert!(!prefixes.is_empty() && !prefixes.iter().any(|head| head.starts_with(&TLS_HANDSHAKE)));
+    assert!(!capture.datagrams.is_empty());
+    for captured in &capture.datagrams {
+        assert_eq!(datagram::parse(&captured.payload).unwrap().tag, None);
+    }
+}
+
+/// Returns the first bytes of each stream. Streams without bytes are left out.
+fn stream_prefixes(capture: &PacketCapture) -> Vec<&[u8]> {
+    let heads = capture.streams.iter().map(|stream| &stream.head[..]);
+    heads.filter(|head| !head.is_empty()).collect()
+}
+
+/// Runs three nodes in this process, and captures their traffic from before the first start until
+/// after the last node has left.
+async fn capture_of_nodes(
+    recipe: Option<&OpensslRecipe>,
+    transport: Transport,
+) -> Option<(PacketCapture, Vec<u8>)> {
+    // The port after each node's port is for QUIC.
+    let ports = free_ports(7);
+    let contacts: Vec<String> = ports
+        .clone()
+        .step_by(2)
+        .take(3)
+        .map(|port| format!("127.0.0.1:{port}"))
+        .collect();
+    let tcpdump = Tcpdump::start(&ports)?;
+    let mut nodes = Vec::new();
+    for (number, addr) in contacts.iter().enumerate() {
+        let mut builder = Node::builder()
+            .member_id(number.to_string())
+            .bind(addr)
+            .transport(transport)
+            .metadata("said", METADATA);
+        for contact in &contacts {
+            builder = builder.contact_point(contact);
+        }
+        if let Some(recipe) = recipe {
+            builder = builder.tls(recipe.nodes[number].options());
+        }
+        nodes.push(builder.start().await.unwrap());
+    }
+    for node in &nodes {
+        until_members(node, 3).await;
+        until_metadata_propagated(node).await;
+    }
+    exchange_messages(&nodes).await;
+    for node in &nodes {
+        let connections = node.connections().into_iter();
+        let mut message_connections = connections.filter(|connection| connection.has_messages);
+        assert!(message_connections.all(|connection| connection.transport == transport));
+        node.leave(TIMEOUT).await;
+    }
+    Some(tcpdump.finish_with_file())
+}
+
+/// Sends a request from every node to every other one, and opens a stream to it.
+async fn exchange_messages(nodes: &[Node]) {
+    let ids: Vec<_> = nodes
+        .iter()
+        .map(|node| node.local().record().id.clone())
+        .collect();
+    let _handlers: Vec<_> = nodes
+        .iter()
+        .flat_map(|node| {
+            let messenger = node.messenger();
+            [
+                messenger.handle("echo", async |request: Request| {
+                    Ok::<_, HandlerError>(request.into_payload())
+                }),
+                messenger.handle_streams("log", async |stream: IncomingStream| {
+                    let mut stream = stream.accept();
+                    while let Ok(Some(_)) = stream.read_bytes().await {}
+                    let _ = stream.finish();
+                }),
+            ]
+        })
+        .collect();
+    for node in nodes {
+        let others = ids.iter().filter(|id| **id != node.local().record().id);
+        for to in others {
+            let messenger = node.messenger();
+            let reply = messenger.request(to, "echo", SECRET).await.unwrap();
+            assert_eq!(reply, SECRET);
+            let mut stream = messenger.open_stream(to, "log").await.unwrap();
+            stream.write_bytes(SECRET.into()).await.unwrap();
+            stream.finish().unwrap();
+            assert_eq!(stream.read_bytes().await.unwrap(), None);
+        }
+        let stats = AdminHandle::new(node).stats().messaging;
+        assert_eq!(stats.connections, 2);
+    }
+}
+
+/// Waits until `node` knows this number of members, itself included.
+async fn until_members(node: &Node, count: usize) {
+    let mut events = node.events();
+    let satisfied = async {
+        while node.members().len() < count {
+            events.next().await.expect("the node runs");
+        }
+    };
+    let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
+    assert!(outcome.is_ok(), "it knows only {:#?}", node.members());
+}
+
+/// Waits until `node` knows the metadata of every member.
+async fn until_metadata_propagated(node: &Node) {
+    let mut events = node.events();
+    let is_known = |id: &MemberId| {
+        let metadata = node.metadata(id);
+        metadata.is_some_and(|known| known.entries.get("said") == Some(METADATA))
+    };
+    let satisfied = async {
+        while !node.members().iter().all(|member| is_known(member.id())) {
+            events.next().await.expect("the node runs");
+        }
+    };
+    let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
+    assert!(outcome.is_ok(), "it does not know what all say");
+}
+
+/// The content of the messages between members.
+const SECRET: &str = "what members say to each other";
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The content type of a handshake, and the major version that all versions of TLS have (RFC 8446
+/// §5.1).
+const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];

@@ -1,0 +1,404 @@
+#!/usr/bin/env python3
+"""Runs three brokers with TLS in containers. It kills one, cuts one off, and stops one.
+
+    tests/scripts/containers.py target/dist/phalanx
+
+The test needs root, and docker with its compose plugin or podman. Without them, it says so and
+passes. For podman, it installs podman-compose from PyPI, because Debian's version knows no aliases.
+If no registry has the base image, debootstrap makes one. If chromium and chromedriver are
+installed, the test also reads the dashboard of a surviving broker.
+"""
+
+import contextlib
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+DOCKER = ROOT / "docs/deploy/docker"
+PROJECT = "phalanxtest"
+IMAGE = "localhost/phalanx:test"
+BASE = "localhost/phalanx-base:bookworm"
+PATIENCE = 60
+TOKEN = "8d6bff1b2c0e4a7f93"
+
+
+def main():
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    binary = Path(sys.argv[1]).resolve()
+    engine = find_engine()
+    if engine is None or os.geteuid() != 0:
+        print("skipped: containers need root and docker or podman with compose")
+        return
+    work = ROOT / "target/containers"
+    shutil.rmtree(work, ignore_errors=True)
+    work.mkdir(parents=True)
+    engine.build(binary, work)
+    run(
+        [binary, "certs", "dev", "--nodes", "3", work / "certificates"], stdout=subprocess.DEVNULL
+    )
+    os.environ |= {
+        "PHALANX_IMAGE": IMAGE,
+        "PHALANX_CERTIFICATES": str(work / "certificates"),
+        "PHALANX_USER": "0:0",
+        "PHALANX_TOKEN": TOKEN,
+        "PHALANX_DASHBOARD": f"127.0.0.1:{DASHBOARD_PORT}",
+    }
+    try:
+        tell(engine)
+    except BaseException:
+        engine.compose("logs", check=False)
+        raise
+    finally:
+        engine.compose("down", check=False)
+
+
+def tell(engine):
+    """Starts the brokers, disturbs them, and stops one."""
+    engine.compose("up", "-d")
+    brokers = [engine.container(f"broker-{number}") for number in range(3)]
+    for broker in brokers:
+        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+        broker.check_health()
+    print("three brokers see each other, and are healthy")
+    with brokers[0].page() as page:
+        live_through(brokers, page)
+
+    told = brokers[0].events()
+    for member in ["1", "2"]:
+        for kind in ["MemberJoined", "MemberSuspected", "MemberDied"]:
+            assert (kind, member) in told, f"no {kind} of {member} among {told}"
+    brokers[0].until_measured({'phalanx_members{state="alive"}': 3})
+    print("the events of broker 0 have both deaths, and its metrics have three members")
+
+    began = time.monotonic()
+    brokers[0].stop(15)
+    took = time.monotonic() - began
+    assert brokers[0].exit_code() == 0, f"exit code {brokers[0].exit_code()}"
+    assert took < 15, f"it took {took:.1f} s to stop"
+    for broker in brokers[1:]:
+        broker.until_seen({"0": "left"})
+    print(f"the stopped broker left and ended with code 0 within {took:.1f} s")
+
+
+ONE_IS_DEAD = {'phalanx_members{state="alive"}': 2, 'phalanx_members{state="dead"}': 1}
+
+
+def live_through(brokers, page):
+    """Kills one broker and cuts another one off. Both return, and the dashboard shows that."""
+    page.until("#verdict", "All 3 members are alive")
+
+    brokers[2].kill()
+    for broker in brokers[:2]:
+        broker.until_seen({"2": "dead"})
+    page.until("#members tr[data-member='2']", "dead")
+    page.until("#verdict", "2 of 3 members are alive")
+    for broker in brokers[:2]:
+        broker.until_measured(ONE_IS_DEAD)
+    suspicions = sum(broker.metrics()["phalanx_suspicions_total"] for broker in brokers[:2])
+    assert suspicions > 0, "nobody has suspected the one that was killed"
+    print("the others see the killed broker as dead, also in their metrics")
+    brokers[2].start()
+    for broker in brokers:
+        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+    page.until("#verdict", "All 3 members are alive")
+    print("the killed broker is back after a restart")
+
+    with brokers[1].cut_off():
+        brokers[0].until_seen({"1": "dead", "2": "alive"})
+        brokers[1].until_seen({"0": "dead", "2": "dead"})
+        page.until("#members tr[data-member='1']", "dead")
+        page.until("#attention", "1 has been dead since")
+        brokers[0].until_measured(ONE_IS_DEAD)
+        brokers[1].until_measured({'phalanx_members{state="dead"}': 2})
+        assert brokers[1].metrics()["phalanx_suspicions_total"] > 0
+        print("both sides of the cut see each other as dead")
+    for broker in brokers:
+        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+    page.until("#members tr[data-member='1']", "alive")
+    page.until("#verdict", "All 3 members are alive")
+    for words in ["1 is dead, says", "2 is dead, says", "1 joined", "2 joined"]:
+        page.until("#timeline", words)
+    print("all brokers see each other again after the cut")
+
+
+def find_engine():
+    if shutil.which("docker") and quiet(["docker", "info"]):
+        if quiet(["docker", "compose", "version"]):
+            return Engine("docker", ["docker", "compose"])
+    if shutil.which("podman"):
+        venv = ROOT / "target/podman-compose"
+        compose = venv / "bin/podman-compose"
+        if not compose.exists():
+            quiet([sys.executable, "-m", "venv", venv])
+            quiet([venv / "bin/pip", "install", "--quiet", "podman-compose==1.*"])
+        if quiet([compose, "--version"]):
+            return Engine("podman", [compose])
+    return None
+
+
+class Engine:
+    def __init__(self, command, compose):
+        self.command = command
+        self.compose_command = compose
+
+    def build(self, binary, work):
+        context = work / "context"
+        context.mkdir()
+        run(["strip", "-o", context / "phalanx", binary])
+        # The image format of podman has no health checks.
+        form = ["--format", "docker"] if self.command == "podman" else []
+        run(
+            [self.command, "build", "-q", *form, "-f", DOCKER / "Dockerfile"]
+            + ["--build-arg", f"BASE={self.base(work)}", "-t", IMAGE, context]
+        )
+
+    def base(self, work):
+        """Returns the base image of the Dockerfile, or makes one if no registry has it."""
+        if quiet([self.command, "image", "inspect", BASE]):
+            return BASE
+        official = "docker.io/library/debian:bookworm-slim"
+        if quiet([self.command, "pull", "-q", official]):
+            return official
+        print("no registry has the base image, so debootstrap makes one", flush=True)
+        system = work / "base"
+        run(["debootstrap", "--variant=minbase", "bookworm", system], stdout=subprocess.DEVNULL)
+        archive = work / "base.tar"
+        run(["tar", "-C", system, "-cf", archive, "."])
+        run([self.command, "import", archive, BASE], stdout=subprocess.DEVNULL)
+        shutil.rmtree(system)
+        archive.unlink()
+        return BASE
+
+    def compose(self, *arguments, check=True):
+        command = self.compose_command + ["-p", PROJECT, "-f", DOCKER / "compose.yaml"]
+        output = subprocess.run(
+            [str(part) for part in command + list(arguments)],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        if output.returncode != 0 or arguments[0] == "logs":
+            print(output.stdout)
+        if check and output.returncode != 0:
+            sys.exit(f"compose {arguments[0]} failed")
+
+    def container(self, service):
+        names = run(
+            [self.command, "ps", "-a", "--format", "{{.Names}}"], stdout=subprocess.PIPE
+        ).stdout.split()
+        name = next(name for name in names if PROJECT in name and service in name)
+        return Container(self, name)
+
+
+class Container:
+    def __init__(self, engine, name):
+        self.engine = engine
+        self.name = name
+
+    def run(self, *arguments, **options):
+        return run([self.engine.command, *arguments], stdout=subprocess.PIPE, **options)
+
+    def kill(self):
+        self.run("kill", self.name)
+
+    def start(self):
+        self.run("start", self.name)
+
+    def stop(self, grace):
+        self.run("stop", "-t", str(grace), self.name)
+
+    def exit_code(self):
+        state = self.run("inspect", "--format", "{{.State.ExitCode}}", self.name)
+        return int(state.stdout)
+
+    def check_health(self):
+        """Asks as the engine does, with the image's own command."""
+        asked = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
+        form, *command = json.loads(asked.stdout)
+        assert form == "CMD", form
+        self.run("exec", self.name, *command)
+
+    def cut_off(self):
+        """Takes down the bridge's end of its link, as a pulled cable would."""
+        index = self.run("exec", self.name, "cat", "/sys/class/net/eth0/iflink").stdout.strip()
+        for interface in Path("/sys/class/net").iterdir():
+            if (interface / "ifindex").read_text().strip() == index:
+                return Cut(interface.name)
+        sys.exit(f"no link of the host has index {index}")
+
+    def until_seen(self, expected):
+        """Waits until the broker sees these members in these states."""
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            seen = self.members()
+            if all(seen.get(member) == state for member, state in expected.items()):
+                return
+            if time.monotonic() > deadline:
+                raise SystemExit(f"{self.name} sees {seen}, not {expected}, after {PATIENCE} s")
+            time.sleep(0.2)
+
+    def members(self):
+        command = [self.engine.command, "exec", self.name]
+        asked = subprocess.run(
+            command + ["phalanx", "members", "--format", "json"], capture_output=True, text=True
+        )
+        if asked.returncode != 0:
+            return {"error": asked.stderr.strip()}
+        return {member["id"]: member["state"] for member in json.loads(asked.stdout)}
+
+    def events(self):
+        """Returns the kind and the member of each of this broker's events."""
+        answer = self.run("exec", self.name, "phalanx", "events", "--format", "json")
+        return {(event["kind"], event["member"]) for event in json.loads(answer.stdout)}
+
+    def until_measured(self, expected):
+        """Waits until a scraper reads these values."""
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            metrics = self.metrics()
+            seen = {name: metrics.get(name) for name in expected}
+            if seen == expected:
+                return
+            if time.monotonic() > deadline:
+                raise SystemExit(f"{self.name} measures {seen}, not {expected}, after {PATIENCE} s")
+            time.sleep(0.2)
+
+    def metrics(self):
+        """Scrapes the broker from its own network. Returns the values by name and labels."""
+        scraped = run(self.inside(sys.executable, "-c", SCRAPE, TOKEN), stdout=subprocess.PIPE)
+        samples = [line.rsplit(" ", 1) for line in scraped.stdout.splitlines() if line[:1] not in "#"]
+        return {name: float(value) for name, value in samples}
+
+    def inside(self, *command):
+        """Returns a command that runs a program of the host in the network of this container."""
+        process = self.run("inspect", "--format", "{{.State.Pid}}", self.name).stdout.strip()
+        return ["nsenter", "-t", process, "-n", *command]
+
+    @contextlib.contextmanager
+    def page(self):
+        """Opens the dashboard in a browser. Without a browser, the page checks nothing."""
+        if not (shutil.which("chromium") and shutil.which("chromedriver")):
+            print("skipped: the dashboard needs chromium and chromedriver")
+            yield NoPage()
+            return
+        driver = subprocess.Popen(
+            ["chromedriver", f"--port={DRIVER_PORT}"], stdout=subprocess.DEVNULL
+        )
+        page = None
+        try:
+            page = Page()
+            yield page
+            print("the dashboard of a surviving broker has shown both deaths and both returns")
+        finally:
+            if page is not None:
+                page.close()
+            driver.terminate()
+            driver.wait()
+
+
+class NoPage:
+    def until(self, selector, words):
+        pass
+
+
+class Page:
+    """The dashboard in a browser on this machine, which is driven by WebDriver (W3C)."""
+
+    def __init__(self):
+        deadline = time.monotonic() + PATIENCE
+        while self.ask("GET", "/status", None) is None:
+            if time.monotonic() > deadline:
+                raise SystemExit("chromedriver does not start")
+            time.sleep(0.2)
+        options = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"]
+        wanted = {
+            "alwaysMatch": {"goog:chromeOptions": {"args": options}, "acceptInsecureCerts": True}
+        }
+        opened = self.ask("POST", "/session", {"capabilities": wanted})
+        if opened is None:
+            raise SystemExit("chromium does not start")
+        self.session = f"/session/{opened['sessionId']}"
+        self.ask("POST", f"{self.session}/url", {"url": f"https://127.0.0.1:{DASHBOARD_PORT}/"})
+        self.until("#verdict", "This node requires its token")
+        unlock = "document.getElementById('token').value = arguments[0]; document.getElementById('unlock').requestSubmit()"
+        self.ask("POST", f"{self.session}/execute/sync", {"script": unlock, "args": [TOKEN]})
+
+    def until(self, selector, words):
+        """Waits until the element says these words."""
+        script = "return document.querySelector(arguments[0])?.innerText ?? ''"
+        asked = {"script": script, "args": [selector]}
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            text = self.ask("POST", f"{self.session}/execute/sync", asked) or ""
+            if words in text:
+                return
+            if time.monotonic() > deadline:
+                raise SystemExit(f"{selector} does not say {words!r} after {PATIENCE} s: {text}")
+            time.sleep(0.2)
+
+    def close(self):
+        self.ask("DELETE", self.session, None)
+
+    def ask(self, method, path, body):
+        """Returns the driver's answer, or None if there is none."""
+        data = None if body is None else json.dumps(body).encode()
+        url = f"http://127.0.0.1:{DRIVER_PORT}{path}"
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(url, data, headers, method=method)
+        try:
+            with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
+                return json.load(answer)["value"]
+        except OSError:
+            return None
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return server.getsockname()[1]
+
+
+DASHBOARD_PORT, DRIVER_PORT = free_port(), free_port()
+# This command runs in the network of a container. It need not verify the certificate, because no
+# other server is there.
+SCRAPE = """
+import ssl, sys, urllib.request
+request = urllib.request.Request("https://127.0.0.1:9600/metrics", headers={"Authorization": "Bearer " + sys.argv[1]})
+print(urllib.request.urlopen(request, timeout=10, context=ssl._create_unverified_context()).read().decode())
+"""
+
+
+class Cut:
+    def __init__(self, interface):
+        self.interface = interface
+
+    def __enter__(self):
+        run(["ip", "link", "set", self.interface, "down"])
+
+    def __exit__(self, *_):
+        run(["ip", "link", "set", self.interface, "up"])
+
+
+def run(command, **options):
+    options.setdefault("check", True)
+    return subprocess.run([str(part) for part in command], text=True, **options)
+
+
+def quiet(command):
+    command = [str(part) for part in command]
+    try:
+        outcome = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    except FileNotFoundError:
+        return False
+    return outcome.returncode == 0
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,86 @@
+#!/usr/bin/env bash
+# Sends a node of a cluster random requests that its OpenAPI document allows, and others. No answer
+# may have a status of 5xx, and none may differ from the document. Member 1 is alive and member 2 is
+# dead, so that there are members to list and to forget. schemathesis is installed from PyPI into
+# target/schemathesis. If that fails, this script says so and skips the test.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/../.." && pwd)
+
+binary=${PHALANX:-$root/target/debug/phalanx}
+venv=$root/target/schemathesis
+if ! [ -x "$venv/bin/schemathesis" ]; then
+    { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'schemathesis>=4,<5'; } >/dev/null 2>&1 || {
+        rm -rf "$venv"
+        echo "skipped: schemathesis could not be installed"
+        exit 0
+    }
+fi
+
+dir=$(mktemp -d)
+nodes=()
+trap 'kill "${nodes[@]}" 2>/dev/null || true; wait || true; rm -rf "$dir"' EXIT
+# schemathesis writes its results into the current directory.
+cd "$dir"
+token=$(openssl rand -hex 32)
+"$binary" certs dev "$dir/certs" >"$dir/made"
+export ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true ZEEBE_BROKER_NETWORK_HOST=127.0.0.1 ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT=0
+export ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=$(ls "$dir"/certs/*.pem | head -n 1)
+export ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=$(ls "$dir"/certs/*.key | head -n 1)
+export MANAGEMENT_SERVER_PORT=0 MANAGEMENT_SERVER_TOKEN=$token PHALANX_ADMIN_TOKEN=$token
+
+# The text that a node logs when it runs.
+said() { sed -n "s/.*\"$2\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
+start() {
+    ZEEBE_BROKER_CLUSTER_NODEID=$1 "$binary" broker --log-format json 2>"$dir/log$1" &
+    nodes+=($!)
+    for _ in $(seq 600); do
+        [ -n "$(said "$1" management)" ] && return
+        kill -0 "${nodes[$1]}" || break
+        sleep 0.1
+    done
+    cat "$dir/log$1"
+    echo "node $1 did not start"
+    exit 1
+}
+start 0
+export ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=$(said 0 advertised)
+start 1
+start 2
+url=http://$(said 0 management)
+"$binary" members --admin "$url" --until 1=alive,2=alive >/dev/null
+kill -9 "${nodes[2]}"
+wait "${nodes[2]}" 2>/dev/null || true
+"$binary" members --admin "$url" --until 1=alive,2=dead >/dev/null
+
+status() { curl -s -o /dev/null -w '%{http_code}' "$@"; }
+expect() {
+    local wanted=$1
+    shift
+    local got
+    got=$(status "$@")
+    [ "$got" = "$wanted" ] || { echo "$* answers $got, not $wanted"; exit 1; }
+}
+auth=(-H "Authorization: Bearer $token")
+
+# Sends random requests that name this member, or any member.
+ask() {
+    local id=$1
+    shift
+    { [ -z "$id" ] || printf '[parameters]\nid = "%s"\n' "$id"; } >schemathesis.toml
+    "$venv/bin/schemathesis" run "$url/openapi.json" --header "Authorization: Bearer $token" --max-examples 25 --seed 1 --no-color "$@"
+}
+# These paths are excluded. A stream of events has no end, and a node that has left answers no more
+# requests.
+ask 1 --exclude-path /events --exclude-path /leave
+ask 2 --include-path-regex '^/members/'
+ask '' --include-path-regex '^/members/'
+expect 409 "${auth[@]}" -X POST "$url/members/1/forget"
+expect 404 "${auth[@]}" -X POST "$url/members/2/forget"
+echo "a live member is not forgotten, and a dead one was"
+
+expect 200 "${auth[@]}" "$url/members"
+expect 401 "$url/members"
+expect 401 -H 'Authorization: Bearer wrong' "$url/members"
+expect 403 "${auth[@]}" -H 'Origin: https://example.org' "$url/members"
+expect 421 "${auth[@]}" -H 'Host: rebound.example' "$url/members"
+echo "a wrong token, a foreign origin and a rebound host name are refused"
