@@ -131,7 +131,8 @@ impl World {
     }
 
     fn handle_input(&mut self, host: usize, input: Input) {
-        let (core, now) = (&mut self.hosts[host].core, self.now);
+        let core = &mut self.hosts[host].core;
+        let now = self.now;
         match input {
             // A real program ignores a datagram that cannot be decoded, and closes a connection
             // after a frame that breaks the protocol.
@@ -145,8 +146,10 @@ impl World {
     }
 
     fn sleep(&mut self) {
-        let due = (0..self.hosts.len()).filter_map(|host| Some((self.hosts[host].wakeup?, host)));
-        let (at, host) = due.min().expect("a member always has something to do");
+        let (at, host) = (0..self.hosts.len())
+            .filter_map(|host| Some((self.hosts[host].wakeup?, host)))
+            .min()
+            .expect("a member always has something to do");
         self.now = self.now.max(at);
         self.command(host, Membership::handle_timeout);
     }

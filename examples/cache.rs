@@ -32,7 +32,8 @@ impl Cache {
         let version = node.set_metadata("cache", "here").await?;
         let propagated = node.wait_metadata_propagated(version, TIMEOUT).await;
         propagated.map_err(|silent| format!("{silent:?} do not answer"))?;
-        let (messenger, entries) = (node.messenger(), Mutex::default());
+        let messenger = node.messenger();
+        let entries = Mutex::default();
         let cache = Arc::new(Self { node, entries });
         let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::handle_request);
         handle("hand over").forever();
@@ -51,7 +52,8 @@ impl Cache {
     /// Returns the value of a key, or an empty text if there is none. If `new` is given, it becomes
     /// the value first.
     pub(crate) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
-        let (messenger, payload) = (self.node.messenger(), serde_json::to_vec(&(key, new))?);
+        let messenger = self.node.messenger();
+        let payload = serde_json::to_vec(&(key, new))?;
         loop {
             let live = self.live();
             let owner = live.owner(key).ok_or("no cache is left")?.id();
@@ -123,7 +125,8 @@ impl Cache {
             )
         };
         loop {
-            let (messenger, members) = (self.node.messenger(), self.node.members());
+            let messenger = self.node.messenger();
+            let members = self.node.members();
             let targets = members.iter().skip(1).filter(is_target).map(Member::id);
             let replies = messenger.request_all(targets, "hand over", "").await;
             if replies.iter().all(|(_, reply)| is_done(reply)) {
@@ -134,15 +137,20 @@ impl Cache {
     }
 
     async fn hand_over(self: Arc<Self>) {
-        let (messenger, own) = (self.node.messenger(), self.node.local());
+        let messenger = self.node.messenger();
+        let own = self.node.local();
         loop {
-            let (mut entries, live) = (self.entries.lock().await, self.live());
+            let mut entries = self.entries.lock().await;
+            let live = self.live();
             let owner = |key: &String| live.owner(key).map(LiveMember::id);
-            let mut others = entries
+            let Some(to) = entries
                 .keys()
                 .filter_map(owner)
-                .filter(|id| *id != own.id());
-            let Some(to) = others.next() else { return };
+                .filter(|id| *id != own.id())
+                .next()
+            else {
+                return;
+            };
             let mut moving = entries.clone();
             moving.retain(|key, _| owner(key) == Some(to));
             let payload = serde_json::to_vec(&moving).expect("texts are valid JSON");

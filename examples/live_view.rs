@@ -13,8 +13,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
     let one = node("1").metadata("role", "store").start().await?;
-    let two = node("2").metadata("role", "store");
-    let two = two.contact_point(one.addr()).start().await?;
+    let two = node("2")
+        .metadata("role", "store")
+        .contact_point(one.addr())
+        .start()
+        .await?;
     let client = node("3").contact_point(one.addr()).start().await?;
 
     let is_complete = |live: &phalanx::LiveView| live.with("role", "store").count() == 2;

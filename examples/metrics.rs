@@ -30,8 +30,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let orders = IntCounter::new("shop_orders_total", "Orders taken.")?;
     registry.register(Box::new(orders.clone()))?;
 
-    let node = Node::builder().member_id("1").bind("127.0.0.1:0");
-    let node = node.start().await?;
+    let node = Node::builder()
+        .member_id("1")
+        .bind("127.0.0.1:0")
+        .start()
+        .await?;
     registry.register(Box::new(node.collector()))?;
 
     orders.inc();

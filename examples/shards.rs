@@ -87,14 +87,17 @@ impl Shards {
     /// Asks all members for the shards that belong to this node. All nodes with the same view agree
     /// about that.
     async fn request_leases(self: Arc<Self>) {
-        let (messenger, live, requested_at) =
-            (self.node.messenger(), self.node.live(), Instant::now());
+        let messenger = self.node.messenger();
+        let live = self.node.live();
+        let requested_at = Instant::now();
         let own = self.node.local();
         let is_ours = |shard: &u8| live.owner([*shard]).map(LiveMember::id) == Some(own.id());
         let ours: Vec<u8> = (0..SHARDS).filter(is_ours).collect();
         let mut requests = tokio::task::JoinSet::new();
         for member in live.iter() {
-            let (messenger, to, ours) = (messenger.clone(), member.id().clone(), ours.clone());
+            let messenger = messenger.clone();
+            let to = member.id().clone();
+            let ours = ours.clone();
             requests.spawn(async move { messenger.request(&to, "lease", ours).await });
         }
         let mut votes = BTreeMap::<u8, u16>::new();
@@ -120,7 +123,8 @@ impl Shards {
     }
 
     fn grant(&self, request: &Request) -> Vec<u8> {
-        let (now, mut shards) = (Instant::now(), request.payload().to_vec());
+        let now = Instant::now();
+        let mut shards = request.payload().to_vec();
         let mut granted = self.granted.lock().expect("nobody panics");
         shards.retain(|shard| match granted.get(shard) {
             // An earlier process of this node may have granted the shard.
@@ -147,9 +151,10 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError
         let node = network.node(number);
         let start = async move { Ok::<_, StartError>(Shards::join(node.start().await?, has_bug)) };
         // Only a node in its own process can be paused.
-        let started = match number == paused {
-            true => network.spawn(number, start).await?,
-            false => start.await,
+        let started = if number == paused {
+            network.spawn(number, start).await?
+        } else {
+            start.await
         };
         shards.push(started?);
     }

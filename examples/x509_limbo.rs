@@ -37,9 +37,10 @@ fn main() -> ExitCode {
     let cases = suite["testcases"].as_array().expect("a list of cases");
     let results = LimboResults::of(cases.iter().map(LimboCase::read));
     results.print();
-    match results.severe.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if results.severe.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 
@@ -90,7 +91,8 @@ impl<'a> LimboCase<'a> {
     /// read the trusted certificates, it does not.
     fn is_accepted(&self) -> bool {
         let own = rcgen::generate_simple_self_signed(["limbo".to_owned()]).expect("it can be made");
-        let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
+        let certificate = own.cert.pem();
+        let key = own.signing_key.serialize_pem();
         let mut identity = PeerIdentityConfig::default();
         match self.name {
             Some(("IP", address)) => identity.ip.push(address.to_owned()),
@@ -109,10 +111,10 @@ impl<'a> LimboCase<'a> {
     }
 
     fn is_accepted_by_webpki(&self) -> bool {
-        let anchors = CertificateDer::pem_slice_iter(self.trusted.as_bytes()).flatten();
-        let anchors: Vec<_> = anchors.collect();
-        let anchors = anchors.iter().flat_map(anchor_from_trusted_cert);
-        let anchors: Vec<_> = anchors.collect();
+        let anchors: Vec<_> = CertificateDer::pem_slice_iter(self.trusted.as_bytes())
+            .flatten()
+            .collect();
+        let anchors: Vec<_> = anchors.iter().flat_map(anchor_from_trusted_cert).collect();
         let Ok(leaf) = EndEntityCert::try_from(&self.chain[0]) else {
             return false;
         };
@@ -200,7 +202,8 @@ impl<'a> LimboResults<'a> {
         for (what, ids) in lists {
             println!("{what}: {} {ids:#?}", ids.len());
         }
-        let (count, accepted) = (self.inapplicable, &self.inapplicable_accepted);
+        let count = self.inapplicable;
+        let accepted = &self.inapplicable_accepted;
         println!(
             "left out: {count}, of which a node would accept against the suite: {accepted:#?}"
         );
@@ -211,7 +214,9 @@ impl<'a> LimboResults<'a> {
 /// are ignored.
 fn timestamp(text: &str) -> Timestamp {
     let number = |at: std::ops::Range<usize>| text[at].parse::<u64>().expect("a number");
-    let (year, month, day) = (number(0..4), number(5..7), number(8..10));
+    let year = number(0..4);
+    let month = number(5..7);
+    let day = number(8..10);
     // Years begin in March here, so that the leap day comes last. There are 719_468 days between
     // 0000-03-01 and 1970-01-01.
     let (year, month) = match month {

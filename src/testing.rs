@@ -153,7 +153,8 @@ mod tests {
 
     #[tokio::test]
     async fn added_node_joins_only_its_own_cluster() {
-        let (mut nodes, others) = (cluster(2).await, cluster(2).await);
+        let mut nodes = cluster(2).await;
+        let others = cluster(2).await;
         let joiner = node("new").contact_point(nodes[0].addr());
         nodes.push(joiner.start().await.unwrap());
         wait_converged(&nodes).await;
@@ -172,8 +173,7 @@ mod tests {
         let (hang, hangs) = oneshot::channel::<()>();
         let addr = nodes[0].addr();
         let process = thread::spawn(move || {
-            let mut runtime = Builder::new_current_thread();
-            let runtime = runtime.enable_all().build().unwrap();
+            let runtime = Builder::new_current_thread().enable_all().build().unwrap();
             let node = runtime.block_on(async {
                 let node = node("hung").contact_point(addr).start().await.unwrap();
                 hangs.await.unwrap();

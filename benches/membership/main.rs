@@ -53,7 +53,8 @@ fn main() {
 /// Runs all comparisons for one number of members.
 fn compare(members: usize, updates: usize) -> [Comparison; 4] {
     let workload = Workload::new(members, updates);
-    let (mut ours, mut theirs) = (PhalanxNode::new(members), FocaNode::new(members));
+    let mut ours = PhalanxNode::new(members);
+    let mut theirs = FocaNode::new(members);
     assert_eq!((ours.members(), theirs.members()), (members, members));
     let compared = [
         known_updates(&workload, &mut ours, &mut theirs),
@@ -79,7 +80,8 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
         .iter()
         .map(|subjects| foca_node::gossip(subjects, 0))
         .collect();
-    let (our_len, their_len) = (our_data[0].len(), their_data[0].len());
+    let our_len = our_data[0].len();
+    let their_len = their_data[0].len();
     assert!(
         our_len.max(their_len) <= DATAGRAM_LEN_MAX,
         "{our_len} and {their_len} bytes"
@@ -109,7 +111,8 @@ fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> C
     theirs.drain_backlog();
     ours.handle_datagram(&phalanx_node::ping(0));
     let view = phalanx_node::view_of_ack(&ours.take_sent()[0].1);
-    let (our_ping, their_ping) = (phalanx_node::ping(view), foca_node::ping());
+    let our_ping = phalanx_node::ping(view);
+    let their_ping = foca_node::ping();
     theirs.take_sent();
     let count = 64 * BATCH;
     Comparison::run(
@@ -129,7 +132,8 @@ fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> C
 
 /// A full datagram whose updates are all new.
 fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
-    let (mut our_updates, mut their_updates) = (workload.new_updates(1), workload.new_updates(1));
+    let mut our_updates = workload.new_updates(1);
+    let mut their_updates = workload.new_updates(1);
     Comparison::run(
         format!("news-{}", workload.members),
         &mut || {
@@ -143,8 +147,9 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
             time(data.len(), |index| ours.handle_datagram(&data[index]))
         },
         &mut || {
-            let batch = their_updates.by_ref().take(BATCH);
-            let data: Vec<_> = batch
+            let data: Vec<_> = their_updates
+                .by_ref()
+                .take(BATCH)
                 .map(|(subjects, incarnation)| foca_node::gossip(subjects, incarnation))
                 .collect();
             time(data.len(), |index| theirs.handle_datagram(&data[index]))
@@ -156,10 +161,8 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
 /// before every few ticks, after the earlier news have been sent. Therefore both sides have the
 /// same updates to send.
 fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
-    let (mut our_updates, mut their_updates) = (
-        workload.new_updates(LATER_INCARNATION),
-        workload.new_updates(LATER_INCARNATION),
-    );
+    let mut our_updates = workload.new_updates(LATER_INCARNATION);
+    let mut their_updates = workload.new_updates(LATER_INCARNATION);
     Comparison::run(
         format!("gossip-tick-{}", workload.members),
         &mut || {
@@ -202,7 +205,8 @@ fn print_memory(members: usize) {
     let with_ours = ALLOCATOR.allocated();
     let theirs = FocaNode::new(members);
     let with_theirs = ALLOCATOR.allocated();
-    let (our_bytes, their_bytes) = (with_ours - before, with_theirs - with_ours);
+    let our_bytes = with_ours - before;
+    let their_bytes = with_theirs - with_ours;
     println!(
         "memory {members} members: ours {} bytes each, foca {}",
         our_bytes / members,

@@ -40,8 +40,10 @@ impl Comparison {
     /// Returns `ratio NAME MEDIAN [P10 P90]`, which is foca's time divided by ours for each round.
     /// Above 1, ours is faster.
     pub(crate) fn ratio(&self) -> String {
-        let ratios = self.theirs.iter().zip(&self.ours);
-        let ratios: Vec<_> = ratios
+        let ratios: Vec<_> = self
+            .theirs
+            .iter()
+            .zip(&self.ours)
             .map(|(theirs, ours)| theirs.as_secs_f64() / ours.as_secs_f64())
             .collect();
         let [low, middle, high] = [10, 50, 90].map(|percent| percentile(&ratios, percent));
@@ -51,7 +53,8 @@ impl Comparison {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ours, theirs) = (self.our_median(), percentile(&self.theirs, 50));
+        let ours = self.our_median();
+        let theirs = percentile(&self.theirs, 50);
         write!(
             f,
             "time {:<24} ours {ours:>10.2?}   foca {theirs:>10.2?}",

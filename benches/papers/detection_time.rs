@@ -307,9 +307,10 @@ pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitC
             pass &= row.run(runs.unwrap_or(row.runs).min(SHORT_RUNS_MAX));
         }
     }
-    match pass {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if pass {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 
@@ -339,7 +340,9 @@ impl Benchmark {
         let has_violation = figures.len() < outcomes.len();
         let passes = !has_violation && figure <= limit;
         let verdict = if passes { "pass" } else { "FAIL" };
-        let (name, description, took) = (self.name, self.description, start.elapsed());
+        let name = self.name;
+        let description = self.description;
+        let took = start.elapsed();
         println!(
             "| {name} | {runs} | {figure:.2} | {limit} | {verdict} | {took:.0?} | {description} |"
         );
@@ -527,8 +530,8 @@ fn detection_time(
         lose(&mut network, node);
     }
     let is_known = |network: &Network| {
-        let mut left_nodes = left.iter();
-        left_nodes.all(|node| network.live_members_seen_by(*node) == left.len())
+        left.iter()
+            .all(|node| network.live_members_seen_by(*node) == left.len())
     };
     let took = network.run_until(400 * SECOND, SECOND / 50, is_known)?;
     Ok(took.map_or(f64::INFINITY, |took| took.as_secs_f64()))
@@ -566,8 +569,8 @@ fn flap(off: u64, on: u64, seed: u64) -> Result<f64, InvariantViolation> {
     }
     let id = network
         .membership(bad[0])
-        .map(|node| node.local().id().clone());
-    let id = id.expect("it runs");
+        .map(|node| node.local().id().clone())
+        .expect("it runs");
     let events = others.iter().map(|node| {
         let events = network.take_events(*node).into_iter();
         let is_about = |event: &Event| match event {

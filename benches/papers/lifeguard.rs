@@ -234,12 +234,13 @@ impl Experiment {
         };
         let nodes: Vec<_> = (0..MEMBERS).map(add).collect();
         network.start_all();
-        let formed = network.run_until(
-            EXPERIMENT_DURATION,
-            Duration::from_secs(1),
-            Network::views_are_complete,
-        );
-        let formed = formed.expect("no promise is broken");
+        let formed = network
+            .run_until(
+                EXPERIMENT_DURATION,
+                Duration::from_secs(1),
+                Network::views_are_complete,
+            )
+            .expect("no promise is broken");
         assert!(formed.is_some(), "seed {seed}: the cluster does not form");
         network.run_for(WARM_UP).expect("no promise is broken");
         let drawn = sample(&mut Pcg64::seed_from_u64(seed), nodes.len(), anomalous);

@@ -45,7 +45,8 @@ fn main() -> ExitCode {
 
 /// Reads the names of rows and the number of runs from the arguments, and runs the rows.
 fn run_verdicts(args: &[String]) -> ExitCode {
-    let (mut rows, mut runs) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut runs = None;
     let mut is_short = false;
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {

@@ -27,9 +27,10 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         ..NetworkOptions::default()
     };
     let mut network = Network::new(options, 1);
-    let nodes = match tls {
-        true => add_tls_nodes(&mut network, count),
-        false => network.add_plain_nodes(count),
+    let nodes = if tls {
+        add_tls_nodes(&mut network, count)
+    } else {
+        network.add_plain_nodes(count)
     };
     let step = if count > 1_000 {
         START_INTERVAL_LARGE
@@ -73,13 +74,13 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         run(&mut network, 25);
         report(&network, "healed");
     }
-    let updates = nodes
+    let (received, new_updates) = nodes
         .iter()
         .filter_map(|node| network.membership(*node))
-        .map(|membership| membership.stats().swim);
-    let (received, new_updates) = updates.fold((0, 0), |sum, stats| {
-        (sum.0 + stats.updates_received, sum.1 + stats.updates_new)
-    });
+        .map(|membership| membership.stats().swim)
+        .fold((0, 0), |sum, stats| {
+            (sum.0 + stats.updates_received, sum.1 + stats.updates_new)
+        });
     let datagrams: u64 = nodes
         .iter()
         .map(|node| network.traffic(*node).datagrams_sent().packets)

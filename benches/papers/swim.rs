@@ -77,8 +77,8 @@ impl SwimGroup {
         }
         let formed = group
             .network
-            .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete);
-        let formed = formed.expect("no promise is broken");
+            .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete)
+            .expect("no promise is broken");
         assert!(formed.is_some(), "seed {seed}: the group does not form");
         let no_connections = FaultRule::everywhere(Some(IpProtocol::Tcp), FaultEffect::Cut);
         group.network.add_rule(no_connections);
@@ -123,8 +123,11 @@ impl SwimGroup {
     }
 
     fn datagrams(&self) -> u64 {
-        let sent = self.nodes.iter().map(|node| self.network.traffic(*node));
-        sent.map(|traffic| traffic.datagrams_sent().packets).sum()
+        self.nodes
+            .iter()
+            .map(|node| self.network.traffic(*node))
+            .map(|traffic| traffic.datagrams_sent().packets)
+            .sum()
     }
 
     fn transcript_len(&self) -> usize {
@@ -182,7 +185,8 @@ pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashResult> {
 }
 
 fn crash(group: &mut SwimGroup, setup: SwimSetup) -> Option<CrashResult> {
-    let (start_index, at) = (group.transcript_len(), group.network.now());
+    let start_index = group.transcript_len();
+    let at = group.network.now();
     let subject = group.nodes.pop()?;
     group.network.crash(subject);
     group.run(10 + suspicion_periods(setup.members) + 20);

@@ -26,10 +26,12 @@ pub(crate) fn run() {
             |crash: &CrashResult| crash.all,
         ]
         .map(|of| median(crashes.iter().map(of).collect()));
-        let lasted = crashes.iter().map(|crash| periods(crash.suspicion));
-        let (least, most) = lasted.fold((f64::MAX, 0.0_f64), |(least, most), one| {
-            (least.min(one), most.max(one))
-        });
+        let (least, most) = crashes
+            .iter()
+            .map(|crash| periods(crash.suspicion))
+            .fold((f64::MAX, 0.0_f64), |(least, most), one| {
+                (least.min(one), most.max(one))
+            });
         println!(
             "| {members} | {load:.3} | {:.2} of {} | {half:.1}, {whole:.1} | {least:.2} to {most:.2}; paper {} |",
             mean(&crashes),

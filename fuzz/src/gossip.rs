@@ -149,23 +149,24 @@ pub fn datagram_seeds() -> Vec<Vec<u8>> {
             newest: KeyId(2),
         },
     ];
-    let seeds = groups.map(|scope| {
-        let header = DatagramHeader {
-            scope,
-            sender: "1",
-            generation: Generation::new(1_700_000_000_000),
-            recipient: "gateway",
-            sequence: 9,
-        };
-        let mut bytes = Vec::new();
-        datagram::encode_header(&header, &mut bytes);
-        bytes.extend(sample_body());
-        if let DatagramScope::Tagged { .. } = scope {
-            bytes.extend([7; TAG_LEN]);
-        }
-        bytes
-    });
-    seeds.into()
+    groups
+        .map(|scope| {
+            let header = DatagramHeader {
+                scope,
+                sender: "1",
+                generation: Generation::new(1_700_000_000_000),
+                recipient: "gateway",
+                sequence: 9,
+            };
+            let mut bytes = Vec::new();
+            datagram::encode_header(&header, &mut bytes);
+            bytes.extend(sample_body());
+            if let DatagramScope::Tagged { .. } = scope {
+                bytes.extend([7; TAG_LEN]);
+            }
+            bytes
+        })
+        .into()
 }
 
 /// Returns one frame of most kinds.

@@ -67,7 +67,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// input at its end.
 fn mutate(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
     let mut pick = || inputs.choose(rng).cloned().unwrap_or_default();
-    let (mut input, other) = (pick(), pick());
+    let mut input = pick();
+    let other = pick();
     if rng.random_bool(0.3) {
         input.truncate(rng.random_range(0..=input.len()));
         input.extend(&other[rng.random_range(0..=other.len())..]);

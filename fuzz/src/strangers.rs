@@ -174,7 +174,8 @@ impl FuzzNode {
     }
 
     fn apply(&mut self, step: &FuzzStep) {
-        let (core, now) = (&mut self.core, self.now);
+        let core = &mut self.core;
+        let now = self.now;
         match step {
             // The sender is always the other node, whatever the datagram contains.
             FuzzStep::Datagram(payload) => drop(core.handle_datagram(now, addr(1), payload)),
@@ -222,9 +223,10 @@ impl FuzzNode {
                 }
             }
             FuzzStep::Port(check, is_closed) => {
-                let state = match is_closed {
-                    true => PortState::Refused,
-                    false => PortState::Open,
+                let state = if *is_closed {
+                    PortState::Refused
+                } else {
+                    PortState::Open
                 };
                 core.handle_port(now, u64::from(*check), state);
             }

@@ -184,8 +184,9 @@ impl Authorizer {
             return true;
         }
         // A wildcard in a certificate stands for one label.
-        let rest = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
-        rest.is_some_and(|pattern| self.hosts.contains(&pattern))
+        host.split_once('.')
+            .map(|(_, rest)| format!("*.{rest}"))
+            .is_some_and(|pattern| self.hosts.contains(&pattern))
     }
 
     /// Returns whether an origin belongs to a page of this server.
@@ -201,8 +202,9 @@ impl Authorizer {
 /// Returns whether the request has the token. It compares proofs instead of tokens, so that the
 /// time does not depend on the token.
 fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
-    let presented = headers.get(AUTHORIZATION);
-    let presented = presented.and_then(|value| value.to_str().ok()?.split_once(' '));
+    let presented = headers
+        .get(AUTHORIZATION)
+        .and_then(|value| value.to_str().ok()?.split_once(' '));
     presented.is_some_and(|(scheme, presented)| {
         let presented = JoinToken::new(presented);
         scheme.eq_ignore_ascii_case("bearer")
@@ -402,8 +404,9 @@ mod tests {
             }
             let (method, uri) = request.split_once(' ').unwrap();
             let request = (&method.parse().unwrap(), &uri.parse().unwrap());
-            let result = authorizer.authorize(ClientInfo::default(), request, &header_map);
-            let result = result.map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
+            let result = authorizer
+                .authorize(ClientInfo::default(), request, &header_map)
+                .map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
             assert_eq!(result, expected, "{row}");
         }
     }

@@ -104,9 +104,10 @@ impl EventLog {
     /// stored.
     pub(super) fn after(&self, seq: u64) -> Backlog {
         let buffer = self.buffer();
-        match seq < buffer.lost_through {
-            true => Backlog::Lagged(self.last().saturating_sub(seq)),
-            false => Backlog::Entries(buffer.after(seq)),
+        if seq < buffer.lost_through {
+            Backlog::Lagged(self.last().saturating_sub(seq))
+        } else {
+            Backlog::Entries(buffer.after(seq))
         }
     }
 
@@ -233,8 +234,7 @@ mod tests {
         let log = log_with(5);
         log.skip(9);
         log.push(10, Timestamp::ZERO, &Event::Ready);
-        let all = log.all();
-        let all: Vec<u64> = all.iter().map(|entry| entry.seq).collect();
+        let all: Vec<u64> = log.all().iter().map(|entry| entry.seq).collect();
         assert_eq!(all, [1, 2, 3, 4, 5, 10]);
         assert_eq!(seqs(log.after(5)), Err(5));
         assert_eq!(seqs(log.after(9)), Ok(vec![10]));

@@ -130,14 +130,13 @@ impl From<CertLoadError> for AdminError {
 impl From<TokenLoadError> for AdminError {
     fn from(error: TokenLoadError) -> Self {
         let is_invalid = matches!(error, TokenLoadError::Unusable { .. });
-        let remedy = match is_invalid {
-            true => "make one with `openssl rand -hex 32`",
-            false => "give the user of this process the right to read it",
+        let remedy = if is_invalid {
+            "make one with `openssl rand -hex 32`"
+        } else {
+            "give the user of this process the right to read it"
         };
-        let (setting, problem) = (
-            "management.server.tokenFile",
-            "the token of the management port",
-        );
+        let setting = "management.server.tokenFile";
+        let problem = "the token of the management port";
         Self {
             is_invalid,
             ..Self::new(setting, problem, remedy, Some(error.into()))
@@ -241,8 +240,8 @@ fn build_authorizer(
     certificate: Option<&AdminCertificate>,
     token: Option<JoinToken>,
 ) -> Authorizer {
-    let names = certificate.map(|certificate| certificate.hosts.clone());
-    let hosts = names
+    let hosts = certificate
+        .map(|certificate| certificate.hosts.clone())
         .unwrap_or_default()
         .into_iter()
         .chain([config.address.clone()]);
@@ -272,8 +271,9 @@ async fn listen(
         let remedy = "set it, or set the address to 127.0.0.1";
         return Err(AdminError::new(host_setting, problem, remedy, None));
     }
-    let bound = TcpListener::bind(addr).await;
-    let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));
+    let bound = TcpListener::bind(addr)
+        .await
+        .and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (bound, listener) = bound.map_err(|error| {
         let (setting, remedy) = match error.kind() {
             io::ErrorKind::AddrInUse => (

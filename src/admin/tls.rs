@@ -69,7 +69,8 @@ impl AdminCertificate {
         let mut last_error = String::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let (options, clients) = (self.options.clone(), self.clients.clone());
+            let options = self.options.clone();
+            let clients = self.clients.clone();
             // A blocked disk must not delay the answers to health checks.
             let hashed = spawn_blocking(move || hash_files(&options, clients.as_ref())).await;
             let Some(files_hash) = hashed

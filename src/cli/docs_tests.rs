@@ -42,11 +42,13 @@ fn refusal_reference_lists_every_code() {
     let mut table =
         String::from("\n| number | code | kind | meaning | what to do |\n|---|---|---|---|---|\n");
     for code in RefusalCode::ALL {
-        let kind = match code.is_permanent() {
-            true => "permanent",
-            false => "passing",
+        let kind = if code.is_permanent() {
+            "permanent"
+        } else {
+            "passing"
         };
-        let (number, help) = (code.number(), code.help());
+        let number = code.number();
+        let help = code.help();
         let meaning = capitalised(help.meaning);
         let remedy = capitalised(help.remedy);
         writeln!(
@@ -74,8 +76,9 @@ fn count_options(command: &clap::Command, uses: &mut BTreeMap<String, usize>) {
 
 fn arguments(command: &clap::Command) -> impl Iterator<Item = &Arg> {
     let arguments = command.get_arguments();
-    let shown = arguments.filter(|argument| !argument.is_hide_set());
-    shown.filter(|argument| !["help", "version"].contains(&argument.get_id().as_str()))
+    arguments
+        .filter(|argument| !argument.is_hide_set())
+        .filter(|argument| !["help", "version"].contains(&argument.get_id().as_str()))
 }
 
 /// Adds a section for a command, and one for each of its subcommands.
@@ -94,8 +97,11 @@ fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text:
     }
     text.extend(own.into_iter().map(line));
     if !shared.is_empty() {
-        let names = shared.iter().filter_map(|argument| argument.get_long());
-        let names: Vec<_> = names.map(|name| format!("`--{name}`")).collect();
+        let names: Vec<_> = shared
+            .iter()
+            .filter_map(|argument| argument.get_long())
+            .map(|name| format!("`--{name}`"))
+            .collect();
         writeln!(text, "* common options: {}", names.join(", ")).unwrap();
     }
     describe_all(command, common, text);
@@ -149,6 +155,10 @@ fn value(value: &PossibleValue) -> String {
 
 fn capitalised(text: &str) -> String {
     let mut letters = text.chars();
-    let first = letters.next().map(|first| first.to_ascii_uppercase());
-    first.into_iter().chain(letters).collect()
+    letters
+        .next()
+        .map(|first| first.to_ascii_uppercase())
+        .into_iter()
+        .chain(letters)
+        .collect()
 }

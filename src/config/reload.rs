@@ -93,9 +93,10 @@ impl ReloadableConfig {
     ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let _one_at_a_time = self.reloading.lock().await;
         let Some(ConfigLocation { section, file }) = &self.location else {
-            let trust = match overlap {
-                true => node.reload_tls().await?,
-                false => node.reload_tls_without_overlap().await?,
+            let trust = if overlap {
+                node.reload_tls().await?
+            } else {
+                node.reload_tls_without_overlap().await?
             };
             return Ok(ConfigReloadOutcome {
                 trust,
@@ -103,7 +104,8 @@ impl ReloadableConfig {
                 needs_restart: Vec::new(),
             });
         };
-        let (section, file) = (*section, file.clone());
+        let section = *section;
+        let file = file.clone();
         let read =
             tokio::task::spawn_blocking(move || load(section, file.as_deref(), environment()));
         let LoadedConfig {
@@ -193,9 +195,11 @@ mod tests {
             ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
             ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "a"),
         ];
-        let all = own.iter().chain(variables);
-        let all = all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let last_of_each: BTreeMap<_, _> = all.collect();
+        let last_of_each: BTreeMap<_, _> = own
+            .iter()
+            .chain(variables)
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         let loaded = load(Role::Broker, None, last_of_each.into_iter());
         match loaded.unwrap().node.security {
             Some(NodeSecurity::Files(options)) => *options,

@@ -78,10 +78,8 @@ impl Settings {
     ) -> Self {
         let mut bare_keys = Vec::new();
         let resolve = |key: &'static SettingKey| {
-            let [variable, in_file] = [environment, file].map(|layer| {
-                let mut layer = layer.iter();
-                layer.find(|raw| raw.key.path == key.path)
-            });
+            let [variable, in_file] =
+                [environment, file].map(|layer| layer.iter().find(|raw| raw.key.path == key.path));
             if let Some(variable) = variable {
                 validate_override(variable, in_file, diagnostics);
             }
@@ -118,8 +116,9 @@ impl Settings {
     /// Returns the expected number of brokers, if it is set.
     #[must_use]
     pub fn cluster_size(&self) -> Option<u32> {
-        let mut settings = self.iter();
-        let size = settings.find(|setting| setting.key.path.ends_with(".clusterSize"))?;
+        let size = self
+            .iter()
+            .find(|setting| setting.key.path.ends_with(".clusterSize"))?;
         let size = size.is_set().then(|| size.int())?;
         u32::try_from(size).ok()
     }
@@ -127,26 +126,33 @@ impl Settings {
     /// Returns the keys with other values in `new`, which must have the same section.
     pub(super) fn changed(&self, new: &Self) -> Vec<String> {
         let values = |setting: &Setting| -> Vec<SettingValue> {
-            let values = setting.values.iter();
-            values.map(|(value, _)| value.clone()).collect()
+            setting
+                .values
+                .iter()
+                .map(|(value, _)| value.clone())
+                .collect()
         };
-        let pairs = self.settings.iter().zip(&new.settings);
-        let changed = pairs.filter(|(old, new)| values(old) != values(new));
-        changed.map(|(old, _)| old.key.path.clone()).collect()
+        self.settings
+            .iter()
+            .zip(&new.settings)
+            .filter(|(old, new)| values(old) != values(new))
+            .map(|(old, _)| old.key.path.clone())
+            .collect()
     }
 
     /// Returns a problem for each security setting that loses its value because `new` has only its
     /// key. A template without quotes renders a missing secret like this.
     pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
-        let bare_keys = new.bare_keys.iter();
-        let lost = bare_keys.filter(|(key, _)| changed.contains(&key.path));
-        lost.map(|(key, source)| {
-            let text = "is empty, but the running node has a value";
-            let remedy = format!("give it a value. {}", removal_hint(key));
-            Diagnostic::new(Some(key), source, text, remedy)
-        })
-        .collect()
+        new.bare_keys
+            .iter()
+            .filter(|(key, _)| changed.contains(&key.path))
+            .map(|(key, source)| {
+                let text = "is empty, but the running node has a value";
+                let remedy = format!("give it a value. {}", removal_hint(key));
+                Diagnostic::new(Some(key), source, text, remedy)
+            })
+            .collect()
     }
 
     /// Returns these settings, but with the values of `new` for all keys that `is_selected` accepts.
@@ -244,25 +250,26 @@ impl Setting {
             value,
             source: source.clone(),
         };
-        let element = |(index, (value, source)): (usize, &(SettingValue, SettingSource))| match self
-            .key
-            .spec
-            .is_list
-        {
-            true => entry(
-                format!("{path}[{index}]"),
-                self.display_value(value),
-                source,
-            ),
-            false => entry(path.clone(), self.display_value(value), source),
+        let element = |(index, (value, source)): (usize, &(SettingValue, SettingSource))| {
+            if self.key.spec.is_list {
+                entry(
+                    format!("{path}[{index}]"),
+                    self.display_value(value),
+                    source,
+                )
+            } else {
+                entry(path.clone(), self.display_value(value), source)
+            }
         };
-        let none = match self.key.spec.is_list {
-            true => DisplayValue::EmptyList([]),
-            false => DisplayValue::None,
+        let none = if self.key.spec.is_list {
+            DisplayValue::EmptyList([])
+        } else {
+            DisplayValue::None
         };
-        match self.is_set() {
-            true => self.values.iter().enumerate().map(element).collect(),
-            false => vec![entry(path.clone(), none, &self.source)],
+        if self.is_set() {
+            self.values.iter().enumerate().map(element).collect()
+        } else {
+            vec![entry(path.clone(), none, &self.source)]
         }
     }
 
@@ -290,9 +297,12 @@ impl Setting {
         let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
             unreachable!("{self:?}")
         };
-        let pairs = words.iter().zip(all);
-        let mut chosen = pairs.filter_map(|(word, value)| (*word == text).then_some(value));
-        chosen.next().expect("there is a value for each word")
+        words
+            .iter()
+            .zip(all)
+            .filter_map(|(word, value)| (*word == text).then_some(value))
+            .next()
+            .expect("there is a value for each word")
     }
 
     pub(super) fn duration(&self) -> Duration {
@@ -310,8 +320,7 @@ impl Setting {
     }
 
     pub(super) fn count(&self) -> NonZeroUsize {
-        let number = usize::try_from(self.int()).ok();
-        let number = number.and_then(NonZeroUsize::new);
+        let number = usize::try_from(self.int()).ok().and_then(NonZeroUsize::new);
         number.expect("the schema bounds the counts")
     }
 
@@ -349,8 +358,10 @@ impl Setting {
     }
 
     pub(super) fn texts(&self) -> Vec<String> {
-        let values = self.values.iter();
-        values.map(|(value, _)| value.to_string()).collect()
+        self.values
+            .iter()
+            .map(|(value, _)| value.to_string())
+            .collect()
     }
 
     pub(super) fn path(&self) -> PathBuf {

@@ -158,10 +158,12 @@ impl<'a> ConfigValidator<'a> {
 
     /// Returns the node id, with the zone before it if each zone numbers its brokers from 0.
     fn broker_id(&mut self) -> Option<MemberId> {
-        let (zone, node_id) = (self.setting(".zone"), self.setting(".nodeId").int());
-        let id = match zone.is_set() {
-            true => format!("{}_{node_id}", zone.text()),
-            false => node_id.to_string(),
+        let zone = self.setting(".zone");
+        let node_id = self.setting(".nodeId").int();
+        let id = if zone.is_set() {
+            format!("{}_{node_id}", zone.text())
+        } else {
+            node_id.to_string()
         };
         let checked = MemberId::new(&id);
         checked
@@ -173,7 +175,8 @@ impl<'a> ConfigValidator<'a> {
     /// probably a mistake. One broker of a cluster may have no contact point, but if none has one,
     /// each forms its own cluster.
     fn cluster_size(&mut self, node: &NodeConfig) {
-        let (size, node_id) = (self.setting(".clusterSize"), self.setting(".nodeId"));
+        let size = self.setting(".clusterSize");
+        let node_id = self.setting(".nodeId");
         let brokers = size.int();
         if node_id.int() >= brokers && !size.source.is_default() {
             let text = format!(
@@ -218,10 +221,8 @@ impl<'a> ConfigValidator<'a> {
     /// Checks schemes and tokens. A scheme does not switch TLS on, so a scheme that disagrees with
     /// the switch is a mistake. A token in a contact point is for the whole node.
     fn contact_points(&mut self, node: &mut NodeConfig) {
-        let (contacts, switch) = (
-            self.setting(".initialContactPoints"),
-            self.setting(".security.enabled"),
-        );
+        let contacts = self.setting(".initialContactPoints");
+        let switch = self.setting(".security.enabled");
         let token = self.setting(".cluster.token");
         if token.is_set() {
             self.token(token, &token.secret());
@@ -272,10 +273,8 @@ impl<'a> ConfigValidator<'a> {
 
     fn intervals(&mut self, node: &mut NodeConfig) {
         if node.messaging.heartbeat_timeout <= node.messaging.heartbeat_interval {
-            let (timeout, interval) = (
-                self.setting(".heartbeatTimeout"),
-                self.setting(".heartbeatInterval"),
-            );
+            let timeout = self.setting(".heartbeatTimeout");
+            let interval = self.setting(".heartbeatInterval");
             let text = format!("must be longer than {}", interval.key);
             self.error(timeout, text, "increase it, or reduce the other");
         }
@@ -406,15 +405,15 @@ impl<'a> ConfigValidator<'a> {
         if token.is_set() {
             self.token(token, &token.secret());
         }
-        let (address, metrics_address) = (
-            self.setting(".server.address"),
-            self.setting(".metrics.address"),
-        );
+        let address = self.setting(".server.address");
+        let metrics_address = self.setting(".metrics.address");
         let ip = |setting: &Setting| setting.text().parse().ok();
-        let for_api = ip(address).filter(|_| admin.port.is_some());
-        let for_api = for_api.and_then(|ip| admin.missing_auth(ip));
-        let for_metrics = ip(metrics_address).filter(|_| admin.metrics.is_some());
-        let for_metrics = for_metrics.and_then(|ip| admin.missing_metrics_auth(ip));
+        let for_api = ip(address)
+            .filter(|_| admin.port.is_some())
+            .and_then(|ip| admin.missing_auth(ip));
+        let for_metrics = ip(metrics_address)
+            .filter(|_| admin.metrics.is_some())
+            .and_then(|ip| admin.missing_metrics_auth(ip));
         for (setting, missing) in [(address, for_api), (metrics_address, for_metrics)] {
             if let Some(missing) = missing {
                 let text = format!(

@@ -255,18 +255,19 @@ impl Event {
             .with_record(record),
             Self::ClusterDivided { addr, has_tls } => EventDetails {
                 addr: Some(*addr),
-                ..match has_tls {
-                    true => texts(
+                ..if *has_tls {
+texts(
                         Warning,
                         "contact points have no TLS; the nodes with TLS are in a separate cluster until all have it",
                         format!("contact point {addr} speaks plaintext, and this node has TLS: they are in two clusters until it has TLS too"),
-                    ),
-                    false => texts(
+                    )
+} else {
+texts(
                         Warning,
                         "contact points have TLS; the nodes without it are in a separate cluster until all have the same setting",
                         format!("contact point {addr} has TLS, and this node speaks plaintext: they are in two clusters until it does so too"),
-                    ),
-                }
+                    )
+}
             },
             Self::ClustersMerged {
                 older,

@@ -267,11 +267,12 @@ impl NodeConfig {
             .map_err(ConfigField::HeartbeatInterval.invalid())?;
         not_zero(!request_timeout.is_zero()).map_err(ConfigField::RequestTimeout.invalid())?;
         not_zero(!idle_timeout.is_zero()).map_err(ConfigField::IdleTimeout.invalid())?;
-        match heartbeat_timeout > heartbeat_interval {
-            true => Ok(()),
-            false => Err(ConfigField::HeartbeatTimeout.invalid()(
+        if heartbeat_timeout > heartbeat_interval {
+            Ok(())
+        } else {
+            Err(ConfigField::HeartbeatTimeout.invalid()(
                 ConfigFieldError::HeartbeatTimeoutTooShort,
-            )),
+            ))
         }
     }
 }
@@ -321,16 +322,18 @@ pub fn membership_options(
 }
 
 fn not_empty(text: &str) -> Result<(), ConfigFieldError> {
-    match text.is_empty() {
-        true => Err(ConfigFieldError::Empty),
-        false => Ok(()),
+    if text.is_empty() {
+        Err(ConfigFieldError::Empty)
+    } else {
+        Ok(())
     }
 }
 
 fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
-    match is_nonzero {
-        true => Ok(()),
-        false => Err(ConfigFieldError::Zero),
+    if is_nonzero {
+        Ok(())
+    } else {
+        Err(ConfigFieldError::Zero)
     }
 }
 

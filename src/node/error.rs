@@ -435,8 +435,12 @@ mod tests {
         assert_eq!(error.to_string(), text);
         assert!(error.remedy().unwrap().contains("member_id"));
 
-        let one = Node::builder().member_id("1").bind("127.0.0.1:0");
-        let one = one.start().await.unwrap();
+        let one = Node::builder()
+            .member_id("1")
+            .bind("127.0.0.1:0")
+            .start()
+            .await
+            .unwrap();
         let two = Node::builder().member_id("2").bind(one.addr());
         let error = two.start().await.unwrap_err();
         let text = error.to_string();

@@ -54,7 +54,9 @@ impl fmt::Display for UtcDateTime {
         let secs = self.0.as_secs();
         let (year, month, day) = civil_from_days(secs / SECS_PER_DAY);
         let of_day = secs % SECS_PER_DAY;
-        let (hour, minute, second) = (of_day / 3_600, of_day / 60 % 60, of_day % 60);
+        let hour = of_day / 3_600;
+        let minute = of_day / 60 % 60;
+        let second = of_day % 60;
         write!(
             f,
             "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"
@@ -65,10 +67,8 @@ impl fmt::Display for UtcDateTime {
 /// Returns the year, month and day that is `days` after 1970-01-01. It first goes in steps of four
 /// hundred years, and then by single years and months.
 fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let (mut year, mut left) = (
-        1970 + days / DAYS_PER_400_YEARS * 400,
-        days % DAYS_PER_400_YEARS,
-    );
+    let mut year = 1970 + days / DAYS_PER_400_YEARS * 400;
+    let mut left = days % DAYS_PER_400_YEARS;
     while left >= 365 + u64::from(is_leap(year)) {
         left -= 365 + u64::from(is_leap(year));
         year += 1;

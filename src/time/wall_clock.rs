@@ -37,7 +37,8 @@ impl WallClock {
     /// Returns by how much the wall clock was set since the `previous` comparison.
     #[must_use]
     pub fn jump_since(&self, previous: &Self) -> Duration {
-        let (one, other) = (self.ahead + previous.behind, previous.ahead + self.behind);
+        let one = self.ahead + previous.behind;
+        let other = previous.ahead + self.behind;
         one.abs_diff(other)
     }
 }
@@ -58,7 +59,8 @@ mod tests {
             assert_eq!(clock.jump_since(&unshifted), expected);
             assert_eq!(unshifted.jump_since(&clock), expected);
         }
-        let (ahead, behind) = (secs(130), secs(70));
+        let ahead = secs(130);
+        let behind = secs(70);
         let by = WallClock::new(secs(100), ahead).jump_since(&WallClock::new(secs(100), behind));
         assert_eq!(by, Duration::from_secs(60));
     }

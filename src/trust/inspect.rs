@@ -135,8 +135,9 @@ impl CertificateInfo {
         let key_usage = parsed.as_ref().and_then(|parsed| parsed.key_usage().ok()?);
         let usages = key_usage.map(|usage| usage.value.to_string());
         let extended = certificate.extensions().extended_key_usage;
-        let roles = [PeerRole::Server, PeerRole::Client].into_iter();
-        let roles = roles.filter(|role| extended.is_some_and(|usage| usage.allows(*role)));
+        let roles = [PeerRole::Server, PeerRole::Client]
+            .into_iter()
+            .filter(|role| extended.is_some_and(|usage| usage.allows(*role)));
         Self {
             subject: certificate.subject().to_string(),
             issuer: certificate.issuer().to_string(),

@@ -150,11 +150,15 @@ impl TlsContext {
         options: &TlsConfig,
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
-        let trusted = options.trusted_certificates.as_ref();
-        let trusted = trusted.map(|file| CertInput::read(CertSource::TrustedCertificates, file));
+        let trusted = options
+            .trusted_certificates
+            .as_ref()
+            .map(|file| CertInput::read(CertSource::TrustedCertificates, file));
         let (chain, key) = options.credentials()?;
-        let revoked = options.revoked_certificates.as_ref();
-        let revoked = revoked.map(|file| CertInput::read(CertSource::RevokedCertificates, file));
+        let revoked = options
+            .revoked_certificates
+            .as_ref()
+            .map(|file| CertInput::read(CertSource::RevokedCertificates, file));
         let inputs = CertInputs {
             chain,
             key,
@@ -339,8 +343,9 @@ impl TlsContext {
     /// certificate that the node sends.
     #[must_use]
     pub fn required_ca(&self) -> String {
-        let presented = self.chain().iter();
-        let presented: Vec<_> = presented
+        let presented: Vec<_> = self
+            .chain()
+            .iter()
             .flat_map(|der| ParsedCertificate::from_der(der))
             .collect();
         let above = presented.iter().find(|certificate| {
@@ -511,7 +516,8 @@ impl TlsContext {
     /// [`VerifyError`] if such a node would refuse it.
     pub fn authorize_self(&self, claims: &PeerClaims<'_>) -> Result<(), VerifyError> {
         let leaf = self.inner.credentials.leaf();
-        let (subject, names) = (leaf.subject().to_string(), CertNames::of(leaf.der()));
+        let subject = leaf.subject().to_string();
+        let names = CertNames::of(leaf.der());
         let rules = self.inner.truststore.identity();
         rules.authorize(&subject, &names, claims)
     }

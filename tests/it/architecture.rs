@@ -34,8 +34,8 @@ fn modules_import_only_lower_layers() {
     for (package, layers) in LAYERS {
         let layer = |module: &str| layers.iter().position(|layer| *layer == module);
         for (path, code) in sources(package) {
-            let module = path.iter().next().expect("a file name").to_string_lossy();
-            let module = module.trim_end_matches(".rs");
+            let first_component = path.iter().next().expect("a file name").to_string_lossy();
+            let module = first_component.trim_end_matches(".rs");
             let Some(own) = layer(module) else { continue };
             for import in imports_of(&code) {
                 let is_below = layer(&import).is_none_or(|below| below <= own);
@@ -116,8 +116,11 @@ fn exported() -> Vec<String> {
             continue;
         };
         let last = path.rsplit("::").next().unwrap_or_default();
-        let exported = path.split_once('{').map_or(last, |(_, group)| group);
-        let exported = exported.split(',').map(|name| word(name.trim()));
+        let exported = path
+            .split_once('{')
+            .map_or(last, |(_, group)| group)
+            .split(',')
+            .map(|name| word(name.trim()));
         let is_type = |name: &String| name.chars().any(char::is_lowercase);
         names.extend(
             exported
@@ -171,11 +174,13 @@ fn public_enums_are_non_exhaustive() {
 /// Their `Debug` output is for people, because a program prints it if its `main` returns the error.
 #[test]
 fn public_errors_have_readable_debug_output() {
-    let errors = exported().into_iter().filter_map(|name| {
-        let name = name.rsplit("::").next()?.to_owned();
-        name.ends_with("Error").then_some(name)
-    });
-    let errors: BTreeSet<String> = errors.collect();
+    let errors: BTreeSet<String> = exported()
+        .into_iter()
+        .filter_map(|name| {
+            let name = name.rsplit("::").next()?.to_owned();
+            name.ends_with("Error").then_some(name)
+        })
+        .collect();
     let mut readable = BTreeSet::new();
     for package in PACKAGES {
         for (_, code) in sources(package) {
@@ -263,23 +268,26 @@ fn test_modules(file: &Path) -> Vec<PathBuf> {
     let is_root = ["lib.rs", "main.rs", "mod.rs"]
         .iter()
         .any(|root| file.ends_with(root));
-    let dir = match is_root {
-        true => file.parent().expect("a file is in a directory").to_owned(),
-        false => file.with_extension(""),
+    let dir = if is_root {
+        file.parent().expect("a file is in a directory").to_owned()
+    } else {
+        file.with_extension("")
     };
     let source = fs::read_to_string(file).expect("readable source");
     let attributes = ["#[cfg(test)]", "#[cfg(all(test"];
-    let declarations = source.split("\n#[").filter_map(|item| {
-        let item = format!("#[{item}");
-        let is_test = attributes
-            .iter()
-            .any(|attribute| item.starts_with(attribute));
-        let (_, declaration) = item.split_once(']')?;
-        let (head, name) = declaration.split_once("mod ")?;
-        let is_module = !head.contains([';', '{']) && name.lines().next()?.ends_with(';');
-        (is_test && is_module).then(|| dir.join(word(name)))
-    });
-    declarations.collect()
+    source
+        .split("\n#[")
+        .filter_map(|item| {
+            let item = format!("#[{item}");
+            let is_test = attributes
+                .iter()
+                .any(|attribute| item.starts_with(attribute));
+            let (_, declaration) = item.split_once(']')?;
+            let (head, name) = declaration.split_once("mod ")?;
+            let is_module = !head.contains([';', '{']) && name.lines().next()?.ends_with(';');
+            (is_test && is_module).then(|| dir.join(word(name)))
+        })
+        .collect()
 }
 
 fn collect(dir: &Path, others: &[PathBuf], files: &mut Vec<PathBuf>) {

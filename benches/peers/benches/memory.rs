@@ -61,7 +61,8 @@ async fn bytes_per_end(
     let before = min_allocated().await;
     for (from, node) in nodes.iter().enumerate() {
         for to in from + 1..count {
-            let (messenger, to) = (node.messenger(), id(to + 1));
+            let messenger = node.messenger();
+            let to = id(to + 1);
             messenger.request(&to, "echo", "x").await?;
         }
     }
@@ -72,9 +73,10 @@ async fn bytes_per_end(
     for node in nodes {
         node.abort().await;
     }
-    match ends == count * (count - 1) {
-        true => Ok((after - before) / ends),
-        false => Err(format!("{ends} ends").into()),
+    if ends == count * (count - 1) {
+        Ok((after - before) / ends)
+    } else {
+        Err(format!("{ends} ends").into())
     }
 }
 

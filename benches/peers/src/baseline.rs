@@ -64,9 +64,10 @@ pub async fn tls(
         tokio::try_join!(connector.connect(name, dialer), acceptor.accept(listener))?;
     let suite = dialer.get_ref().1.negotiated_cipher_suite();
     let suite = suite.and_then(|suite| suite.suite().as_str());
-    match suite == Some(SUITE) {
-        true => Ok((dialer, listener)),
-        false => Err(format!("the peer speaks {suite:?}").into()),
+    if suite == Some(SUITE) {
+        Ok((dialer, listener))
+    } else {
+        Err(format!("the peer speaks {suite:?}").into())
     }
 }
 

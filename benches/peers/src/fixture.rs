@@ -122,8 +122,8 @@ impl BenchFixture {
     /// If no certificate can be created.
     pub fn server_config(&self, alpn: &[u8]) -> Result<ServerConfig, BoxError> {
         let issued = self.issue(PEER_NAME)?;
-        let chain = CertificateDer::pem_slice_iter(issued.chain.as_bytes());
-        let chain = chain.collect::<Result<Vec<_>, _>>()?;
+        let chain = CertificateDer::pem_slice_iter(issued.chain.as_bytes())
+            .collect::<Result<Vec<_>, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes())?;
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -189,8 +189,10 @@ pub fn id(number: usize) -> MemberId {
 /// If they use another one. The error names it.
 pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError> {
     let connections = node.connections();
-    let connection = connections.iter().find(|it| it.has_messages);
-    let connection = connection.ok_or("there is no connection for messages")?;
+    let connection = connections
+        .iter()
+        .find(|it| it.has_messages)
+        .ok_or("there is no connection for messages")?;
     let suite = connection.session.map(|session| session.cipher_suite());
     let matches_mode = match mode {
         TransportMode::Plain => connection.transport == Transport::Tcp && suite.is_none(),
@@ -198,9 +200,10 @@ pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError>
         // quinn does not report the agreed suite. Both sides prefer the same one.
         TransportMode::Quic => connection.transport == Transport::Quic,
     };
-    match matches_mode {
-        true => Ok(()),
-        false => Err(format!("messages go over {:?}, {suite:?}", connection.transport).into()),
+    if matches_mode {
+        Ok(())
+    } else {
+        Err(format!("messages go over {:?}, {suite:?}", connection.transport).into())
     }
 }
 

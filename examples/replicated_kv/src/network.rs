@@ -105,12 +105,13 @@ impl PeerClient {
         let timeout = option.hard_ttl();
         let reply = self
             .messenger
-            .request_with_timeout(timeout, &to, subject, call);
-        let reply = reply.await.map_err(|error| match error.delivery() {
-            // The request was not sent. Raft waits for a while before it tries again.
-            DeliveryStatus::NotSent => CallError::Unreachable(Unreachable::new(&error)),
-            DeliveryStatus::Unknown => CallError::Network(network_error(error)),
-        })?;
+            .request_with_timeout(timeout, &to, subject, call)
+            .await
+            .map_err(|error| match error.delivery() {
+                // The request was not sent. Raft waits for a while before it tries again.
+                DeliveryStatus::NotSent => CallError::Unreachable(Unreachable::new(&error)),
+                DeliveryStatus::Unknown => CallError::Network(network_error(error)),
+            })?;
         let reply: Result<T, RaftError<RaftNodeId>> =
             serde_json::from_slice(&reply).map_err(network_error)?;
         Ok(reply.map_err(|error| RemoteError::new(self.id, error))?)
@@ -124,8 +125,11 @@ impl PeerClient {
         let to = MemberId::new(&self.id.to_string()).map_err(network_error)?;
         let mut header = serde_json::to_vec(header).map_err(network_error)?;
         header.push(b'\n');
-        let stream = self.messenger.open_stream(&to, SNAPSHOT).await;
-        let mut stream = stream.map_err(network_error)?;
+        let mut stream = self
+            .messenger
+            .open_stream(&to, SNAPSHOT)
+            .await
+            .map_err(network_error)?;
         stream.write_all(&header).await.map_err(network_error)?;
         stream.write_all(snapshot).await.map_err(network_error)?;
         stream.shutdown().await.map_err(network_error)?;

@@ -50,7 +50,8 @@ impl KvService {
     /// Answers requests that other members forward to this one, as long as the registration is
     /// kept.
     pub(crate) fn serve_members(&self) -> HandlerGuard {
-        let (messenger, service) = (&self.messenger, self.clone());
+        let messenger = &self.messenger;
+        let service = self.clone();
         messenger.handle_with(SUBJECT, service, async |service, request| {
             let command = serde_json::from_slice(request.payload())?;
             Ok(service.execute_as_leader(command).await)

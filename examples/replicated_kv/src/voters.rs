@@ -42,14 +42,13 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
 
 async fn reconcile(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send + Sync>> {
     for id in changes(node, raft)? {
-        let change = match voters(raft).contains(&id) {
-            true => ChangeMembers::RemoveVoters([id].into()),
-            false => {
-                // A new member receives the data of the others before it votes. Otherwise, its vote
-                // could delay them.
-                raft.add_learner(id, EmptyNode {}, true).await?;
-                ChangeMembers::AddVoterIds([id].into())
-            }
+        let change = if voters(raft).contains(&id) {
+            ChangeMembers::RemoveVoters([id].into())
+        } else {
+            // A new member receives the data of the others before it votes. Otherwise, its vote
+            // could delay them.
+            raft.add_learner(id, EmptyNode {}, true).await?;
+            ChangeMembers::AddVoterIds([id].into())
         };
         raft.change_membership(change, false).await?;
         eprintln!("the voters are {:?}", voters(raft));
@@ -60,11 +59,12 @@ async fn reconcile(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send 
 /// Returns the live members that have no vote yet, and the voters that have left.
 fn changes(node: &Node, raft: &Raft) -> Result<Vec<RaftNodeId>, Box<dyn Error + Send + Sync>> {
     let voters = voters(raft);
-    let live = node.live();
-    let live = live
+    let mut changes: Vec<RaftNodeId> = node
+        .live()
         .iter()
-        .filter_map(|member| member.id().as_str().parse().ok());
-    let mut changes: Vec<RaftNodeId> = live.filter(|id| !voters.contains(id)).collect();
+        .filter_map(|member| member.id().as_str().parse().ok())
+        .filter(|id| !voters.contains(id))
+        .collect();
     for id in voters {
         let member = node.member(&MemberId::new(&id.to_string())?);
         if member.is_some_and(|member| member.state() == MemberState::Left) {
@@ -76,7 +76,7 @@ fn changes(node: &Node, raft: &Raft) -> Result<Vec<RaftNodeId>, Box<dyn Error + 
 
 /// Returns the ids of the present voters.
 pub(crate) fn voters(raft: &Raft) -> BTreeSet<RaftNodeId> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow();
+    let receiver = raft.metrics();
+    let metrics = receiver.borrow();
     metrics.membership_config.voter_ids().collect()
 }

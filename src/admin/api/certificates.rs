@@ -22,8 +22,9 @@ use phalanx_protocol::membership::RotateError;
 pub(super) async fn list(
     State(context): State<Arc<AdminState>>,
 ) -> Result<Json<CertificatesView>, ApiError> {
-    let status = AdminHandle::new(&context.node).certificate_status();
-    let status = status.ok_or_else(|| ApiError::not_found(&CertCheckError::Plaintext))?;
+    let status = AdminHandle::new(&context.node)
+        .certificate_status()
+        .ok_or_else(|| ApiError::not_found(&CertCheckError::Plaintext))?;
     let members = MemberCertificateView::all(&context.node, wall_clock());
     Ok(Json(CertificatesView::new(status, members)))
 }
@@ -31,8 +32,9 @@ pub(super) async fn list(
 pub(super) async fn keys(
     State(context): State<Arc<AdminState>>,
 ) -> Result<Json<GossipKeysView>, ApiError> {
-    let keys = AdminHandle::new(&context.node).gossip_keys();
-    let keys = keys.ok_or_else(|| ApiError::not_found(&RotateError::Plaintext))?;
+    let keys = AdminHandle::new(&context.node)
+        .gossip_keys()
+        .ok_or_else(|| ApiError::not_found(&RotateError::Plaintext))?;
     Ok(Json(keys.into()))
 }
 

@@ -57,14 +57,16 @@ pub(super) async fn stream(
     headers: HeaderMap,
     params: Result<Query<ResumeParams>, QueryRejection>,
 ) -> Result<SseResponse, ApiError> {
-    let permit = Arc::clone(&context.streams).try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        let text = "too many streams are open. Try again later";
-        ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
-    })?;
+    let permit = Arc::clone(&context.streams)
+        .try_acquire_owned()
+        .map_err(|_| {
+            let text = "too many streams are open. Try again later";
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
+        })?;
     let Query(params) = params.unwrap_or_default();
-    let resume_id = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let resume_id = resume_id
+    let resume_id = headers
+        .get("last-event-id")
+        .and_then(|id| id.to_str().ok())
         .or(params.after.as_deref())
         .filter(|id| !id.is_empty());
     let mut cursor = EventCursor {
@@ -113,8 +115,9 @@ impl EventCursor {
                 Backlog::Entries(entries) => {
                     for entry in entries {
                         self.last_seq = entry.seq;
-                        let event = Event::default().event("happened");
-                        let event = event.id(context.event_log.id(entry.seq));
+                        let event = Event::default()
+                            .event("happened")
+                            .id(context.event_log.id(entry.seq));
                         self.pending.push_back(event.data(&entry.json));
                     }
                 }

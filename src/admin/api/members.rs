@@ -59,8 +59,10 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     }
     let members = node.members();
     // The first one is the node itself.
-    let others = members.iter().skip(1);
-    let live = others.filter(|member| member.state().is_live());
+    let live = members
+        .iter()
+        .skip(1)
+        .filter(|member| member.state().is_live());
     let links = live.map(|member| LinkView {
         member: member.id().to_string(),
         probes: admin.probe_stats(member.id()).map(ProbeStatsView::from),
@@ -100,7 +102,9 @@ pub(super) async fn untrusted(
 pub(super) async fn check_connectivity(
     State(context): State<Arc<AdminState>>,
 ) -> Result<Json<Vec<PeerCheckView>>, ApiError> {
-    let reports = AdminHandle::new(&context.node).check_connectivity().await;
-    let reports = reports.map_err(|error| ApiError::conflict(&error))?;
+    let reports = AdminHandle::new(&context.node)
+        .check_connectivity()
+        .await
+        .map_err(|error| ApiError::conflict(&error))?;
     Ok(Json(reports.into_iter().map(PeerCheckView::from).collect()))
 }

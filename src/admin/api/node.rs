@@ -17,16 +17,18 @@ use crate::responses::SettingView;
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {
-    match is_done(context.node.stopped()).await {
-        true => StatusCode::SERVICE_UNAVAILABLE,
-        false => StatusCode::NO_CONTENT,
+    if is_done(context.node.stopped()).await {
+        StatusCode::SERVICE_UNAVAILABLE
+    } else {
+        StatusCode::NO_CONTENT
     }
 }
 
 pub(super) async fn ready(State(context): State<Arc<AdminState>>) -> StatusCode {
-    match context.node.is_ready() {
-        true => alive(State(context)).await,
-        false => StatusCode::SERVICE_UNAVAILABLE,
+    if context.node.is_ready() {
+        alive(State(context)).await
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
     }
 }
 

@@ -157,8 +157,11 @@ pub struct PeerCheckView {
 
 impl CertificatesView {
     pub(crate) fn new(status: CertificateStatus, members: Vec<MemberCertificateView>) -> Self {
-        let needed_by = status.previous_needed_by.iter().map(ToString::to_string);
-        let needed_by: Vec<_> = needed_by.collect();
+        let needed_by: Vec<_> = status
+            .previous_needed_by
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let ends = status
             .overlap_deadline
             .map(|ends| UtcDateTime(ends).to_string());
@@ -204,10 +207,8 @@ impl MemberCertificateView {
     /// Returns all certificates in use. The node's own comes first, then those of the others by id.
     /// Without TLS, there are none.
     pub(crate) fn all(node: &Node, now: Timestamp) -> Vec<Self> {
-        let (identities, own) = (
-            AdminHandle::new(node).verified_identities(),
-            AdminHandle::new(node).own_chain(),
-        );
+        let identities = AdminHandle::new(node).verified_identities();
+        let own = AdminHandle::new(node).own_chain();
         let own = AdminHandle::new(node)
             .certificate_status()
             .and_then(|status| {

@@ -6,9 +6,10 @@ use hyper::http::uri::Scheme;
 /// Reads `http://host:port`, `https://host:port`, or `host:port`, which means the first form.
 pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let text = text.trim();
-    let url = match text.contains("://") {
-        true => text.to_owned(),
-        false => format!("http://{text}"),
+    let url = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("http://{text}")
     };
     let form = "write it as http://host:port or https://host:port";
     let uri: Uri = url.parse().map_err(|error| format!("{error}; {form}"))?;
@@ -19,9 +20,10 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
         let has_port = authority.port_u16().is_some() || authority.as_str() == authority.host();
         has_port && !authority.host().is_empty()
     });
-    match is_known && is_root && has_host {
-        true => Ok(uri),
-        false => Err(form.to_owned()),
+    if is_known && is_root && has_host {
+        Ok(uri)
+    } else {
+        Err(form.to_owned())
     }
 }
 

@@ -28,8 +28,9 @@ const CA_VAR: &str = "PHALANX_ADMIN_CA";
 /// Connects to a management port, with TLS if its address begins with `https`.
 pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
     let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
-    let config = (base.scheme() == Some(&Scheme::HTTPS)).then(tls_config);
-    let config = config.transpose()?;
+    let config = (base.scheme() == Some(&Scheme::HTTPS))
+        .then(tls_config)
+        .transpose()?;
     let default_port = if config.is_some() { 443 } else { 80 };
     let port = base.port_u16().unwrap_or(default_port);
     let stream = TcpStream::connect((host, port)).await.map_err(|error| {
@@ -40,8 +41,8 @@ pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, ClientE
     let Some(config) = config else {
         return http_handshake(stream).await;
     };
-    let name = ServerName::try_from(host.to_owned());
-    let name = name.map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
     http_handshake(secured.map_err(|error| {
         ClientErrorKind::NoResponse(format!(
@@ -76,8 +77,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
     };
     let text = Zeroizing::new(text);
     let token = text.trim().lines().next().unwrap_or_default().trim_end();
-    let header = HeaderValue::from_str(&format!("Bearer {token}"));
-    let mut header = header.map_err(|_| {
+    let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
         ClientErrorKind::InvalidRequest(format!(
             "the token in {variable} has characters that are not allowed in a header"
         ))

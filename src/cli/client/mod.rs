@@ -121,8 +121,10 @@ impl ClientError {
 
 /// Waits for answers, on its own thread.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a thread of its own needs nothing but an event queue");
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a thread of its own needs nothing but an event queue");
     let output = runtime.block_on(future);
     // A thread may still resolve a name, but the result is not needed.
     runtime.shutdown_background();
@@ -234,8 +236,7 @@ async fn with_timeout<T>(
     limit: Duration,
     response: impl Future<Output = Result<T, ClientErrorKind>>,
 ) -> Result<T, ClientError> {
-    let response = timeout(limit, response).await;
-    let response = response.unwrap_or_else(|_| {
+    let response = timeout(limit, response).await.unwrap_or_else(|_| {
         Err(ClientErrorKind::NoResponse(format!(
             "no answer within {limit:?}"
         )))
@@ -287,8 +288,9 @@ async fn send(
     if let Some((_, header)) = &token {
         request = request.header(AUTHORIZATION, header);
     }
-    let request = request.body(Full::new(body));
-    let request = request.map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
+    let request = request
+        .body(Full::new(body))
+        .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
     let response = connection::open(base).await?.send_request(request).await?;
     let status = response.status();
     if status.is_success() {
@@ -309,9 +311,11 @@ async fn send(
 }
 
 async fn read_body(response: Response<Incoming>) -> Result<Bytes, ClientErrorKind> {
-    let body = Limited::new(response.into_body(), RESPONSE_LEN_MAX);
-    let body = body.collect().await.map_err(|error| {
-        ClientErrorKind::NoResponse(format!("{error}. Is this the management port of a node?"))
-    })?;
+    let body = Limited::new(response.into_body(), RESPONSE_LEN_MAX)
+        .collect()
+        .await
+        .map_err(|error| {
+            ClientErrorKind::NoResponse(format!("{error}. Is this the management port of a node?"))
+        })?;
     Ok(body.to_bytes())
 }

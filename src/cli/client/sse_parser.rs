@@ -55,7 +55,8 @@ impl SseParser {
     }
 
     fn handle_message(&mut self, message: &str) {
-        let (mut event, mut data) = (String::new(), String::new());
+        let mut event = String::new();
+        let mut data = String::new();
         for line in message.lines() {
             match line.split_once(": ") {
                 Some(("event", value)) => event = value.to_owned(),

@@ -58,8 +58,10 @@ fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
         "missed" => Some("(some events were lost)".to_owned()),
         "snapshot" => {
             let snapshot: SnapshotView = serde_json::from_value(data).ok()?;
-            let members = snapshot.members.iter();
-            let members = members.map(|member| format!("{} {}", member.id, member.state));
+            let members = snapshot
+                .members
+                .iter()
+                .map(|member| format!("{} {}", member.id, member.state));
             Some(format!(
                 "members: {}",
                 members.collect::<Vec<_>>().join(", ")
@@ -70,7 +72,10 @@ fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
 }
 
 fn line(event: &EventView) -> String {
-    let correlation = event.correlation.as_ref();
-    let correlation = correlation.map(|id| format!(" ({id})")).unwrap_or_default();
+    let correlation = event
+        .correlation
+        .as_ref()
+        .map(|id| format!(" ({id})"))
+        .unwrap_or_default();
     format!("{}  {}{correlation}", event.at, event.text)
 }

@@ -41,10 +41,11 @@ fn human(keys: &GossipKeysView) -> String {
         newest_epoch,
         held,
     } = keys;
-    match active_epoch == newest_epoch {
-        true => format!("epoch {active_epoch} is in use; keys: {held}"),
-        false => format!(
+    if active_epoch == newest_epoch {
+        format!("epoch {active_epoch} is in use; keys: {held}")
+    } else {
+        format!(
             "epoch {active_epoch} is in use, and {newest_epoch} replaces it when all members have it; keys: {held}"
-        ),
+        )
     }
 }

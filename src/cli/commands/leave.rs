@@ -69,9 +69,12 @@ pub(crate) fn parse_member_id(text: &str) -> Result<MemberId, String> {
 /// Writes a text as one segment of a path.
 pub(crate) fn percent_encode(id: &str) -> String {
     let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let escape = |byte: u8| match is_unreserved(byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let escape = |byte: u8| {
+        if is_unreserved(byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     id.bytes().map(escape).collect()
 }

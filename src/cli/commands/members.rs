@@ -88,8 +88,12 @@ async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientErro
 /// Returns the conditions that are not met yet.
 async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
     let seen: Vec<MemberView> = client::get(&args.target.admin, "/members").await?;
-    let unmet = args.until.iter().filter_map(|wanted| wanted.unmet(&seen));
-    let unmet = unmet.collect::<Vec<_>>().join(", ");
+    let unmet = args
+        .until
+        .iter()
+        .filter_map(|wanted| wanted.unmet(&seen))
+        .collect::<Vec<_>>()
+        .join(", ");
     if unmet.is_empty() {
         // A node is in its own view before it has joined.
         client::probe(&args.target.admin, Method::GET, "/ready").await?;
@@ -104,7 +108,8 @@ impl MemberCondition {
         let state = member.map(|member| member.state);
         let word = |state: Option<MemberState>| state.map_or("unknown", MemberState::as_str);
         (state != self.state).then(|| {
-            let (wanted, seen) = (word(self.state), word(state));
+            let wanted = word(self.state);
+            let seen = word(state);
             format!("{} is {seen}, not {wanted}", self.id)
         })
     }
@@ -118,8 +123,9 @@ impl FromStr for MemberCondition {
         // An id may contain the sign, but a state does not.
         let (id, state) = text.rsplit_once('=').ok_or("write it as ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
-        let mut states = [S::Alive, S::Suspect, S::Dead, S::Left].into_iter();
-        let found = states.find(|one| one.as_str() == state);
+        let found = [S::Alive, S::Suspect, S::Dead, S::Left]
+            .into_iter()
+            .find(|one| one.as_str() == state);
         if found.is_none() && state != "unknown" {
             return Err("a state is alive, suspect, dead, left or unknown".to_owned());
         }
@@ -128,7 +134,8 @@ impl FromStr for MemberCondition {
 }
 
 fn human(topology: &TopologyView) -> String {
-    let (cluster, quorum) = (&topology.cluster, quorum_line(topology));
+    let cluster = &topology.cluster;
+    let quorum = quorum_line(topology);
     format!("{cluster}\n{quorum}{}", table(topology))
 }
 

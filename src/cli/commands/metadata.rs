@@ -132,10 +132,14 @@ async fn show_all(
 
 fn human(all: &[MetadataView]) -> String {
     let rows = all.iter().flat_map(|one| {
-        let text = one.values.iter();
-        let text = text.map(|(key, value)| (key, shortened(value)));
-        let binary = one.binary.iter();
-        let binary = binary.map(|(key, value)| (key, format!("{} (Base64)", shortened(value))));
+        let text = one
+            .values
+            .iter()
+            .map(|(key, value)| (key, shortened(value)));
+        let binary = one
+            .binary
+            .iter()
+            .map(|(key, value)| (key, format!("{} (Base64)", shortened(value))));
         let mut entries: Vec<_> = text.chain(binary).collect();
         entries.sort();
         let mut rows: Vec<_> = entries
@@ -153,8 +157,11 @@ fn human(all: &[MetadataView]) -> String {
 /// Fits the text of another member into one line. Characters that could control the terminal are
 /// written as escapes.
 fn shortened(text: &str) -> String {
-    let shown = text.escape_debug().to_string();
-    let shown = shown.replace("\\\"", "\"").replace("\\'", "'");
+    let shown = text
+        .escape_debug()
+        .to_string()
+        .replace("\\\"", "\"")
+        .replace("\\'", "'");
     match shown.char_indices().nth(VALUE_LEN_MAX) {
         Some((end, _)) => format!("{}…", &shown[..end]),
         None => shown,

@@ -15,9 +15,10 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
             Err(error) if error.is_unavailable() => false,
             Err(error) => return Err(error),
         };
-        let text = match is_ready {
-            true => "ready",
-            false => "not ready: the node has not joined yet",
+        let text = if is_ready {
+            "ready"
+        } else {
+            "not ready: the node has not joined yet"
         };
         let json = json!({ "ready": is_ready });
         let printed = print_result(target.format, &json, |_| text.to_owned());

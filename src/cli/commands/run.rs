@@ -67,8 +67,9 @@ fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, Comm
         match phalanx_config::load(role, args.config.as_deref(), phalanx_config::environment()) {
             Ok(loaded) => loaded,
             Err(error) => {
-                let warnings = warnings(&error).iter();
-                warnings.for_each(|warning| log.warning(&warning.to_string()));
+                warnings(&error)
+                    .iter()
+                    .for_each(|warning| log.warning(&warning.to_string()));
                 error_lines(&error).iter().for_each(|line| log.error(line));
                 return Ok(ExitStatus::Usage);
             }
@@ -112,7 +113,8 @@ async fn start(
     loaded: &LoadedConfig,
     configuration: Arc<ReloadableConfig>,
 ) -> Result<Node, CommandError> {
-    let (config, settings) = (&loaded.node, &loaded.settings);
+    let config = &loaded.node;
+    let settings = &loaded.settings;
     let admin = match &loaded.admin {
         Some(options) => {
             let bound = AdminServer::bind(options).await;

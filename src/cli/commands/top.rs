@@ -63,9 +63,10 @@ async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
                     UtcDateTime(last_response),
                     error.reason()
                 );
-                match is_live {
-                    true => writeln!(io::stdout(), "{clear}{lost}\n\n{page}"),
-                    false => writeln!(io::stderr(), "{lost}"),
+                if is_live {
+                    writeln!(io::stdout(), "{clear}{lost}\n\n{page}")
+                } else {
+                    writeln!(io::stderr(), "{lost}")
                 }
             }
         };
@@ -80,8 +81,11 @@ async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
         return Ok(escape::json(&json));
     }
     let recent: RecentEventsView = client::get(&target.admin, "/events/recent").await?;
-    let live = topology.members.iter();
-    let live = live.filter(|member| member.state.is_live()).count();
+    let live = topology
+        .members
+        .iter()
+        .filter(|member| member.state.is_live())
+        .count();
     Ok(format!(
         "{live} of {} members are live, as {} sees them\n{}\n{}\n\n{}",
         topology.members.len(),

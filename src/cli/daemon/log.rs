@@ -96,13 +96,16 @@ impl Logger {
 /// Reads which events are logged: a level, or `target=level`, with commas between.
 fn filter() -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
-    let mut variables = FILTER_VARS.into_iter();
-    let found = variables.find_map(|variable| Some((variable, set(variable)?)));
+    let found = FILTER_VARS
+        .into_iter()
+        .find_map(|variable| Some((variable, set(variable)?)));
     let Some((variable, filter)) = found else {
         return Ok(Targets::new().with_default(LevelFilter::INFO));
     };
-    let parts = filter.split(',').map(str::trim);
-    let mut parts = parts.filter(|part| !part.is_empty());
+    let mut parts = filter
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
     let add = |targets: Targets, part: &str| {
         // Every target begins with an empty text.
         let (target, level) = part.split_once('=').unwrap_or(("", part));

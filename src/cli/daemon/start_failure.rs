@@ -41,9 +41,10 @@ fn explain(
     is_invalid: bool,
     problem: String,
 ) -> CommandError {
-    let exit = match is_invalid {
-        true => ExitStatus::Usage,
-        false => ExitStatus::CannotStart,
+    let exit = if is_invalid {
+        ExitStatus::Usage
+    } else {
+        ExitStatus::CannotStart
     };
     let text = match effective_setting(settings, keys) {
         Some(setting) => format!("{}: {problem}", describe_setting(setting)),
@@ -55,9 +56,10 @@ fn explain(
 /// Returns the settings that may be the cause. The one that overrides the others comes first.
 fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
     let is_broker = role == Role::Broker;
-    let hosts: &[&str] = match is_broker {
-        true => &["network.internalApi.host", "network.host"],
-        false => &["cluster.host"],
+    let hosts: &[&str] = if is_broker {
+        &["network.internalApi.host", "network.host"]
+    } else {
+        &["cluster.host"]
     };
     let is_host_error = match error {
         // Otherwise, the port is the cause.

@@ -21,8 +21,10 @@ pub(crate) async fn watch(node: Node) {
     }
     let _ = notify(NotifyState::Ready).await;
     // Without this, a timeout of 0 would fill the socket and block the node.
-    let watchdog = sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero());
-    let Some(interval) = watchdog.map(half) else {
+    let Some(interval) = sd_notify::watchdog_enabled()
+        .filter(|timeout| !timeout.is_zero())
+        .map(half)
+    else {
         return;
     };
     // If the loop is blocked, this is blocked too, and systemd restarts the node.

@@ -22,21 +22,25 @@ pub(crate) fn colour_by_state(
     table: &str,
     states: impl IntoIterator<Item = MemberState>,
 ) -> String {
-    match has_colour(&io::stdout()) {
-        true => coloured(table, states),
-        false => table.to_owned(),
+    if has_colour(&io::stdout()) {
+        coloured(table, states)
+    } else {
+        table.to_owned()
     }
 }
 
 fn coloured(table: &str, states: impl IntoIterator<Item = MemberState>) -> String {
     let colours = states.into_iter().map(colour);
     let colours = std::iter::once(None).chain(colours);
-    let lines = table.lines().zip(colours.chain(std::iter::repeat(None)));
-    let lines = lines.map(|(line, colour)| match colour {
-        Some(colour) => format!("\x1b[{colour}m{line}\x1b[0m"),
-        None => line.to_owned(),
-    });
-    lines.collect::<Vec<_>>().join("\n")
+    table
+        .lines()
+        .zip(colours.chain(std::iter::repeat(None)))
+        .map(|(line, colour)| match colour {
+            Some(colour) => format!("\x1b[{colour}m{line}\x1b[0m"),
+            None => line.to_owned(),
+        })
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Returns the colour of a state. Dead members are red and bold, suspects yellow, and members that

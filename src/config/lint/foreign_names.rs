@@ -36,8 +36,10 @@ fn find(word: &str) -> Option<Equivalent> {
     });
     own.or_else(|| {
         let has = |row: &&ForeignName| {
-            let mut names = row.names.iter().flat_map(|(_, names)| *names);
-            names.any(|name| schema::normalize(name) == word)
+            row.names
+                .iter()
+                .flat_map(|(_, names)| *names)
+                .any(|name| schema::normalize(name) == word)
         };
         Some(TABLE.iter().find(has)?.equivalent)
     })

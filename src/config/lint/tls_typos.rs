@@ -120,17 +120,19 @@ impl TlsTypo {
         }
         let has_brand = is_own || word.contains("zeebe") || word.contains("camunda");
         // Zeebe's gateway has both kinds of TLS, so the setting for nodes is next to the other.
-        let section = match word.starts_with(CLIENT_TLS_SECTIONS[0]) {
-            true => Role::Gateway,
-            false => section,
+        let section = if word.starts_with(CLIENT_TLS_SECTIONS[0]) {
+            Role::Gateway
+        } else {
+            section
         };
         let [setting, switch] = [setting, "enabled"].map(|setting| {
             let key = schema::security_key(section, setting);
             suggestion(source, name, key)
         });
-        let on = match setting == switch {
-            true => String::new(),
-            false => format!(" and set {switch} to true"),
+        let on = if setting == switch {
+            String::new()
+        } else {
+            format!(" and set {switch} to true")
         };
         let remedy = format!("write {setting}{on}, or set it to false if you do not want TLS");
         let text = format!("{}asks for TLS, but is not read", name_prefix(source, name));
@@ -225,6 +227,7 @@ fn enables_tls(word: &str, value: &str) -> bool {
 
 /// Returns whether a part of a name begins or ends with one of the words.
 fn has_affix(part: &str, words: &[&str]) -> bool {
-    let mut words = words.iter();
-    words.any(|word| part.starts_with(word) || part.ends_with(word))
+    words
+        .iter()
+        .any(|word| part.starts_with(word) || part.ends_with(word))
 }

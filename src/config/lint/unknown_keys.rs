@@ -74,9 +74,10 @@ impl Diagnostics {
             }
             _ => did_you_mean(source, name, nearest(&word, checked)),
         };
-        let text = match source.is_variable() {
-            true => "unknown variable".to_owned(),
-            false => format!("unknown key {name}"),
+        let text = if source.is_variable() {
+            "unknown variable".to_owned()
+        } else {
+            format!("unknown key {name}")
         };
         let problem = Diagnostic::new(None, source, text, remedy);
         self.errors.push(problem);
@@ -129,8 +130,11 @@ pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
 /// Returns a variable for a variable, a key for a key, and Camunda's name for one of Camunda's.
 pub(crate) fn suggestion(source: &SettingSource, name: &str, key: &SettingKey) -> String {
     let is_camundas = name.to_ascii_lowercase().starts_with("camunda");
-    let alias = key.aliases.first().filter(|_| is_camundas);
-    let path = alias.unwrap_or(&key.path);
+    let path = key
+        .aliases
+        .first()
+        .filter(|_| is_camundas)
+        .unwrap_or(&key.path);
     match source {
         SettingSource::Environment { variable } if !variable.contains('.') => {
             schema::variable(path)
@@ -158,9 +162,10 @@ fn nearest(word: &str, section: &str) -> &'static SettingKey {
         let is_foreign = name.key.spec.is_foreign;
         (is_match.map(|is_match| !is_match), is_foreign, distance)
     };
-    let names = schema::names().iter();
-    let names = names.filter(|name| name.normalized.starts_with(section));
-    let nearest = names.min_by_key(distance);
+    let nearest = schema::names()
+        .iter()
+        .filter(|name| name.normalized.starts_with(section))
+        .min_by_key(distance);
     nearest.expect("every checked section has keys").key
 }
 
@@ -183,8 +188,7 @@ fn misplaced_access_control(word: &str, section: Role) -> Option<&'static Settin
         }
     };
     let is_management = word.starts_with("management");
-    let keys = schema::keys_of(section).filter(is_match);
-    keys.min_by_key(|key| {
+    schema::keys_of(section).filter(is_match).min_by_key(|key| {
         (
             !has_same_suffix(key),
             key.section.is_none() != is_management,
@@ -199,7 +203,8 @@ fn misspelled(word: &str) -> Option<&'static SettingKey> {
         ..=EDIT_DISTANCE_MAX => strsim::osa_distance(word, known),
         _ => usize::MAX,
     };
-    let names = schema::names().iter();
-    let nearest = names.min_by_key(|name| distance(&name.normalized))?;
+    let nearest = schema::names()
+        .iter()
+        .min_by_key(|name| distance(&name.normalized))?;
     (distance(&nearest.normalized) <= EDIT_DISTANCE_MAX).then_some(nearest.key)
 }

@@ -94,12 +94,15 @@ pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
 pub(super) fn names() -> &'static [KeySpelling] {
     static NAMES: LazyLock<Vec<KeySpelling>> = LazyLock::new(|| {
         let of_key = |key: &'static SettingKey| {
-            let paths = key.aliases.iter().chain([&key.path]).enumerate();
-            paths.map(move |(rank, path)| KeySpelling {
-                normalized: normalize(path),
-                key,
-                rank,
-            })
+            key.aliases
+                .iter()
+                .chain([&key.path])
+                .enumerate()
+                .map(move |(rank, path)| KeySpelling {
+                    normalized: normalize(path),
+                    key,
+                    rank,
+                })
         };
         keys().iter().flat_map(of_key).collect()
     });

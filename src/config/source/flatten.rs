@@ -76,8 +76,11 @@ pub(crate) fn names_if_unknown(leaves: &[YamlLeaf<'_>]) -> Option<String> {
         "management",
         "springconfig",
     ];
-    let set = leaves.iter().filter(|leaf| !leaf.text.is_empty());
-    let names: Vec<&str> = set.map(|leaf| leaf.path.as_str()).collect();
+    let names: Vec<&str> = leaves
+        .iter()
+        .filter(|leaf| !leaf.text.is_empty())
+        .map(|leaf| leaf.path.as_str())
+        .collect();
     let is_known = |name: &&str| {
         let word = schema::normalize(name);
         sections.iter().any(|section| word.starts_with(section))
@@ -97,8 +100,10 @@ pub(crate) fn is_helm_or_manifest(leaves: &[YamlLeaf<'_>]) -> bool {
         "extraConfiguration",
     ];
     leaves.iter().any(|leaf| {
-        let mut parts = leaf.path.split(['.', '[']).take(2);
-        parts.any(|part| names.contains(&part))
+        leaf.path
+            .split(['.', '['])
+            .take(2)
+            .any(|part| names.contains(&part))
     })
 }
 

@@ -79,7 +79,8 @@ impl<'v> PlaceholderResolver<'v> {
         depth: usize,
         budget: &mut usize,
     ) -> Result<String, String> {
-        let (mut expanded, mut rest) = (String::new(), text);
+        let mut expanded = String::new();
+        let mut rest = text;
         while depth > 0
             && *budget > 0
             && let Some((before, after)) = rest.split_once("${")
@@ -90,8 +91,8 @@ impl<'v> PlaceholderResolver<'v> {
                 Some(colon) => (&inside[..colon], Some(&inside[colon + 1..])),
                 None => (inside, None),
             };
-            let name = self.expand_to(name, empty, depth - 1, budget)?;
-            let name = name.trim();
+            let untrimmed = self.expand_to(name, empty, depth - 1, budget)?;
+            let name = untrimmed.trim();
             let value = match (
                 self.variable(name),
                 self.settings.get(&schema::normalize(name)),
@@ -120,8 +121,11 @@ impl<'v> PlaceholderResolver<'v> {
         let relaxed = || {
             let word = schema::normalize(name);
             let is_same = |(name, _): &(&String, &String)| schema::normalize(name) == word;
-            let same = self.variables.iter().filter(is_same);
-            let (_, value) = same.min_by_key(|(name, _)| name.len())?;
+            let (_, value) = self
+                .variables
+                .iter()
+                .filter(is_same)
+                .min_by_key(|(name, _)| name.len())?;
             Some(value)
         };
         let exact = self.variables.get(name);
@@ -195,8 +199,8 @@ mod tests {
              b5: '${b4}${b4}${b4}${b4}${b4}${b4}${b4}${b4}'\n\
              b6: '${b5}${b5}${b5}${b5}${b5}${b5}${b5}${b5}'\n\
              b7: '${b6}${b6}${b6}${b6}${b6}${b6}${b6}${b6}'\n",
-        );
-        let root = root.unwrap();
+        )
+        .unwrap();
         let json = r#"{"from": {"json": 7}}"#;
         let variables: EnvVars = [
             ("A", "1"),

@@ -75,8 +75,10 @@ impl RawValue {
         if !self.has_value() {
             return Some(&self.source);
         }
-        let mut texts = self.texts.values();
-        let (_, source) = texts.find(|(text, _)| text.trim().is_empty())?;
+        let (_, source) = self
+            .texts
+            .values()
+            .find(|(text, _)| text.trim().is_empty())?;
         Some(source)
     }
 
@@ -96,8 +98,10 @@ impl RawValue {
             let is_one =
                 is_inline_pem_or_der(text) || is_one_rule || (index.is_some() && !is_contact);
             let separators = if is_one { &[][..] } else { &[',', '\n'] };
-            let items = text.split(separators).map(str::trim);
-            let items = items.filter(|item| !item.is_empty());
+            let items = text
+                .split(separators)
+                .map(str::trim)
+                .filter(|item| !item.is_empty());
             texts.extend(items.map(|item| (item, source)));
         }
         texts
@@ -105,8 +109,12 @@ impl RawValue {
 
     /// Returns the first missing number of a list.
     fn gap(&self) -> Option<usize> {
-        let indices = self.texts.keys().flatten().enumerate();
-        let mut gaps = indices.filter(|(expected, index)| expected != *index);
+        let mut gaps = self
+            .texts
+            .keys()
+            .flatten()
+            .enumerate()
+            .filter(|(expected, index)| expected != *index);
         Some(gaps.next()?.0)
     }
 }
@@ -134,8 +142,10 @@ pub(crate) fn read_variables(
 ) -> Vec<RawValue> {
     spring::check_java_options(variables, section, diagnostics);
     let mut reader = SourceReader::new(section, None, diagnostics);
-    let variables = variables.iter().filter(|(name, _)| !is_service_link(name));
-    let mut variables: Vec<_> = variables.collect();
+    let mut variables: Vec<_> = variables
+        .iter()
+        .filter(|(name, _)| !is_service_link(name))
+        .collect();
     // Of several spellings, the one with the fewest underscores counts.
     variables.sort_by_key(|(name, _)| name.len());
     for (name, value) in variables {
@@ -190,7 +200,8 @@ impl<'a> SourceReader<'a> {
         source_at: impl Fn(FilePosition) -> SettingSource,
     ) -> Vec<RawValue> {
         for leaf in flatten::leaves(root) {
-            let (path, value_source) = (&leaf.path, source_at(leaf.at));
+            let path = &leaf.path;
+            let value_source = source_at(leaf.at);
             if !flatten::is_section(path) {
                 let syntax = if leaf.is_empty_list {
                     ValueSyntax::EmptyList
@@ -310,8 +321,11 @@ impl<'a> SourceReader<'a> {
     /// value never does.
     fn add(&mut self, raw: RawValue) {
         let key = raw.key;
-        let mut all = self.values.iter_mut();
-        let Some(existing) = all.find(|existing| existing.key.path == key.path) else {
+        let Some(existing) = self
+            .values
+            .iter_mut()
+            .find(|existing| existing.key.path == key.path)
+        else {
             return self.values.push(raw);
         };
         let is_new = |index: &Option<usize>| index.is_some() && !existing.texts.contains_key(index);

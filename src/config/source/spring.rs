@@ -35,10 +35,11 @@ pub(crate) fn read(
             message,
         })?;
     let placeholders = PlaceholderResolver::new(variables, [&root]);
-    let leaves = flatten::leaves(&root).into_iter();
-    let imports = leaves.filter(|leaf| is_import(&schema::normalize(&leaf.path)));
-    let imports = imports.filter_map(|leaf| placeholders.expand(leaf.text).ok());
-    let imports: Vec<String> = imports.collect();
+    let imports: Vec<String> = flatten::leaves(&root)
+        .into_iter()
+        .filter(|leaf| is_import(&schema::normalize(&leaf.path)))
+        .filter_map(|leaf| placeholders.expand(leaf.text).ok())
+        .collect();
     files.push((Arc::from(file), root));
     for import in imports.iter().flat_map(|import| import.split(',')) {
         let Some((imported, is_optional)) = import_of(import, file) else {
@@ -60,7 +61,8 @@ fn is_import(word: &str) -> bool {
 fn import_of(import: &str, importer: &Path) -> Option<(PathBuf, bool)> {
     let import = import.trim();
     let required = import.strip_prefix("optional:");
-    let (import, is_optional) = (required.unwrap_or(import), required.is_some());
+    let import = required.unwrap_or(import);
+    let is_optional = required.is_some();
     let file = match import.strip_prefix("file:") {
         Some(file) => PathBuf::from(file.strip_prefix("//").unwrap_or(file)),
         None if import.contains(':') => return None,
@@ -156,8 +158,12 @@ mod tests {
         assert_eq!(loaded.node.id.unwrap().as_str(), "2");
         assert_eq!(loaded.node.cluster, "orders");
         assert_eq!(loaded.settings.cluster_size(), Some(5));
-        let warnings = loaded.warnings.iter().map(ToString::to_string);
-        let warnings: Vec<String> = warnings.filter(|text| text.contains("Spring")).collect();
+        let warnings: Vec<String> = loaded
+            .warnings
+            .iter()
+            .map(ToString::to_string)
+            .filter(|text| text.contains("Spring"))
+            .collect();
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         write("fixed.yaml", &format!("{SWITCH}: true\n"));
         let error = load_with(Some(&at("main.yaml")), &variables).unwrap_err();

@@ -192,9 +192,10 @@ impl<'t> YamlTreeBuilder<'t> {
 
     fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
         self.size += more;
-        match self.size > SIZE_MAX {
-            true => Err(syntax(span, "there are too many values, or too long ones")),
-            false => Ok(()),
+        if self.size > SIZE_MAX {
+            Err(syntax(span, "there are too many values, or too long ones"))
+        } else {
+            Ok(())
         }
     }
 
@@ -215,12 +216,10 @@ impl YamlNode {
     /// Returns the memory of the tree.
     fn size(&self) -> usize {
         let below = match &self.content {
-            YamlContent::Mapping(entries) => {
-                let entries = entries.iter();
-                entries
-                    .map(|(name, node)| name.text.len() + node.size())
-                    .sum()
-            }
+            YamlContent::Mapping(entries) => entries
+                .iter()
+                .map(|(name, node)| name.text.len() + node.size())
+                .sum(),
             YamlContent::Null => 0,
             YamlContent::Scalar(text) => text.len(),
             YamlContent::Sequence(items) => items.iter().map(Self::size).sum(),

@@ -60,8 +60,10 @@ fn valid_value(key: &SettingKey) -> &'static str {
 
 fn rules(yaml: &str, variables: &[(&str, &str)]) -> Vec<String> {
     let (set, _) = load_values(Role::Broker, yaml, variables).unwrap();
-    let values = set.iter().filter_map(|entry| entry.split_once("]="));
-    values.map(|(_, rule)| rule.to_owned()).collect()
+    set.iter()
+        .filter_map(|entry| entry.split_once("]="))
+        .map(|(_, rule)| rule.to_owned())
+        .collect()
 }
 
 #[test]

@@ -112,7 +112,8 @@ fn broker_and_gateway_accept_camunda_keys() {
 #[test]
 fn upper_case_env_var_overrides_dotted_one() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
-    let (first, second) = (format!("{contacts}[0]"), format!("{contacts}[1]"));
+    let first = format!("{contacts}[0]");
+    let second = format!("{contacts}[1]");
     let variables = [
         ("zeebe.broker.cluster.node-id", "1"),
         ("ZEEBE_BROKER_CLUSTER_NODEID", "2"),
@@ -328,8 +329,9 @@ fn helm_values_file_is_rejected() {
         "orchestration: {extraConfiguration: [], clusterSize: 3}",
     ] {
         fs::write(&file, yaml).unwrap();
-        let error = load(Role::Broker, Some(&file), std::iter::empty()).unwrap_err();
-        let error = error.to_string();
+        let error = load(Role::Broker, Some(&file), std::iter::empty())
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("file of values") && !error.contains("asks for"),
             "{error}"
@@ -432,8 +434,8 @@ fn camunda_udp_switch_disables_udp() {
                 Path::new("c.yaml"),
                 &[&root],
                 variables.into_iter(),
-            );
-            let loaded = loaded.unwrap();
+            )
+            .unwrap();
             assert!(!loaded.node.udp, "{section} {yaml} {variable:?}");
             assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
         }

@@ -110,8 +110,11 @@ fn cluster_size_makes_first_seven_brokers_voters() {
         (Role::Gateway, "CLUSTERSIZE=3", 3),
     ] {
         let prefix = format!("ZEEBE_{}_CLUSTER_", section.as_str().to_uppercase());
-        let variables = variables.split(' ').map(|one| format!("{prefix}{one}"));
-        let variables = variables.collect::<Vec<_>>().join(" ");
+        let variables = variables
+            .split(' ')
+            .map(|one| format!("{prefix}{one}"))
+            .collect::<Vec<_>>()
+            .join(" ");
         let loaded = load_with(section, &variables).unwrap();
         let voters: Vec<_> = loaded.node.voters.iter().map(ToString::to_string).collect();
         let expected: Vec<_> = (0..count).map(|id| id.to_string()).collect();
@@ -152,8 +155,10 @@ fn example_config_lists_every_key_and_env_var() {
             let is_present = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
             assert!(is_present, "{} is missing", key.path);
             let comment = format!("# {}", key.variable);
-            let at = lines.iter().position(|line| *line == comment);
-            let at = at.unwrap_or_else(|| panic!("{} is missing", key.variable));
+            let at = lines
+                .iter()
+                .position(|line| *line == comment)
+                .unwrap_or_else(|| panic!("{} is missing", key.variable));
             let name = key.path.rsplit('.').next().unwrap();
             assert!(
                 lines[at + 1].starts_with(&format!("{name}:")),
@@ -521,7 +526,8 @@ fn tables() -> String {
             .filter(|key| key.section == section)
         {
             let is_alike = |other: &&SettingKey| {
-                let (one, other) = (key.spec, other.spec);
+                let one = key.spec;
+                let other = other.spec;
                 (one.help, one.default, one.kind) == (other.help, other.default, other.kind)
             };
             let mut brokers = schema::keys()
@@ -535,7 +541,8 @@ fn tables() -> String {
                 "" => String::new(),
                 default => format!("`{default}`"),
             };
-            let (takes, meaning) = (key.accepted_values(), key.spec.help);
+            let takes = key.accepted_values();
+            let meaning = key.spec.help;
             writeln!(
                 text,
                 "| `{}` | {} | {default} | {takes} | {meaning} |",

@@ -172,7 +172,8 @@ impl fmt::Display for ValueKind {
             Self::Choice(choices) => f.write_str(&choices.join(", ")),
             Self::ContactPoint => f.write_str("host:port"),
             Self::Duration { min, max } => {
-                let (min, max) = (parse::format_duration(min), parse::format_duration(max));
+                let min = parse::format_duration(min);
+                let max = parse::format_duration(max);
                 write!(f, "{min} to {max}")
             }
             Self::Host => f.write_str("host"),

@@ -88,8 +88,9 @@ impl Metadata {
 
     /// Returns all entries in the order of their keys.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &[u8])> {
-        let entries = self.entries.iter();
-        entries.map(|(key, value)| (key.as_str(), value.as_slice()))
+        self.entries
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_slice()))
     }
 
     /// Returns whether there are no entries.

@@ -22,9 +22,10 @@ impl Swim {
         if is_new {
             // If several members spread the news from the beginning, nodes that join at the same
             // time know each other sooner.
-            let targets = match self.context.config.broadcast_updates {
-                true => self.order.broadcast_targets(&mut self.context.rng),
-                false => self.order.sample(&mut self.context.rng, BROADCAST_FANOUT),
+            let targets = if self.context.config.broadcast_updates {
+                self.order.broadcast_targets(&mut self.context.rng)
+            } else {
+                self.order.sample(&mut self.context.rng, BROADCAST_FANOUT)
             };
             self.messages().broadcast(&targets, record.encoded);
         }

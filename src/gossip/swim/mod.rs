@@ -130,11 +130,13 @@ impl Swim {
     #[must_use]
     pub fn new(now: Timestamp, config: SwimConfig, local: MemberRecord, seed: u64) -> Self {
         let mut context = SwimContext::new(config, seed);
-        let (config, rng) = (&context.config, &mut context.rng);
+        let config = &context.config;
+        let rng = &mut context.rng;
         let first_sync = config.sync_interval.mul_f64(rng.random_range(0.0..1.0));
-        let first_tick = match config.eager_gossip {
-            true => Duration::ZERO,
-            false => config.gossip_interval.mul_f64(rng.random_range(0.0..1.0)),
+        let first_tick = if config.eager_gossip {
+            Duration::ZERO
+        } else {
+            config.gossip_interval.mul_f64(rng.random_range(0.0..1.0))
         };
         let view = MembershipView::new(now, local);
         Self {
@@ -217,8 +219,7 @@ impl Swim {
                 self.probes(now).start();
             }
             if self.syncs.due() <= now && self.context.blocked_timers.try_start(SwimTimer::Sync) {
-                let peer = self.order.sample(&mut self.context.rng, 1);
-                let peer = peer.first().copied();
+                let peer = self.order.sample(&mut self.context.rng, 1).first().copied();
                 self.syncs
                     .start_scheduled(now, &mut self.context, &self.view, peer);
             }
@@ -281,7 +282,8 @@ impl Swim {
             self.context.stats.bodies_unknown += 1;
             return Err(BodyError::UnknownSender);
         };
-        let (got, expected) = (from_generation, self.view.members.version(index).generation);
+        let got = from_generation;
+        let expected = self.view.members.version(index).generation;
         if got != expected {
             self.context.stats.bodies_unknown += 1;
             return Err(BodyError::GenerationMismatch { got, expected });
@@ -463,11 +465,12 @@ impl Swim {
             ),
         ];
         // References, because copies of the pairs would cost more than the rest.
-        let due = timers
+        timers
             .iter()
-            .filter_map(|(at, timer)| Some(((*at)?, timer)));
-        let due = due.filter(|(_, timer)| !self.context.blocked_timers.is_stopped(**timer));
-        due.min().map(|(at, timer)| (at, *timer))
+            .filter_map(|(at, timer)| Some(((*at)?, timer)))
+            .filter(|(_, timer)| !self.context.blocked_timers.is_stopped(**timer))
+            .min()
+            .map(|(at, timer)| (at, *timer))
     }
 
     /// Returns the local member.

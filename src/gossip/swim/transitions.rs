@@ -117,7 +117,8 @@ impl Swim {
             self.leave.forget(index);
         }
         if let MemberChange::Replaced { previous } = &change {
-            let (record, by) = (previous.clone(), previous.id.clone());
+            let record = previous.clone();
+            let by = previous.id.clone();
             self.context.report(Event::MemberDied { record, by });
         }
         self.probes(now).enroll(index);
@@ -144,9 +145,10 @@ impl Swim {
             }
         );
         if let Some(event) = change.event(record) {
-            self.context.push(match has_ended {
-                true => SwimAction::ProcessEnded(event),
-                false => SwimAction::Event(event),
+            self.context.push(if has_ended {
+                SwimAction::ProcessEnded(event)
+            } else {
+                SwimAction::Event(event)
             });
         }
         true
@@ -189,9 +191,10 @@ impl Swim {
         while let Some(step) = self.view.suspicions.step(now) {
             match step {
                 SuspicionStep::Ping { suspect, is_first } => {
-                    let relay = match is_first {
-                        true => None,
-                        false => self.probes(now).sample_alive(suspect),
+                    let relay = if is_first {
+                        None
+                    } else {
+                        self.probes(now).sample_alive(suspect)
                     };
                     let seq = self.prober.next_seq();
                     self.messages().check_suspect(suspect, seq, relay);
@@ -257,9 +260,10 @@ impl Swim {
             self.order.set_key(rng, forgotten.index, None);
             self.syncs.forget(forgotten.index);
             self.dissemination.forget(forgotten.index);
-            self.context.push(match forgotten.is_expired {
-                true => SwimAction::TombstoneExpired(forgotten.id),
-                false => SwimAction::TombstoneRemoved(forgotten.id),
+            self.context.push(if forgotten.is_expired {
+                SwimAction::TombstoneExpired(forgotten.id)
+            } else {
+                SwimAction::TombstoneRemoved(forgotten.id)
             });
         }
         self.dissemination.finish(now, &self.context, has_peers);

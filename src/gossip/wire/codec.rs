@@ -80,8 +80,9 @@ pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(
 /// Returns the start of a text, up to `len_max` bytes. It never cuts a character.
 #[must_use]
 pub fn truncate_str(text: &str, len_max: usize) -> &str {
-    let ends = (0..=len_max.min(text.len())).rev();
-    let mut ends = ends.filter(|end| text.is_char_boundary(*end));
+    let mut ends = (0..=len_max.min(text.len()))
+        .rev()
+        .filter(|end| text.is_char_boundary(*end));
     &text[..ends.next().unwrap_or_default()]
 }
 

@@ -113,9 +113,10 @@ impl Hello {
             && hello.key_ids.len() <= KEY_IDS_MAX
             && is_short(&hello.cluster)
             && hello.cluster_id.as_ref().is_none_or(is_short);
-        match is_valid {
-            true => Ok(hello),
-            false => Err(DecodeError::Malformed { what: "hello" }),
+        if is_valid {
+            Ok(hello)
+        } else {
+            Err(DecodeError::Malformed { what: "hello" })
         }
     }
 }

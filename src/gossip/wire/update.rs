@@ -309,9 +309,10 @@ fn record_ref<'a>(
         lifecycle,
         addr,
         udp,
-        role: match is_gateway {
-            true => Role::Gateway,
-            false => Role::Broker,
+        role: if is_gateway {
+            Role::Gateway
+        } else {
+            Role::Broker
         },
         protocols,
         metadata,

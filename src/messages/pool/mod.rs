@@ -361,9 +361,12 @@ impl ConnectionPool {
         if self.certificate.replace(certificate) == Some(certificate) {
             return;
         }
-        let members = self.members.iter();
-        let outdated = members.filter(|(_, member)| member.is_outdated(self.certificate));
-        let outdated: Vec<_> = outdated.map(|(to, _)| to.clone()).collect();
+        let outdated: Vec<_> = self
+            .members
+            .iter()
+            .filter(|(_, member)| member.is_outdated(self.certificate))
+            .map(|(to, _)| to.clone())
+            .collect();
         for to in outdated {
             self.start_dial(&to);
         }
@@ -401,8 +404,12 @@ impl ConnectionPool {
     /// Does the work that is due. Callers time out, and members are dialled again.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         let is_due = |member: &MemberConnections| member.next_timeout().is_some_and(|at| at <= now);
-        let members = self.members.iter().filter(|(_, member)| is_due(member));
-        let due: Vec<_> = members.map(|(to, _)| to.clone()).collect();
+        let due: Vec<_> = self
+            .members
+            .iter()
+            .filter(|(_, member)| is_due(member))
+            .map(|(to, _)| to.clone())
+            .collect();
         for to in due {
             self.handle_member_timeout(now, &to);
         }
@@ -414,11 +421,11 @@ impl ConnectionPool {
     /// Returns the latest time for the next call of [`ConnectionPool::handle_timeout`].
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let members = self
-            .members
+        self.members
             .values()
-            .filter_map(MemberConnections::next_timeout);
-        members.chain(self.leave_deadline).min()
+            .filter_map(MemberConnections::next_timeout)
+            .chain(self.leave_deadline)
+            .min()
     }
 
     /// Returns the next output. Call it after each input until it returns `None`.

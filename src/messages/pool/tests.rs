@@ -229,7 +229,8 @@ fn late_connections_with_old_certificate_are_replaced() {
 #[test]
 fn closing_one_loopback_connection_keeps_other() {
     let mut pool = pool();
-    let (local, caller) = (id("b"), waiter(1, LATER));
+    let local = id("b");
+    let caller = waiter(1, LATER);
     let [first, second] = [1, 2].map(PoolConnectionId::Local);
     pool.connect(&local, caller);
     let connect = PoolOutput::Node(PoolNodeTask::ConnectLocally(first));
@@ -263,12 +264,11 @@ fn node_leaves_after_shutdown_or_deadline() {
         let stopped = checkout(waiter(1, LATER), Err(stopped("")));
         let shutdown = PoolOutput::Shutdown(dialed(1));
         assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
-        match closes_in_time {
-            true => pool.handle_closed(dialed(1)),
-            false => {
-                assert_eq!(pool.next_timeout(), Some(LATER));
-                pool.handle_timeout(LATER);
-            }
+        if closes_in_time {
+            pool.handle_closed(dialed(1));
+        } else {
+            assert_eq!(pool.next_timeout(), Some(LATER));
+            pool.handle_timeout(LATER);
         }
         assert_eq!(outputs(&mut pool), [leave()]);
         pool.handle_opened(&id("e"), accepted(2), FIRST);

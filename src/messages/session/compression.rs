@@ -167,8 +167,10 @@ mod codec {
     /// announced.
     pub(super) fn gunzip(packed: &[u8], len: usize) -> Result<Bytes, DecompressError> {
         let mut out = Vec::new();
-        let mut decoder = GzDecoder::new(packed).take(len as u64 + 1);
-        decoder.read_to_end(&mut out).map_err(|_| DecompressError)?;
+        GzDecoder::new(packed)
+            .take(len as u64 + 1)
+            .read_to_end(&mut out)
+            .map_err(|_| DecompressError)?;
         check_len(out, len)
     }
 

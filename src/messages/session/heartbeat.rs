@@ -91,8 +91,9 @@ impl Heartbeat {
         token: u64,
     ) -> Result<(), ProtocolViolationError> {
         let sent = self.ping_sent_at.take();
-        let sent = sent.filter(|sent| sent.as_micros() == token);
-        let sent = sent.ok_or(ProtocolViolationError::Unexpected("Pong"))?;
+        let sent = sent
+            .filter(|sent| sent.as_micros() == token)
+            .ok_or(ProtocolViolationError::Unexpected("Pong"))?;
         self.rtt = Some(now.saturating_since(sent));
         Ok(())
     }
@@ -123,9 +124,10 @@ impl Heartbeat {
 
     pub(crate) fn next_timeout(&self) -> Timestamp {
         let awaits_pong = !self.is_paused && (self.ping_sent_at.is_some() || self.is_ping_due);
-        let silence = match awaits_pong {
-            false => self.interval.min(self.timeout),
-            true => self.timeout,
+        let silence = if awaits_pong {
+            self.timeout
+        } else {
+            self.interval.min(self.timeout)
         };
         self.last_received + silence
     }

@@ -68,9 +68,10 @@ impl SessionOptions {
     pub fn settings(&self) -> SessionSettings {
         let message_len_max = self.message_len_max.clamp(1, WINDOW_LEN_MAX / 2);
         let window = |wanted: u32| wanted.clamp(message_len_max * 2, WINDOW_LEN_MAX);
-        let initial_window_max = match self.native_streams {
-            true => NATIVE_WINDOW_LEN_MAX,
-            false => INITIAL_WINDOW_LEN_MAX,
+        let initial_window_max = if self.native_streams {
+            NATIVE_WINDOW_LEN_MAX
+        } else {
+            INITIAL_WINDOW_LEN_MAX
         };
         SessionSettings {
             version: MESSAGES_VERSION,

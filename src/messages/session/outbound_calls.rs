@@ -398,8 +398,9 @@ impl OutboundCalls {
 
     /// Returns whether a call has begun, but none of its bytes was sent.
     pub(crate) fn has_unsent_head(&self) -> bool {
-        let mut calls = self.calls.values();
-        calls.any(|call| call.phase == CallPhase::Sending(None))
+        self.calls
+            .values()
+            .any(|call| call.phase == CallPhase::Sending(None))
     }
 
     /// Ends all calls, because the connection has ended.
@@ -433,8 +434,11 @@ impl OutboundCalls {
     /// Returns the memory that replies use.
     #[cfg(test)]
     pub(crate) fn memory_len(&self) -> usize {
-        let replies = self.calls.values().filter_map(|call| call.reply.as_ref());
-        replies.map(|(_, assembly)| assembly.memory_len()).sum()
+        self.calls
+            .values()
+            .filter_map(|call| call.reply.as_ref())
+            .map(|(_, assembly)| assembly.memory_len())
+            .sum()
     }
 
     const fn peer_credit(&self, peer: &SessionSettings) -> PeerCredit {

@@ -99,8 +99,10 @@ impl PendingWork {
 
     /// Returns whether the peer does not know a new stream yet.
     pub(crate) fn has_unsent_open(&self) -> bool {
-        let mut frames = self.control.iter().map(|(_, frame)| frame);
-        frames.any(|frame| matches!(frame, SessionFrame::Open(_)))
+        self.control
+            .iter()
+            .map(|(_, frame)| frame)
+            .any(|frame| matches!(frame, SessionFrame::Open(_)))
     }
 
     pub(crate) fn pop_expired_timer(&mut self, now: Timestamp) -> Option<SessionTimer> {

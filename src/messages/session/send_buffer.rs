@@ -96,8 +96,12 @@ mod tests {
     fn first(buffer: &SendBuffer, count: usize) -> Vec<u8> {
         let mut slices = [IoSlice::new(&[]); 16];
         let filled = buffer.fill(&mut slices);
-        let bytes = slices[..filled].iter().flat_map(|slice| slice.iter());
-        bytes.take(count).copied().collect()
+        slices[..filled]
+            .iter()
+            .flat_map(|slice| slice.iter())
+            .take(count)
+            .copied()
+            .collect()
     }
 
     #[test]

@@ -233,7 +233,8 @@ impl SessionFrame {
         let bytes = &mut payload;
         let flags = take_u8(bytes)?;
         let remaining_ms = take_u32(bytes)?;
-        let (len, wire_len) = (take_u32(bytes)?, take_u32(bytes)?);
+        let len = take_u32(bytes)?;
+        let wire_len = take_u32(bytes)?;
         let subject_len = usize::from(take_u8(bytes)?);
         if bytes.len() < subject_len {
             return Err(MALFORMED);

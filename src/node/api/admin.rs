@@ -63,8 +63,11 @@ impl<'a> AdminHandle<'a> {
             .members()
             .filter(|member| member.state() == MemberState::Suspect);
         let accused = |member: &Member| {
-            let accusers = core.swim().view().accusers(member.id().as_str());
-            let accusers = accusers.filter_map(|accuser| MemberId::new(accuser).ok());
+            let accusers = core
+                .swim()
+                .view()
+                .accusers(member.id().as_str())
+                .filter_map(|accuser| MemberId::new(accuser).ok());
             (member.id().clone(), accusers.collect())
         };
         let mut suspicions: Vec<_> = suspects.map(accused).collect();
@@ -151,7 +154,8 @@ impl<'a> AdminHandle<'a> {
         let core = shared.core();
         let guard = shared.rotation();
         let rotation = guard.as_ref()?;
-        let (subject, not_after) = (rotation.current().subject(), rotation.current().not_after());
+        let subject = rotation.current().subject();
+        let not_after = rotation.current().not_after();
         let waiting = core.certificates().pending().zip(rotation.offered());
         let next = waiting.map(|(waiting, files)| NextCertificate {
             subject: files.subject(),
@@ -220,17 +224,19 @@ impl<'a> AdminHandle<'a> {
         let now = shared.clock.wall();
         let read = move || -> Result<_, CertLoadError> {
             let candidate = tls.candidate(&pem, now)?;
-            let found = members.into_iter().map(|member| PeerCheckReport {
-                from: own.clone(),
-                fault: signed_identity::check_chain_with_candidate(
-                    &candidate,
-                    (&member.id, &member.advertised),
-                    &member.chain,
-                    now,
-                ),
-                to: member.id,
-            });
-            let found: Vec<_> = found.collect();
+            let found: Vec<_> = members
+                .into_iter()
+                .map(|member| PeerCheckReport {
+                    from: own.clone(),
+                    fault: signed_identity::check_chain_with_candidate(
+                        &candidate,
+                        (&member.id, &member.advertised),
+                        &member.chain,
+                        now,
+                    ),
+                    to: member.id,
+                })
+                .collect();
             let chain = candidate.chain().iter().map(|one| one.to_vec());
             Ok((chain.collect(), found))
         };

@@ -143,19 +143,20 @@ impl Node {
             .members()
             .map(|(link, member)| (link, member, false));
         let with_messages = core.connections().messages();
-        let links = links.chain(with_messages.map(|(link, member)| (link, member, true)));
-        let infos = links.filter_map(|(link, member, has_messages)| {
-            let (peer, session, transport) = *sessions.get(&link)?;
-            Some(ConnectionInfo {
-                member: member.clone(),
-                peer,
-                is_dialed: link.is_dialed(),
-                session,
-                transport,
-                has_messages,
+        let mut connections: Vec<_> = links
+            .chain(with_messages.map(|(link, member)| (link, member, true)))
+            .filter_map(|(link, member, has_messages)| {
+                let (peer, session, transport) = *sessions.get(&link)?;
+                Some(ConnectionInfo {
+                    member: member.clone(),
+                    peer,
+                    is_dialed: link.is_dialed(),
+                    session,
+                    transport,
+                    has_messages,
+                })
             })
-        });
-        let mut connections: Vec<_> = infos.collect();
+            .collect();
         connections.sort_by(|one, other| one.member.cmp(&other.member));
         connections
     }

@@ -26,9 +26,10 @@ impl Node {
     pub fn quorum(&self) -> QuorumStatus {
         self.start_quorum_tracking();
         let is_stopped = self.shared.status.borrow().stop_reason.is_some();
-        match is_stopped {
-            true => QuorumStatus::Minority,
-            false => self.shared.core().quorum().status(self.shared.clock.now()),
+        if is_stopped {
+            QuorumStatus::Minority
+        } else {
+            self.shared.core().quorum().status(self.shared.clock.now())
         }
     }
 
@@ -106,7 +107,8 @@ impl QuorumPublisher {
 impl NodeState {
     /// Notifies all readers if the standing has changed.
     pub(crate) fn update_quorum(&self, core: &Membership) {
-        let (voters, now) = (core.quorum(), self.clock.now());
+        let voters = core.quorum();
+        let now = self.clock.now();
         let status = voters.status(now);
         let latest = &self.quorum.latest;
         latest.send_if_modified(|latest| std::mem::replace(latest, status) != status);

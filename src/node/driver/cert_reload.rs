@@ -96,7 +96,8 @@ impl CertReloader {
                 }
             };
             changing = None;
-            let (reply, without_overlap) = (request.reply, request.without_overlap);
+            let reply = request.reply;
+            let without_overlap = request.without_overlap;
             let options = request
                 .options
                 .map_or_else(|| self.options.clone(), |given| *given);
@@ -134,11 +135,13 @@ impl CertReloader {
     ) -> Option<Result<(), ReloadError>> {
         let options = options.clone();
         let shared = Arc::clone(&self.shared);
-        let overlap = match without_overlap {
-            true => Duration::ZERO,
-            false => self.overlap,
+        let overlap = if without_overlap {
+            Duration::ZERO
+        } else {
+            self.overlap
         };
-        let (clock, now) = (self.clock.clone(), self.clock.wall());
+        let clock = self.clock.clone();
+        let now = self.clock.wall();
         let load = move || {
             let (files, warnings) = TlsContext::load(&options, now)?;
             let files = clock.with_runtime(&files);
@@ -190,10 +193,8 @@ impl CertReloader {
             let is_new = |id| is_reminder || !rotation.needed_by().contains(id);
             if needed_by.iter().any(is_new) {
                 let members: Vec<_> = needed_by.iter().map(ToString::to_string).collect();
-                let (members, ends) = (
-                    members.join(", "),
-                    UtcDateTime(rotation.overlap_deadline()?),
-                );
+                let members = members.join(", ");
+                let ends = UtcDateTime(rotation.overlap_deadline()?);
                 let authorities: Vec<_> = rotation.current().previous_anchors().collect();
                 let authorities: Vec<_> = authorities.iter().map(|one| &*one.subject).collect();
                 let authorities = authorities.join("; ");
@@ -231,7 +232,8 @@ impl CertReloader {
 
 /// Logs the certificate that the node now presents.
 pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
-    let (subject, until) = (tls.subject(), UtcDateTime(tls.not_after()));
+    let subject = tls.subject();
+    let until = UtcDateTime(tls.not_after());
     let (anchors, previous) = anchor_counts(tls);
     tracing::info!(is_renewed, %subject, %until, anchors, former = previous, "the certificate files are loaded");
 }

@@ -54,13 +54,14 @@ impl Driver {
         self.wall_clock = wall_clock;
         let secs = step.as_secs();
         let is_valid = |tls: TlsContext| (tls.not_before()..=tls.not_after()).contains(&wall_time);
-        match self.shared.tls().is_none_or(is_valid) {
-            true => tracing::info!(
+        if self.shared.tls().is_none_or(is_valid) {
+            tracing::info!(
                 "the clock of this machine was changed by {secs} s, so all certificates are verified again"
-            ),
-            false => tracing::warn!(
+            );
+        } else {
+            tracing::warn!(
                 "the clock of this machine was changed by {secs} s and is probably wrong, because this node's certificate is not valid at the new time"
-            ),
+            );
         }
         self.feed(|core, now| {
             core.handle_environment_change(now, EnvironmentChange::WallClock(wall_clock))
@@ -176,13 +177,15 @@ fn waiting_reason(waiting: &PendingCertificate) -> String {
     if waiting.rounds == 0 {
         return String::new();
     }
-    let distrusting = waiting.rejected_by.iter();
-    let distrusting: Vec<_> = distrusting
+    let distrusting: Vec<_> = waiting
+        .rejected_by
+        .iter()
         .map(|(id, fault)| format!("{id} ({})", fault.code))
         .collect();
-    let cause = match distrusting.is_empty() {
-        true => "no member has answered".to_owned(),
-        false => format!("not trusted by member {}", distrusting.join(", ")),
+    let cause = if distrusting.is_empty() {
+        "no member has answered".to_owned()
+    } else {
+        format!("not trusted by member {}", distrusting.join(", "))
     };
     format!(
         "{cause}. It uses the new one from {} at the latest",

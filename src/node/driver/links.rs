@@ -189,11 +189,11 @@ impl Driver {
     /// address came from a member.
     pub(super) fn host_names(&self, addr: SocketAddr) -> Vec<String> {
         let resolves_to_addr = |addrs: &Vec<SocketAddr>| addrs.contains(&addr);
-        let contacts = self
-            .resolved
+        self.resolved
             .iter()
-            .filter(|(_, addrs)| resolves_to_addr(addrs));
-        contacts.map(|(contact, _)| contact.host.clone()).collect()
+            .filter(|(_, addrs)| resolves_to_addr(addrs))
+            .map(|(contact, _)| contact.host.clone())
+            .collect()
     }
 
     /// Closes a link, unless the core has already done that, and tells the core the reason.

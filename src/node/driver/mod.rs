@@ -516,7 +516,8 @@ impl Driver {
     /// Tells other members without a runtime that this node leaves. It uses datagrams, and does not
     /// wait for acknowledgements.
     fn send_leave_datagrams(&self, udp: &GossipSocket) {
-        let (mut core, now) = (self.shared.core(), self.clock.now());
+        let mut core = self.shared.core();
+        let now = self.clock.now();
         core.leave(now, now);
         loop {
             match core.poll_output() {

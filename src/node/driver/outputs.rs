@@ -15,7 +15,8 @@ impl Driver {
     pub(super) fn handle_output(&mut self, core: &Membership, output: Output) {
         match output {
             Output::CheckPort { check, addr } => {
-                let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
+                let config = self.dial_config.clone();
+                let results = self.result_sender.clone();
                 self.tasks
                     .spawn(tasks::check_port(check, addr, config, results));
             }
@@ -55,7 +56,8 @@ impl Driver {
                 self.log
                     .warn_if_loopback_advertised(self.clock.now(), addr, advertised);
                 let target = (addr, self.host_names(addr));
-                let (config, results) = (self.dial_config.clone(), self.result_sender.clone());
+                let config = self.dial_config.clone();
+                let results = self.result_sender.clone();
                 let spans = self.dial_spans(core, link, addr);
                 let task = tasks::dial(link, target, transport, config, results);
                 let task = self.tasks.spawn(task.instrument(spans.innermost().clone()));
@@ -76,12 +78,12 @@ impl Driver {
             }
             Output::Send(id, frame) => self.send(id, &frame),
             Output::SignIdentity(claims) => {
-                let signer = self
+                let tls = self
                     .shared
                     .rotation()
                     .as_mut()
-                    .map(|rotation| rotation.signer(&claims));
-                let tls = signer.expect("only a TLS node signs");
+                    .map(|rotation| rotation.signer(&claims))
+                    .expect("only a TLS node signs");
                 self.tasks.spawn(tasks::sign(
                     self.runtime(),
                     tls,

@@ -79,8 +79,9 @@ pub(crate) async fn check_port(
     config: DialConfig,
     results: mpsc::Sender<TaskResult>,
 ) {
-    let state = timeout(PORT_CHECK_TIMEOUT, port_state(addr, &config)).await;
-    let state = state.unwrap_or(PortState::NoResponse);
+    let state = timeout(PORT_CHECK_TIMEOUT, port_state(addr, &config))
+        .await
+        .unwrap_or(PortState::NoResponse);
     let _ = results.send(TaskResult::PortChecked(check, state)).await;
 }
 
@@ -243,11 +244,13 @@ pub(crate) async fn resolve(
     contact: ContactPoint,
     results: mpsc::Sender<TaskResult>,
 ) {
-    let addrs = runtime.resolve(&contact.host, contact.port).await;
-    let addrs = addrs.unwrap_or_else(|error| {
-        tracing::warn!(%contact, %error, "a contact point cannot be resolved");
-        Vec::new()
-    });
+    let addrs = runtime
+        .resolve(&contact.host, contact.port)
+        .await
+        .unwrap_or_else(|error| {
+            tracing::warn!(%contact, %error, "a contact point cannot be resolved");
+            Vec::new()
+        });
     let _ = results.send(TaskResult::Resolved(contact, addrs)).await;
 }
 
@@ -260,7 +263,8 @@ pub(crate) async fn sign(
     results: mpsc::Sender<TaskResult>,
 ) {
     loop {
-        let (signer, statement) = (tls.clone(), claims.clone());
+        let signer = tls.clone();
+        let statement = claims.clone();
         let sign = move || signer.sign_identity(&statement);
         match runtime.run_blocking(sign).await {
             Some(Ok(IdentitySignature { scheme, bytes })) => {
@@ -300,8 +304,7 @@ pub(crate) async fn verify(
         })
     };
     // The core waits for an answer, and has reserved a place for it.
-    let verified = runtime.run_blocking(verify).await;
-    let verified = verified.unwrap_or_else(refused);
+    let verified = runtime.run_blocking(verify).await.unwrap_or_else(refused);
     let _ = results.send(TaskResult::Verified(id, verified)).await;
 }
 
@@ -329,7 +332,6 @@ pub(crate) async fn verify_chain(
             detail,
         ))
     };
-    let failure = runtime.run_blocking(check).await;
-    let failure = failure.unwrap_or_else(failed);
+    let failure = runtime.run_blocking(check).await.unwrap_or_else(failed);
     let _ = results.send(TaskResult::ChainVerified(id, failure)).await;
 }

@@ -67,8 +67,10 @@ impl MessagingState {
         let subject: Arc<str> = subject.into();
         let mut calls = JoinSet::new();
         for (index, member) in to.into_iter().enumerate() {
-            let (messaging, dials) = (Arc::clone(self), Arc::clone(&dials));
-            let (subject, payload) = (Arc::clone(&subject), payload.clone());
+            let messaging = Arc::clone(self);
+            let dials = Arc::clone(&dials);
+            let subject = Arc::clone(&subject);
+            let payload = payload.clone();
             calls.spawn(async move {
                 let mut attempts = messaging.attempts(&member, messaging.options.request_timeout);
                 attempts.dials = Some(&dials);

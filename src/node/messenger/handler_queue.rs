@@ -256,8 +256,11 @@ impl HandlerQueueState {
     /// Takes the first one-way message that does not count as taken yet, or removes it if its
     /// sender has gone. Returns `false` if there is no room for it.
     fn accept_next(&mut self, limits: &HandlerLimits) -> bool {
-        let first = self.waiting.iter().position(QueuedCall::awaits_acceptance);
-        let first = first.expect("there is one, as counted");
+        let first = self
+            .waiting
+            .iter()
+            .position(QueuedCall::awaits_acceptance)
+            .expect("there is one, as counted");
         let len = self.waiting[first].call.payload_len();
         if !self.can_accept(len, limits) {
             return false;

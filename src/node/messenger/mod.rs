@@ -545,16 +545,18 @@ impl Dispatcher {
 
 impl Inbox for Dispatcher {
     fn call(&self, call: IncomingCall) {
-        match self.is_closed(call.subject()) {
-            true => call.refuse(RemoteFailure::Refused(RefusalCode::Leaving)),
-            false => self.registry.call(&self.sender, call),
+        if self.is_closed(call.subject()) {
+            call.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
+        } else {
+            self.registry.call(&self.sender, call)
         }
     }
 
     fn stream(&self, stream: messages::OfferedStream) {
-        match self.is_closed(stream.subject()) {
-            true => stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving)),
-            false => self.registry.stream(&self.sender, stream),
+        if self.is_closed(stream.subject()) {
+            stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
+        } else {
+            self.registry.stream(&self.sender, stream)
         }
     }
 }

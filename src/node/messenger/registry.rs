@@ -169,8 +169,9 @@ impl HandlerRegistry {
     /// of those with a handler of streams.
     pub(super) fn len(&self) -> usize {
         let tables = self.read();
-        let subjects = tables.iter().flat_map(BTreeMap::keys);
-        subjects
+        tables
+            .iter()
+            .flat_map(BTreeMap::keys)
             .filter(|subject| is_application_subject(subject))
             .count()
     }

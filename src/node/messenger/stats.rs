@@ -53,8 +53,12 @@ mod tests {
 
     #[test]
     fn request_results_are_counted_by_error_name() {
-        let (code, delivery) = (RefusalCode::Busy, DeliveryStatus::NotSent);
-        let (len, max, message, reason) = (2, 1, String::new(), String::new());
+        let code = RefusalCode::Busy;
+        let delivery = DeliveryStatus::NotSent;
+        let len = 2;
+        let max = 1;
+        let message = String::new();
+        let reason = String::new();
         let errors = [
             MessageError::Closed { code, delivery },
             MessageError::HandlerFailed { message },

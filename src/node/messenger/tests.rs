@@ -32,8 +32,11 @@ pub(super) async fn cluster(count: usize) -> Vec<Node> {
     let mut nodes = vec![first];
     for index in 1..count {
         let contact = nodes[0].addr();
-        let joiner = node(&index.to_string()).contact_point(contact);
-        let joiner = joiner.start().await.unwrap();
+        let joiner = node(&index.to_string())
+            .contact_point(contact)
+            .start()
+            .await
+            .unwrap();
         timeout(TEST_TIMEOUT, joiner.joined())
             .await
             .unwrap()
@@ -186,8 +189,9 @@ async fn handlers_accept_common_signatures() {
 #[test]
 fn handler_error_prints_each_cause_once() {
     let io = io::Error::new(io::ErrorKind::NotFound, "no such file");
-    let deep = anyhow::Error::new(io).context("cannot read the key");
-    let deep = deep.context("cannot start");
+    let deep = anyhow::Error::new(io)
+        .context("cannot read the key")
+        .context("cannot start");
     let text = "cannot start: cannot read the key: no such file";
     assert_eq!(HandlerError::from(deep).to_string(), text);
 
@@ -251,7 +255,8 @@ async fn request_all_runs_concurrently_and_keeps_order() {
     let to = ["2", "absent", "0", "1", "2"].map(id);
     // A spawned task requires that the future is `Send`.
     let requests = tokio::spawn({
-        let (messenger, to) = (messenger.clone(), to.clone());
+        let messenger = messenger.clone();
+        let to = to.clone();
         async move { messenger.request_all(&to, "name", "I am").await }
     });
     let replies = timeout(TEST_TIMEOUT, requests).await.unwrap().unwrap();
@@ -341,7 +346,8 @@ async fn leave_waits_for_requests_and_streams() {
         (&messenger, "1", "slow"),
     ];
     let calls = calls.map(|(from, to, subject)| {
-        let (from, to) = (from.clone(), id(to));
+        let from = from.clone();
+        let to = id(to);
         tokio::spawn(async move { from.request(&to, subject, "").await })
     });
     let all_begun = async {
@@ -395,8 +401,10 @@ async fn leave_cancels_requests_after_timeout() {
 async fn handler_guard_finish_waits_for_running_handlers() {
     let nodes = cluster(2).await;
     let _store = nodes[1].messenger().handle("store", async |_| "stored");
-    let (messenger, caller) = (nodes[0].messenger(), nodes[1].messenger());
-    let (jobs, feeds) = (GatedJob::new(&nodes[0]), GatedJob::new(&nodes[0]));
+    let messenger = nodes[0].messenger();
+    let caller = nodes[1].messenger();
+    let jobs = GatedJob::new(&nodes[0]);
+    let feeds = GatedJob::new(&nodes[0]);
     let job = messenger.handle_with("job", jobs.clone(), async |work, _| work.run().await);
     let feed = messenger.handle_streams_with("feed", feeds.clone(), async |work, stream| {
         let _stream = stream.accept();

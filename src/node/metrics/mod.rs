@@ -114,11 +114,13 @@ impl<R> MetricDefinition<R> {
 impl From<RttHistogram> for MetricValue {
     fn from(histogram: RttHistogram) -> Self {
         let mut cumulative = 0;
-        let counts = RTT_BUCKET_BOUNDS.iter().zip(histogram.counts);
-        let buckets = counts.map(|(bound, count)| {
-            cumulative += count;
-            (bound.as_secs_f64(), cumulative)
-        });
+        let buckets = RTT_BUCKET_BOUNDS
+            .iter()
+            .zip(histogram.counts)
+            .map(|(bound, count)| {
+                cumulative += count;
+                (bound.as_secs_f64(), cumulative)
+            });
         Self::Histogram {
             buckets: buckets.collect(),
             count: histogram.count(),

@@ -361,8 +361,10 @@ fn members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
 
 fn live_members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     for role in [Role::Broker, Role::Gateway] {
-        let live = snapshot.members.iter();
-        let live = live.filter(|it| it.state().is_live() && it.record().role == role);
+        let live = snapshot
+            .members
+            .iter()
+            .filter(|it| it.state().is_live() && it.record().role == role);
         emit(&[role.as_str()], live.count() as f64);
     }
 }
@@ -451,8 +453,11 @@ fn certificate_expiry(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     let Some(status) = &snapshot.certificates else {
         return;
     };
-    let soonest = status.soonest.as_ref().map(|soonest| soonest.not_after);
-    let soonest = soonest.map_or(status.not_after, |other| other.min(status.not_after));
+    let soonest = status
+        .soonest
+        .as_ref()
+        .map(|soonest| soonest.not_after)
+        .map_or(status.not_after, |other| other.min(status.not_after));
     emit(&["own"], status.not_after.as_secs() as f64);
     emit(&["soonest"], soonest.as_secs() as f64);
 }

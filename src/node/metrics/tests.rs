@@ -23,7 +23,8 @@ async fn prometheus_registry_collects_several_nodes() {
     let registry = Registry::new();
     let orders = IntCounter::new("shop_orders_total", "Orders.").unwrap();
     registry.register(Box::new(orders.clone())).unwrap();
-    let (one, two) = (start("1").await, start("2").await);
+    let one = start("1").await;
+    let two = start("2").await;
     for node in [&one, &two] {
         registry.register(Box::new(node.collector())).unwrap();
     }

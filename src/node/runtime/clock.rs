@@ -94,7 +94,8 @@ mod tests {
     fn clock_is_monotonic_from_wall_clock() {
         let before = wall_clock();
         let clock = NodeClock::start(Arc::new(SocketOptions::default()));
-        let (one, two) = (clock.now(), clock.now());
+        let one = clock.now();
+        let two = clock.now();
         assert!(before <= one && one <= two);
         assert_eq!(clock.until(Timestamp::ZERO), Duration::ZERO);
         assert!(clock.until(two + Duration::from_secs(60)) > Duration::from_secs(30));

@@ -136,8 +136,8 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
         source,
     };
     let bytes = Zeroizing::new(fs::read(file).map_err(failed)?);
-    let text = std::str::from_utf8(&bytes);
-    let text = text.map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+    let text = std::str::from_utf8(&bytes)
+        .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
     // If the file is something else, it may be long. Only its start is kept.
     Ok(Zeroizing::new(truncate_str(text, FILE_LEN_MAX).to_owned()))
 }

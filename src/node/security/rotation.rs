@@ -159,8 +159,12 @@ impl CertRotation {
         let is_named = |tls: &&TlsContext| Ok(*tls.leaf_sha256().as_bytes()) == leaf;
         let previous = self.signing.take();
         let known = [Some(&self.files), Some(&self.current), previous.as_ref()];
-        let signer = known.into_iter().flatten().find(is_named);
-        let signer = signer.unwrap_or(&self.current).clone();
+        let signer = known
+            .into_iter()
+            .flatten()
+            .find(is_named)
+            .unwrap_or(&self.current)
+            .clone();
         self.signing = Some(signer.clone());
         signer
     }
@@ -220,12 +224,15 @@ impl CertRotation {
         let is_idle = self.needed_by.is_empty() && review.covered > 0 && self.offered().is_none();
         self.idle_reviews = if is_idle { self.idle_reviews + 1 } else { 0 };
         if review.needing >= review.covered {
-            let expired = self.previous.iter_mut().filter(|(_, ends)| *ends <= now);
-            expired.for_each(|(_, ends)| *ends = now + self.overlap);
+            self.previous
+                .iter_mut()
+                .filter(|(_, ends)| *ends <= now)
+                .for_each(|(_, ends)| *ends = now + self.overlap);
         }
-        match self.idle_reviews >= IDLE_REVIEWS {
-            true => self.previous.clear(),
-            false => self.previous.retain(|(_, ends)| *ends > now),
+        if self.idle_reviews >= IDLE_REVIEWS {
+            self.previous.clear();
+        } else {
+            self.previous.retain(|(_, ends)| *ends > now);
         }
         let has_changed = self.previous.len() < before;
         if has_changed {

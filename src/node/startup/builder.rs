@@ -271,10 +271,13 @@ mod tests {
 
     #[test]
     fn builder_accepts_strings_and_lists() {
-        let (text, contacts) = (String::from("1"), "a:1,b:2");
-        let builder = NodeBuilder::new().member_id(&text).cluster_name(&text);
-        let builder = builder.metadata(&text, &text).metadata("port", b"80");
-        let builder = builder
+        let text = String::from("1");
+        let contacts = "a:1,b:2";
+        let builder = NodeBuilder::new()
+            .member_id(&text)
+            .cluster_name(&text)
+            .metadata(&text, &text)
+            .metadata("port", b"80")
             .token(&text)
             .contact_points(contacts.split(','))
             .contact_points([&String::from("c:3")]);

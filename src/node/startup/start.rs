@@ -321,9 +321,11 @@ async fn advertised(
     let port = config.advertised_port.unwrap_or_else(|| bound.port());
     match &config.advertised_host {
         Some(host) => {
-            let (field, same_family_as) = (ConfigField::AdvertisedHost, Some(bound.ip()));
+            let field = ConfigField::AdvertisedHost;
+            let same_family_as = Some(bound.ip());
             let addr = resolve(runtime, field, (host, port), same_family_as).await?;
-            let (ip, bound) = (addr.ip(), bound.ip());
+            let ip = addr.ip();
+            let bound = bound.ip();
             if bound.is_ipv4() != ip.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
                 let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
                 return Err(ConfigField::AdvertisedHost.invalid()(mismatch));

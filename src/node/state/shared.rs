@@ -302,7 +302,8 @@ mod tests {
             voters: Vec::new(),
         };
         let core = Membership::new(Timestamp::from_secs(1), options, Seed::new([1; 32]));
-        let (id, options) = (core.local().id().clone(), MessagingConfig::default());
+        let id = core.local().id().clone();
+        let options = MessagingConfig::default();
         let clock = NodeClock::start(Arc::new(SocketOptions::default()));
         let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
         Arc::new(NodeState::new(clock, core, Arc::default(), None, messaging))

@@ -46,16 +46,18 @@ impl HandshakeStats {
     /// Returns one entry for each result that has occurred.
     pub(crate) fn list(&self) -> Vec<HandshakeCount> {
         let counted = self.lock();
-        let entries = counted.iter().map(|(key, count)| {
-            let (is_dialed, code, key_exchange) = *key;
-            HandshakeCount {
-                is_dialed,
-                code,
-                key_exchange,
-                count: *count,
-            }
-        });
-        entries.collect()
+        counted
+            .iter()
+            .map(|(key, count)| {
+                let (is_dialed, code, key_exchange) = *key;
+                HandshakeCount {
+                    is_dialed,
+                    code,
+                    key_exchange,
+                    count: *count,
+                }
+            })
+            .collect()
     }
 
     fn count(&self, key: HandshakeKey) {

@@ -49,13 +49,17 @@ impl IsolationWarning {
         if !self.poll_due(now, live) {
             return;
         }
-        let (expected, remedy) = (self.expected, self.remedy(names));
+        let expected = self.expected;
+        let remedy = self.remedy(names);
         tracing::warn!("this node is alone, but {expected} members are expected; {remedy}");
     }
 
     fn remedy(&self, names: &BTreeMap<ContactPoint, Vec<SocketAddr>>) -> String {
-        let unresolved = names.iter().filter(|(_, addrs)| addrs.is_empty());
-        let unresolved: Vec<_> = unresolved.map(|(name, _)| name.to_string()).collect();
+        let unresolved: Vec<_> = names
+            .iter()
+            .filter(|(_, addrs)| addrs.is_empty())
+            .map(|(name, _)| name.to_string())
+            .collect();
         match (&unresolved[..], self.refusal) {
             ([], None) => "no node of this cluster answers at initialContactPoints".to_owned(),
             ([], Some((addr, code))) => {
@@ -89,8 +93,8 @@ mod tests {
 
     #[test]
     fn isolated_node_warns_at_intervals() {
-        let (mut expects_three, mut expects_none) =
-            (IsolationWarning::new(3), IsolationWarning::new(1));
+        let mut expects_three = IsolationWarning::new(3);
+        let mut expects_none = IsolationWarning::new(1);
         let rows = [
             (0, 1, false),
             (14, 1, false),

@@ -50,7 +50,8 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
     pub(crate) fn is_first(&mut self, now: Timestamp, kind: Kind) -> bool {
         let is_first = !self.windows.contains_key(&kind);
         if is_first {
-            let (since, lines) = (now, 1);
+            let since = now;
+            let lines = 1;
             self.windows.insert(kind, RateWindow { since, lines });
         }
         is_first
@@ -78,8 +79,10 @@ mod tests {
     #[test]
     fn log_flood_is_suppressed_and_counted() {
         let mut limiter = LogLimiter::new();
-        let (start, end) = (Timestamp::from_secs(100), Timestamp::from_secs(160));
-        let (flood, other) = (("refused", "UnknownIssuer"), ("refused", "BadSignature"));
+        let start = Timestamp::from_secs(100);
+        let end = Timestamp::from_secs(160);
+        let flood = ("refused", "UnknownIssuer");
+        let other = ("refused", "BadSignature");
         let logged = (0..100_000).filter(|_| limiter.allow(start, flood)).count();
         assert_eq!(logged as u64, LINES_MAX);
         assert!(!limiter.was_allowed(&flood) && limiter.was_allowed(&other));
@@ -100,7 +103,8 @@ mod tests {
     #[test]
     fn repeated_error_is_logged_once_per_window() {
         let mut limiter = LogLimiter::new();
-        let (start, kind) = (Timestamp::from_secs(100), "no room");
+        let start = Timestamp::from_secs(100);
+        let kind = "no room";
         let logged = (0..600).filter(|_| limiter.is_first(start, kind)).count();
         assert_eq!(logged, 1);
         assert_eq!(limiter.take_suppressed(start + WINDOW), []);

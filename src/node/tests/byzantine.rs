@@ -215,8 +215,11 @@ async fn false_accusations_do_not_remove_members() {
         let refutations = |node| stats(node).swim.refutations;
         let before: Vec<_> = attack.honest().iter().map(refutations).collect();
         let all_have_refuted = || {
-            let mut nodes = attack.honest().iter().zip(&before);
-            nodes.all(|(node, before)| refutations(node) > *before)
+            attack
+                .honest()
+                .iter()
+                .zip(&before)
+                .all(|(node, before)| refutations(node) > *before)
         };
         let spared = id(attack.attacker());
         let accuse = move |attacker: &mut ByzantineNode<'_>| attacker.accuse_all_but(&spared, kind);
@@ -257,8 +260,10 @@ async fn sybil_members_stay_within_limit() {
         attack.repeat(announce, is_limit_reached).await;
 
         let members = victim.members();
-        let admitted = members.iter().filter(|it| it.record().addr == addr);
-        let admitted: Vec<_> = admitted.collect();
+        let admitted: Vec<_> = members
+            .iter()
+            .filter(|it| it.record().addr == addr)
+            .collect();
         assert!((1..=limit).contains(&admitted.len()), "{}", admitted.len());
         assert!(admitted.iter().all(|member| !member.is_validated()));
     }
@@ -297,8 +302,9 @@ async fn guessed_acks_do_not_validate_address() {
     let is_known = || victim.member(&sybil_id).is_some();
     attack.repeat(sync, is_known).await;
     let to = id(victim);
-    let secret = timeout(TEST_TIMEOUT, receive_ping(&third_party, &to)).await;
-    let secret = secret.expect("the victim pings a new member");
+    let secret = timeout(TEST_TIMEOUT, receive_ping(&third_party, &to))
+        .await
+        .expect("the victim pings a new member");
 
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let acks = || stats(victim).datagrams.received_by_kind[MessageKind::Ack as usize].datagrams;

@@ -43,7 +43,8 @@ impl ClusterCa {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
-        let (chain, key) = (certificate.pem() + &self.0.pem(), key.serialize_pem());
+        let chain = certificate.pem() + &self.0.pem();
+        let key = key.serialize_pem();
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
@@ -160,8 +161,8 @@ impl TappedCluster {
     /// Returns the members and the refusals that each node sees.
     fn describe_nodes(&self) -> Vec<String> {
         let describe = |node: &Node| {
-            let members = node.members();
-            let members = members.iter().map(|member| format!("{member:?}"));
+            let view = node.members();
+            let members = view.iter().map(|member| format!("{member:?}"));
             format!(
                 "{:?}, refused {:?}",
                 members.collect::<Vec<_>>(),

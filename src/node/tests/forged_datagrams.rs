@@ -148,7 +148,8 @@ impl DatagramForger {
 
     /// Returns a message of any kind, with false updates after it.
     pub(super) fn body(&mut self, target: &MemberId) -> Vec<u8> {
-        let (probe, view) = (self.rng.random(), self.rng.random());
+        let probe = self.rng.random();
+        let view = self.rng.random();
         let generation = self.pick().record().generation;
         let target = target.as_str();
         let messages = [

@@ -254,7 +254,8 @@ impl<'a> TrafficInjector<'a> {
 
     async fn connect_one(&mut self, victim: usize, mode: DialMode, bytes: &[u8]) {
         let from = loopback(&mut self.forger);
-        let (name, to) = (name(victim), self.cluster.node_addr(victim));
+        let name = name(victim);
+        let to = self.cluster.node_addr(victim);
         self.frame_forger.send(mode, (&name, to), from, bytes).await;
         self.connections += 1;
     }

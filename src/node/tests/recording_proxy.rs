@@ -96,7 +96,8 @@ impl CapturingProxy {
         let (mut from_dialer, mut to_dialer) = dialer.into_split();
         let (mut from_node, mut to_node) = node.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_node, &mut to_dialer).await });
-        let (mut sent, mut buffer) = (Vec::new(), [0; 4_096]);
+        let mut sent = Vec::new();
+        let mut buffer = [0; 4_096];
         while let Ok(len @ 1..) = from_dialer.read(&mut buffer).await {
             to_node.write_all(&buffer[..len]).await?;
             let capacity = STREAM_LEN_MAX - sent.len();

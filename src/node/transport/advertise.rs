@@ -48,12 +48,13 @@ pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
         .await
         .map_err(|_| io::ErrorKind::TimedOut)??
         .collect();
-    match addrs.is_empty() {
-        true => Err(io::Error::new(
+    if addrs.is_empty() {
+        Err(io::Error::new(
             io::ErrorKind::NotFound,
             "the name has no address",
-        )),
-        false => Ok(addrs),
+        ))
+    } else {
+        Ok(addrs)
     }
 }
 
@@ -148,8 +149,11 @@ async fn resolve_all(contacts: &[ContactPoint]) -> Vec<SocketAddr> {
     }
     let mut resolved = lookups.join_all().await;
     resolved.sort_by_key(|(index, _)| *index);
-    let addrs = resolved.into_iter().filter_map(|(_, addrs)| addrs.ok());
-    addrs.flatten().collect()
+    resolved
+        .into_iter()
+        .filter_map(|(_, addrs)| addrs.ok())
+        .flatten()
+        .collect()
 }
 
 /// Returns the address from which packets to `target` leave. Connecting a datagram socket looks up
@@ -170,10 +174,10 @@ fn interface_addrs() -> impl Iterator<Item = IpAddr> {
         tracing::debug!(%error, "cannot list the network interfaces");
         Vec::new()
     });
-    let up = interfaces
+    interfaces
         .into_iter()
-        .filter(if_addrs::Interface::is_oper_up);
-    up.map(|interface| interface.ip())
+        .filter(if_addrs::Interface::is_oper_up)
+        .map(|interface| interface.ip())
 }
 
 /// Returns the addresses that this machine's name resolves to.
@@ -188,8 +192,8 @@ async fn machine_addrs() -> Vec<IpAddr> {
 /// Returns the name of this machine.
 fn machine_name() -> Option<String> {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let name = kernel.or_else(|| std::env::var("HOSTNAME").ok())?;
-    let name = name.trim();
+    let untrimmed = kernel.or_else(|| std::env::var("HOSTNAME").ok())?;
+    let name = untrimmed.trim();
     (!name.is_empty()).then(|| name.to_owned())
 }
 

@@ -248,8 +248,11 @@ async fn read_frame(
         return Err(RefusalCode::ProtocolViolation.into());
     }
     let mut payload = Vec::new();
-    let mut rest = reader.take(header.len as u64);
-    rest.read_to_end(&mut payload).await.map_err(io_failure)?;
+    reader
+        .take(header.len as u64)
+        .read_to_end(&mut payload)
+        .await
+        .map_err(io_failure)?;
     if payload.len() < header.len {
         return Err(io_failure(io::ErrorKind::UnexpectedEof.into()));
     }

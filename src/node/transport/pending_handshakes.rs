@@ -221,14 +221,15 @@ mod tests {
         handshakes: &PendingHandshakes,
         from: &[(IpAddr, bool)],
     ) -> Vec<HandshakePermit> {
-        let permits = from.iter().map(|(from, sends_data)| {
-            let permit = handshakes.acquire(*from);
-            if *sends_data {
-                permit.record_data();
-            }
-            permit
-        });
-        permits.collect()
+        from.iter()
+            .map(|(from, sends_data)| {
+                let permit = handshakes.acquire(*from);
+                if *sends_data {
+                    permit.record_data();
+                }
+                permit
+            })
+            .collect()
     }
 
     async fn evicted_indices(permits: &[HandshakePermit]) -> Vec<usize> {
@@ -245,7 +246,9 @@ mod tests {
 
     #[tokio::test]
     async fn busiest_source_loses_oldest_idle_connection() {
-        let (one, two, three) = (v4(1), v4(2), v4(3));
+        let one = v4(1);
+        let two = v4(2);
+        let three = v4(3);
         let [near, far] = ["fd77::1:1", "fd77::2:2"].map(|ip| ip.parse().unwrap());
         let rows = [
             ("the oldest", [(one, false); 4], 0),

@@ -40,7 +40,8 @@ pub fn verify(
         source: None,
     })?;
     let hosts = [host(&claims.advertised).to_owned()];
-    let (claim, chain) = (claim(&claims.id, &hosts), to_der_chain(&identity.chain));
+    let claim = claim(&claims.id, &hosts);
+    let chain = to_der_chain(&identity.chain);
     let signature = IdentitySignature {
         scheme: identity.scheme,
         bytes: identity.signature.clone(),
@@ -62,11 +63,14 @@ pub fn check_chain(
     now: Timestamp,
 ) -> Option<PeerCheckFailure> {
     let hosts = [host(advertised).to_owned()];
-    let (claim, chain) = (claim(id, &hosts), to_der_chain(chain));
+    let claim = claim(id, &hosts);
+    let chain = to_der_chain(chain);
     let client = (tls.client_auth() != ClientAuth::None).then_some(PeerRole::Client);
-    let roles = std::iter::once(PeerRole::Server).chain(client);
-    let mut errors = roles.filter_map(|role| tls.verify_claims(&chain, role, &claim, now).err());
-    errors.next().map(|error| to_failure(&error))
+    std::iter::once(PeerRole::Server)
+        .chain(client)
+        .filter_map(|role| tls.verify_claims(&chain, role, &claim, now).err())
+        .next()
+        .map(|error| to_failure(&error))
 }
 
 /// Like [`check_chain`], but the member is unchanged, and this node would use the candidate file.

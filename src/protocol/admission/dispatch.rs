@@ -66,14 +66,16 @@ impl Admission {
         let (Some(peer), Some(theirs)) = (handshake.peer(), handshake.theirs()) else {
             return Ok(());
         };
-        let (work, theirs) = (work.clone(), theirs.clone());
+        let work = work.clone();
+        let theirs = theirs.clone();
         let context = &mut self.state.context(now);
         let links = &mut self.links;
         let purpose = theirs.purpose;
         match work {
             LinkTask::Accepted => match purpose {
                 LinkPurpose::DialBack(join) => {
-                    let (joiner, local) = (&self.joiner, context.local);
+                    let joiner = &self.joiner;
+                    let local = context.local;
                     let echo = joiner.check_dial_back(local, links, join, &peer, &theirs)?;
                     links.send_hello(context, link, echo);
                 }
@@ -100,7 +102,8 @@ impl Admission {
                 links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
             }
             LinkTask::DialBack(join) => {
-                let (acceptor, echo) = (&mut self.acceptor, theirs.echo);
+                let acceptor = &mut self.acceptor;
+                let echo = theirs.echo;
                 acceptor.handle_dial_back(context, links, link, join, &peer, echo)?;
             }
             LinkTask::JoinAttempt(_)
@@ -130,7 +133,8 @@ impl Admission {
             let link = closed.link;
             self.identities.cancel(link);
             let context = &mut self.state.context(now);
-            let (acceptor, links) = (&mut self.acceptor, &mut self.links);
+            let acceptor = &mut self.acceptor;
+            let links = &mut self.links;
             match closed.task {
                 LinkTask::Accepted | LinkTask::HandedOver | LinkTask::Authenticated => {}
                 LinkTask::Check { check, .. } => {

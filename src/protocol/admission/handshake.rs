@@ -208,8 +208,9 @@ impl LinkHandshake {
         // A listener sends its introduction only to a proven dialer. A dialer sends it only after
         // its hello.
         let is_allowed = self.ours.is_some() && !self.has_sent_identity;
-        let signed_identity = local.signed_identity(&self.opened.channel);
-        let signed_identity = signed_identity.filter(|_| is_allowed);
+        let signed_identity = local
+            .signed_identity(&self.opened.channel)
+            .filter(|_| is_allowed);
         self.has_sent_identity = true;
         let signed_identity = signed_identity.ok_or(RefusalCode::ProtocolViolation)?;
         Ok(HandshakeStep::Reply(Frame::Identity(
@@ -305,7 +306,8 @@ impl LinkHandshake {
     /// Returns the bytes over which the end `side` proves that it has the join token. Returns
     /// `None` before both ends have sent hellos.
     pub(super) fn token_statement(&self, side: Side) -> Option<Vec<u8>> {
-        let (ours, theirs) = (self.ours.as_ref()?.encode(), &self.theirs.as_ref()?.encoded);
+        let ours = self.ours.as_ref()?.encode();
+        let theirs = &self.theirs.as_ref()?.encoded;
         let (dialer, listener) = match self.opened.side {
             Side::Dialer => (&ours, theirs),
             Side::Listener => (theirs, &ours),

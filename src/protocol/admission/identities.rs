@@ -108,12 +108,13 @@ impl IdentityInterner {
     fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
         let mut interned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let slot = interned.entry(verified.hash.digest()).or_default();
-        let known = slot.upgrade().filter(|known| **known == verified);
-        known.unwrap_or_else(|| {
-            let verified = Arc::new(verified);
-            *slot = Arc::downgrade(&verified);
-            verified
-        })
+        slot.upgrade()
+            .filter(|known| **known == verified)
+            .unwrap_or_else(|| {
+                let verified = Arc::new(verified);
+                *slot = Arc::downgrade(&verified);
+                verified
+            })
     }
 }
 

@@ -112,20 +112,23 @@ impl Joiner {
             .authenticated()
             .expect("the handshake is complete");
         let token = context.local.prove_token(handshake);
-        let identity = context.local.identity();
-        let identity = identity.expect("no node joins without an identity");
+        let identity = context
+            .local
+            .identity()
+            .expect("no node joins without an identity");
         let record = identity.record.clone();
-        let request = match attempt.is_dry_run {
-            false => Frame::JoinRequest {
+        let request = if attempt.is_dry_run {
+            Frame::DryRunJoin {
                 join,
                 record,
                 token,
-            },
-            true => Frame::DryRunJoin {
+            }
+        } else {
+            Frame::JoinRequest {
                 join,
                 record,
                 token,
-            },
+            }
         };
         context.send_secret(authenticated, request);
         links.set_deadline(link, context.now + JOIN_REPLY_TIMEOUT);
@@ -145,8 +148,10 @@ impl Joiner {
         let Some(link) = attempt.map(|attempt| attempt.link) else {
             return;
         };
-        let authenticated = links.handshake(link).and_then(LinkHandshake::authenticated);
-        let authenticated = authenticated.expect("a contact accepts us on a proven connection");
+        let authenticated = links
+            .handshake(link)
+            .and_then(LinkHandshake::authenticated)
+            .expect("a contact accepts us on a proven connection");
         let ring = context.local.keys_to_send(ring);
         context.send_secret(authenticated, Frame::JoinDone { join, ring });
         links.hand_to_parent(context, link);
@@ -171,7 +176,8 @@ impl Joiner {
         links: &mut LinkTable,
         join: JoinId,
     ) {
-        let (link, identity) = (self.link(join), context.local.identity());
+        let link = self.link(join);
+        let identity = context.local.identity();
         if let (Some(link), Some(identity)) = (link, identity) {
             let min = identity.generation;
             self.end(context, links, join, JoinOutcome::Retry { min });
@@ -208,8 +214,10 @@ impl Joiner {
         join: JoinId,
         frame: Frame,
     ) -> Result<Option<Frame>, RefusalCode> {
-        let attempt = self.attempts.get_mut(&join);
-        let attempt = attempt.ok_or(RefusalCode::ProtocolViolation)?;
+        let attempt = self
+            .attempts
+            .get_mut(&join)
+            .ok_or(RefusalCode::ProtocolViolation)?;
         let link = attempt.link;
         let generation_max = (context.now + GENERATION_AHEAD_MAX).as_millis();
         if reply_join_id(&frame).is_some_and(|id| id != join) {

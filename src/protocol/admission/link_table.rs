@@ -83,8 +83,9 @@ impl LinkTable {
         // A driver limits the TCP connection and the TLS handshake to one handshake time-out each.
         // This limit is for drivers that do not.
         let handshake_timeout = context.local.options().handshake_timeout;
-        let timeout = task.timeout(handshake_timeout);
-        let timeout = timeout.unwrap_or(2 * handshake_timeout);
+        let timeout = task
+            .timeout(handshake_timeout)
+            .unwrap_or(2 * handshake_timeout);
         self.deadlines.set(link, context.now + timeout);
         self.open.insert(link, LinkEntry::new(addr, None, task));
         context.actions.push_back(AdmissionAction::Open {
@@ -307,7 +308,8 @@ impl LinkTable {
             (frame, LinkTask::Authenticated) => return check_parent_frame(frame),
             (Frame::Bye, _) => LinkClosure::Bye(RefusalCode::Unreachable),
             (frame, _) if handshake.authenticated().is_none() => {
-                let (now, local) = (context.now, context.local);
+                let now = context.now;
+                let local = context.local;
                 let own_nonces = &self.own_nonces;
                 let step = handshake.handle_frame(now, local, cache, own_nonces, frame)?;
                 return Ok(self.advance(context, link, step));
@@ -378,12 +380,13 @@ impl LinkTable {
         echo: Option<[u8; 32]>,
     ) {
         let handshake = self.handshake_mut(link);
-        let purpose = handshake.purpose();
-        let purpose = purpose.expect("the dialer has sent its hello");
+        let purpose = handshake.purpose().expect("the dialer has sent its hello");
         let nonce = context.secrets.nonce();
         let channel = handshake.channel();
-        let hello = context.local.hello(channel, purpose, nonce, echo);
-        let hello = hello.expect("a node without an identity answers nobody");
+        let hello = context
+            .local
+            .hello(channel, purpose, nonce, echo)
+            .expect("a node without an identity answers nobody");
         let frame = handshake.create_hello(context.local, hello);
         context.send(link, frame);
     }
@@ -409,7 +412,8 @@ impl LinkTable {
     pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
         self.set_task(link, LinkTask::Authenticated);
         let handshake = self.handshake_mut(link);
-        let (authenticated, purpose) = (handshake.authenticated(), handshake.purpose());
+        let authenticated = handshake.authenticated();
+        let purpose = handshake.purpose();
         context.actions.push_back(AdmissionAction::Authenticated {
             link: authenticated.expect("the handshake is complete"),
             peer: handshake.peer().expect("proven by its hello"),
@@ -499,8 +503,11 @@ impl LinkTable {
 
     /// Returns the number of accepted connections that count for [`UNAUTHENTICATED_MAX`].
     fn unauthenticated_count(&self) -> usize {
-        let tasks = self.open.values().map(|entry| &entry.task);
-        tasks.filter(|task| task.is_from_non_member()).count()
+        self.open
+            .values()
+            .map(|entry| &entry.task)
+            .filter(|task| task.is_from_non_member())
+            .count()
     }
 
     #[cfg(test)]
@@ -511,8 +518,9 @@ impl LinkTable {
     /// Returns whether all connections belong to the parent.
     #[cfg(test)]
     pub(super) fn are_all_handed_over(&self) -> bool {
-        let mut links = self.open.values();
-        links.all(|entry| matches!(entry.task, LinkTask::HandedOver | LinkTask::Authenticated))
+        self.open
+            .values()
+            .all(|entry| matches!(entry.task, LinkTask::HandedOver | LinkTask::Authenticated))
     }
 }
 

@@ -247,20 +247,23 @@ impl LocalIdentity {
             return Ok(());
         };
         let proof = proof.ok_or(RefusalCode::TokenRequired)?;
-        let statement = handshake.token_statement(handshake.side().other());
-        let statement = statement.expect("both ends of a proven connection have sent hellos");
-        match token.verify(&statement, &proof) {
-            true => Ok(()),
-            false => Err(RefusalCode::TokenMismatch),
+        let statement = handshake
+            .token_statement(handshake.side().other())
+            .expect("both ends of a proven connection have sent hellos");
+        if token.verify(&statement, &proof) {
+            Ok(())
+        } else {
+            Err(RefusalCode::TokenMismatch)
         }
     }
 
     /// Returns the gossip keys that a frame may contain. Without TLS there are none, because such a
     /// connection proves nothing.
     pub(super) fn keys_to_send(&self, ring: WireKeyring) -> WireKeyring {
-        match self.options.tls {
-            true => ring,
-            false => WireKeyring::default(),
+        if self.options.tls {
+            ring
+        } else {
+            WireKeyring::default()
         }
     }
 

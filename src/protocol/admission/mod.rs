@@ -155,7 +155,8 @@ impl Admission {
             LinkChange::Opened(opened) if link.is_dialed() => {
                 let echo = match self.links.task(link) {
                     Some(LinkTask::DialBack(join)) => {
-                        let (local, links) = (context.local, &self.links);
+                        let local = context.local;
+                        let links = &self.links;
                         self.acceptor.joiner_nonce(local, links, *join)
                     }
                     _ => None,
@@ -389,7 +390,8 @@ impl Admission {
         let Some((task, handshake)) = self.awaiting_authorization(link) else {
             return;
         };
-        let (task, peer) = (task.clone(), handshake.peer());
+        let task = task.clone();
+        let peer = handshake.peer();
         let context = &mut self.state.context(now);
         match (task, verdict) {
             (_, Err(code)) => self.refuse_listener(now, link, code),

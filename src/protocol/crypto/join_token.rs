@@ -55,12 +55,15 @@ impl JoinToken {
         let mut lines = secret.trim_start().lines().map(str::trim);
         let first = lines.next().unwrap_or_default();
         let second = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-        let secrets = [Some(first), second].into_iter().flatten();
-        let secrets = secrets.map(|secret| match secret.len() {
-            len if len < TOKEN_LEN_MIN => Err(TokenError::TooShort { len }),
-            len if len > TOKEN_LEN_MAX => Err(TokenError::TooLong { len }),
-            _ => Ok(Zeroizing::new(secret.into())),
-        });
+        let secrets =
+            [Some(first), second]
+                .into_iter()
+                .flatten()
+                .map(|secret| match secret.len() {
+                    len if len < TOKEN_LEN_MIN => Err(TokenError::TooShort { len }),
+                    len if len > TOKEN_LEN_MAX => Err(TokenError::TooLong { len }),
+                    _ => Ok(Zeroizing::new(secret.into())),
+                });
         Ok(Self(secrets.collect::<Result<_, _>>()?))
     }
 
@@ -79,8 +82,9 @@ impl JoinToken {
     /// Checks in constant time whether a proof for this statement was made with one of the secrets.
     #[must_use]
     pub fn verify(&self, statement: &[u8], proof: &[u8; 32]) -> bool {
-        let mut secrets = self.0.iter();
-        secrets.any(|secret| hmac::verify(&key(secret), statement, proof).is_ok())
+        self.0
+            .iter()
+            .any(|secret| hmac::verify(&key(secret), statement, proof).is_ok())
     }
 }
 

@@ -36,10 +36,11 @@ impl GossipKeyPair {
             Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are an Ed25519 key");
         let public = pair.public_key().as_ref();
         let agreement_key = hash(b"Phalanx agreement key v1", &[seed]);
-        let agreement_key = PrivateKey::from_private_key(&X25519, &*agreement_key);
-        let agreement_key = agreement_key.expect("any 32 bytes are an X25519 key");
-        let agreement = agreement_key.compute_public_key();
-        let agreement = agreement.expect("every X25519 key has a public half");
+        let agreement_key = PrivateKey::from_private_key(&X25519, &*agreement_key)
+            .expect("any 32 bytes are an X25519 key");
+        let agreement = agreement_key
+            .compute_public_key()
+            .expect("every X25519 key has a public half");
         Self {
             public: public
                 .try_into()
@@ -71,9 +72,10 @@ impl GossipKeyPair {
     #[must_use]
     pub fn agree(&self, theirs: &[u8; 32]) -> Option<PairSecret> {
         let peer = agreement::UnparsedPublicKey::new(&X25519, theirs);
-        let (low, high) = match self.agreement < *theirs {
-            true => (&self.agreement, theirs),
-            false => (theirs, &self.agreement),
+        let (low, high) = if self.agreement < *theirs {
+            (&self.agreement, theirs)
+        } else {
+            (theirs, &self.agreement)
         };
         let derive = |shared: &[u8]| Ok(hash(b"Phalanx pair v1", &[shared, low, high]));
         let secret = agreement::agree(&self.agreement_key, peer, (), derive).ok()?;

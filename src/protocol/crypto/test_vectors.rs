@@ -27,8 +27,10 @@ const FRAME_HEADER_LEN: usize = 8;
 fn keys(seed: u8) -> (GossipKeyPair, [u8; 32]) {
     let pair = GossipKeyPair::from_seed(&[seed; 32]);
     let private = sha256(&[&b"Phalanx agreement key v1"[..], &[seed; 32]].concat());
-    let public = PrivateKey::from_private_key(&X25519, &private).unwrap();
-    let public = public.compute_public_key().unwrap();
+    let public = PrivateKey::from_private_key(&X25519, &private)
+        .unwrap()
+        .compute_public_key()
+        .unwrap();
     assert_eq!(public.as_ref(), pair.agreement());
     (pair, private)
 }
@@ -36,8 +38,9 @@ fn keys(seed: u8) -> (GossipKeyPair, [u8; 32]) {
 /// Formats bytes in hexadecimal digits, in lines that fit on a page.
 fn row(name: &str, bytes: &[u8]) -> String {
     let lines = bytes.chunks(44).map(|line| {
-        let digits = line.iter().map(|byte| format!("{byte:02x}"));
-        digits.collect::<String>()
+        line.iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<String>()
     });
     format!("{name}\n  {}\n", lines.collect::<Vec<_>>().join("\n  "))
 }
@@ -85,7 +88,8 @@ fn docs_have_test_vectors() {
     assert!(verify(&one.public(), &statement, &signature));
     let update = encode_record(&record, &signature);
 
-    let (epoch, secret) = (1, [3; 32]);
+    let epoch = 1;
+    let secret = [3; 32];
     let key = GossipKey::from(&WireKey { epoch, secret });
     let ring = Keyring::new(Timestamp::ZERO, key, Duration::ZERO);
     let header = DatagramHeader {

@@ -56,11 +56,11 @@ impl MembershipContext<'_> {
     /// Returns up to `count` different live members at random, from those that this node has
     /// reached.
     pub(super) fn random_live(&mut self, count: usize) -> Vec<MemberId> {
-        let live = self
+        let sample = self
             .swim
             .members()
-            .filter(|member| is_live_and_validated(member));
-        let sample = live.sample(self.rng, count);
+            .filter(|member| is_live_and_validated(member))
+            .sample(self.rng, count);
         sample
             .into_iter()
             .map(|member| member.id().clone())

@@ -208,7 +208,8 @@ impl DatagramCodec {
             keys.handle_advertised(context, deps.connections, header.sender, advertised);
         }
         let body = GossipBody::decode(datagram.body)?;
-        let (sender, generation) = (header.sender, header.generation);
+        let sender = header.sender;
+        let generation = header.generation;
         let identities = deps.identities;
         identities.receive_body(context, local, sender, generation, &body)?;
         let received = &mut self.stats.received_by_kind;
@@ -264,9 +265,12 @@ impl DatagramCodec {
         if !context.is_tls() {
             return Ok(());
         }
-        let (generation, sequence) = (header.generation, header.sequence);
-        let sender = context.swim.member(header.sender);
-        let sender = sender.filter(|member| member.record().generation == generation);
+        let generation = header.generation;
+        let sequence = header.sequence;
+        let sender = context
+            .swim
+            .member(header.sender)
+            .filter(|member| member.record().generation == generation);
         match sender.map(|member| self.replay.accept(member.id(), generation, sequence)) {
             Some(false) => Err(DatagramError::Replayed { sequence }),
             Some(true) | None => Ok(()),
@@ -304,8 +308,10 @@ impl DatagramCodec {
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {
         let member = context.swim.member(to.as_str())?;
-        let (record, is_validated) = (member.record(), member.is_validated());
-        let (addr, own) = (record.addr, &context.options.local);
+        let record = member.record();
+        let is_validated = member.is_validated();
+        let addr = record.addr;
+        let own = &context.options.local;
         if !(record.udp && own.udp) {
             return Some(body);
         }
@@ -337,7 +343,8 @@ impl DatagramCodec {
         to: &MemberId,
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {
-        let (tls, keyring) = (context.is_tls(), keys.keyring());
+        let tls = context.is_tls();
+        let keyring = keys.keyring();
         let sender = context.options.local.id.as_str();
         let scope = if tls {
             DatagramScope::Tagged {

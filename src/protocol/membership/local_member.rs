@@ -98,9 +98,10 @@ impl LocalNode {
             return false;
         }
         let digest = self.signed_identity().map(|signed| signed.hash().digest());
-        let lifecycle = match self.is_draining {
-            true => Lifecycle::Draining,
-            false => Lifecycle::Active,
+        let lifecycle = if self.is_draining {
+            Lifecycle::Draining
+        } else {
+            Lifecycle::Active
         };
         let record = MemberRecord {
             metadata,

@@ -222,10 +222,10 @@ impl Parts {
             ),
         ];
         // References, because copies of the pairs would cost more than the rest.
-        let due = timers
+        let (at, timer) = timers
             .iter()
-            .filter_map(|(at, timer)| Some(((*at)?, timer)));
-        let (at, timer) = due.min_by_key(|(at, _)| *at)?;
+            .filter_map(|(at, timer)| Some(((*at)?, timer)))
+            .min_by_key(|(at, _)| *at)?;
         Some(Wakeup { at, timer: *timer })
     }
 }
@@ -436,7 +436,8 @@ impl Membership {
     ) {
         self.now = now;
         let (mut context, parts) = self.split();
-        let (connectivity, connections) = (&mut parts.connectivity, &parts.connections);
+        let connectivity = &mut parts.connectivity;
+        let connections = &parts.connections;
         connectivity.handle_chain_verified(&mut context, connections, id, fault);
         self.run_to_quiescence();
     }
@@ -449,7 +450,8 @@ impl Membership {
         self.report_late_wakeup();
         self.admission.handle_timeout(now);
         let (mut context, parts) = self.split();
-        let (context, connections) = (&mut context, &mut parts.connections);
+        let context = &mut context;
+        let connections = &mut parts.connections;
         parts
             .keys
             .handle_timeout(context, connections, parts.local.is_running());

@@ -69,7 +69,8 @@ impl<T> EventQueue<T> {
         });
         self.events[free as usize] = Some(event);
         self.pushed += 1;
-        let (bucket, entry) = (bucket(at), Reverse((at, self.pushed, free)));
+        let bucket = bucket(at);
+        let entry = Reverse((at, self.pushed, free));
         if bucket <= self.current_bucket {
             self.current.push(entry);
         } else if bucket < self.current_bucket + BUCKETS {
@@ -138,7 +139,8 @@ mod tests {
     #[test]
     fn event_queue_pops_in_time_order() {
         let mut rng = Pcg64::seed_from_u64(1);
-        let (mut queue, mut expected) = (EventQueue::new(Timestamp::ZERO), BTreeSet::new());
+        let mut queue = EventQueue::new(Timestamp::ZERO);
+        let mut expected = BTreeSet::new();
         let mut now = Timestamp::from_secs(1_800_000_000).as_micros();
         for number in 0..20_000u64 {
             let span = [1, 300, 100_000, 3_000_000, 60_000_000][rng.random_range(0..5)];

@@ -177,7 +177,8 @@ impl HostTable {
 
     /// Returns whether the settings of two nodes allow them to be members of one cluster.
     pub(crate) fn are_compatible(&self, one: NodeId, other: NodeId) -> bool {
-        let (one, other) = (&self[one], &self[other]);
+        let one = &self[one];
+        let other = &self[other];
         one.options.cluster == other.options.cluster
             && one.credentials.is_some() == other.credentials.is_some()
     }
@@ -185,7 +186,8 @@ impl HostTable {
     /// Returns whether two nodes have the same contact points, or one is a contact point of the
     /// other.
     pub(crate) fn share_contact_points(&self, one: NodeId, other: NodeId) -> bool {
-        let (one, other) = (&self[one], &self[other]);
+        let one = &self[one];
+        let other = &self[other];
         let leads = |from: &SimHost, to: &SimHost| from.contacts.contains(&to.addr().into());
         one.contacts == other.contacts || leads(one, other) || leads(other, one)
     }
@@ -384,7 +386,8 @@ mod tests {
 
     #[test]
     fn address_table_tracks_current_and_previous_owners() {
-        let (a, b) = (NodeId(0), NodeId(1));
+        let a = NodeId(0);
+        let b = NodeId(1);
         let addr = |host| SocketAddr::from(([10, 0, 0, host], 1));
         let mut addrs = AddressTable::default();
         addrs.assign(addr(1), a);

@@ -322,9 +322,10 @@ impl Network {
         };
         self.world
             .record_node_event(node, Some(ProcessState::Up), "goes on");
-        match is_behind {
-            true => self.world.serve(node),
-            false => self.world.wake(node),
+        if is_behind {
+            self.world.serve(node)
+        } else {
+            self.world.wake(node)
         }
     }
 
@@ -562,10 +563,8 @@ impl Network {
         // The numbers are compared first, because that is cheap.
         let counts_agree =
             |observer: &NodeId| self.live_members_seen_by(*observer) == running.len();
-        let sees_all = |observer: &NodeId| {
-            let mut subjects = running.iter();
-            subjects.all(|subject| is_alive(*observer, *subject))
-        };
+        let sees_all =
+            |observer: &NodeId| running.iter().all(|subject| is_alive(*observer, *subject));
         running.iter().all(counts_agree) && running.iter().all(sees_all)
     }
 

@@ -25,7 +25,8 @@ use phalanx_time::Timestamp;
 impl PortCheckSyn {
     /// Sends the SYN of a node. The node always gets exactly one answer.
     pub(crate) fn begin(net: &mut NetContext<'_>, node: NodeId, seq: u64, addr: SocketAddr) {
-        let (now, process_number) = (net.queue.now(), net.hosts[node].starts);
+        let now = net.queue.now();
+        let process_number = net.hosts[node].starts;
         let deadline = now + PORT_CHECK_TIMEOUT;
         let Some(host) = net.hosts.node_at(addr) else {
             let response = DriverResponse::PortChecked {
@@ -70,9 +71,10 @@ impl PortCheckSyn {
     fn send(self, net: &mut NetContext<'_>, (from, to): (NodeId, NodeId)) -> Option<Timestamp> {
         let now = net.queue.now();
         let timeouts = (SYN_RETRANSMIT_TIMEOUT, PORT_CHECK_TIMEOUT);
-        let at = match is_path_open(net, from, to) {
-            true => net.fabric.send_segment(now, (from, to), 0, timeouts),
-            false => None,
+        let at = if is_path_open(net, from, to) {
+            net.fabric.send_segment(now, (from, to), 0, timeouts)
+        } else {
+            None
         };
         let at = at.filter(|at| *at <= self.deadline);
         net.fabric.count_sent(from, PacketKind::Control, 0);

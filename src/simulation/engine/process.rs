@@ -216,10 +216,7 @@ impl InputProcessor {
             return None;
         }
         self.paused = false;
-        self.backlog = match self.blocked {
-            true => 0,
-            false => self.inbox.len(),
-        };
+        self.backlog = if self.blocked { 0 } else { self.inbox.len() };
         Some(self.backlog > 0)
     }
 

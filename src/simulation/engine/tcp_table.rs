@@ -80,7 +80,8 @@ impl TcpConnections {
     pub(crate) fn open(&mut self, end: EndpointId) -> Option<(LinkId, [u8; 32])> {
         let exporter = self.open.get(&end.connection)?.exporter;
         let endpoint = self.end(end)?;
-        let (node, known) = (endpoint.node, endpoint.link);
+        let node = endpoint.node;
+        let known = endpoint.link;
         if endpoint.state != TcpState::Opening {
             return None;
         }
@@ -134,7 +135,8 @@ impl TcpConnections {
     /// Removes the name of an end, and returns it.
     pub(crate) fn remove_link_id(&mut self, end: EndpointId) -> Option<LinkId> {
         let endpoint = self.end(end)?;
-        let (node, link) = (endpoint.node, endpoint.link?);
+        let node = endpoint.node;
+        let link = endpoint.link?;
         self.link_table_mut(node).ends.remove(&link);
         Some(link)
     }
@@ -168,15 +170,18 @@ impl TcpConnections {
     }
 
     fn ends(&self, is_wanted: impl Fn(&TcpEndpoint) -> bool) -> Vec<EndpointId> {
-        let ends = self.open.iter().flat_map(|(id, connection)| {
-            let dialer = EndpointId::dialer(*id);
-            [
-                (dialer, &connection.dialer),
-                (dialer.other(), &connection.listener),
-            ]
-        });
-        let wanted = ends.filter(|(_, end)| is_wanted(end));
-        wanted.map(|(id, _)| id).collect()
+        self.open
+            .iter()
+            .flat_map(|(id, connection)| {
+                let dialer = EndpointId::dialer(*id);
+                [
+                    (dialer, &connection.dialer),
+                    (dialer.other(), &connection.listener),
+                ]
+            })
+            .filter(|(_, end)| is_wanted(end))
+            .map(|(id, _)| id)
+            .collect()
     }
 
     fn remove_if_closed(&mut self, id: TcpConnectionId) -> bool {

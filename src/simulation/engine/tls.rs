@@ -75,8 +75,9 @@ impl HostCredentials {
     /// Signs the fields of an introduction.
     pub(crate) fn sign(&mut self, claims: Vec<u8>) -> SignedIdentity {
         let signer = self.rotation.signer(&claims);
-        let signature = signer.sign_identity(&claims);
-        let signature = signature.expect("a key in memory signs");
+        let signature = signer
+            .sign_identity(&claims)
+            .expect("a key in memory signs");
         let chain = signer.chain().iter();
         SignedIdentity {
             claims,

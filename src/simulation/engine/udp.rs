@@ -79,8 +79,10 @@ impl UdpStack {
         if self.eavesdrop {
             self.attacker.capture(net.hosts[from].addr(), &payload);
         }
-        let (now, addr) = (net.queue.now(), net.hosts[from].addr());
-        let (path, kind) = ((from, recipient), PacketKind::of_datagram(&payload));
+        let now = net.queue.now();
+        let addr = net.hosts[from].addr();
+        let path = (from, recipient);
+        let kind = PacketKind::of_datagram(&payload);
         let (held_by, copies) =
             net.fabric
                 .send_datagram(now, path, (kind, payload), net.transcript);
@@ -129,7 +131,8 @@ impl Attacker {
         let last = u64::try_from(self.captured.len()).ok()?.checked_sub(1)?;
         let drawn = usize::try_from(self.rng.between(0, last)).ok()?;
         let (from, payload) = self.captured.get(drawn)?;
-        let (from, mut payload) = (*from, payload.to_vec());
+        let from = *from;
+        let mut payload = payload.to_vec();
         let end = u64::try_from(payload.len()).ok()?.checked_sub(1)?;
         let at = usize::try_from(self.rng.between(0, end)).ok()?;
         match forgery {

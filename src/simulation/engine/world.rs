@@ -171,7 +171,8 @@ impl World {
 
     /// Handles the end of a message, unless a pause or a block has cancelled it.
     fn handle_service_done(&mut self, node: NodeId) {
-        let (now, process) = (self.now(), self.hosts.process(node));
+        let now = self.now();
+        let process = self.hosts.process(node);
         if process.is_some_and(|process| process.processor.is_done(now)) {
             self.process_next(node);
             self.serve(node);
@@ -204,7 +205,8 @@ impl World {
 
     /// Handles a timer. It does nothing if an earlier timer has replaced this one.
     fn handle_timer(&mut self, node: NodeId) {
-        let (now, process) = (self.now(), self.hosts.process_mut(node));
+        let now = self.now();
+        let process = self.hosts.process_mut(node);
         if process.is_some_and(|process| process.handle_timer(now)) {
             self.wake(node);
         }
@@ -263,7 +265,8 @@ impl World {
         kind: PacketKind,
         payload: &[u8],
     ) {
-        let (now, len) = (self.queue.now(), payload.len());
+        let now = self.queue.now();
+        let len = payload.len();
         self.transcript.record_delivery(now, node, kind, len);
         self.checker.sender = self.hosts.node_at(from);
         let now = self.time_at(node);
@@ -282,7 +285,8 @@ impl World {
             let Some((from, _)) = self.tcp.nodes_if_open(*to) else {
                 return;
             };
-            let (now, kind) = (self.queue.now(), segment.kind());
+            let now = self.queue.now();
+            let kind = segment.kind();
             self.transcript
                 .record_delivery(now, node, kind, segment.len());
             self.checker.sender = Some(from);
@@ -447,28 +451,33 @@ impl World {
     /// Resolves a contact point. Only addresses resolve. A host name resolves to no address.
     fn resolve(&mut self, node: NodeId, point: ContactPoint) {
         let ip = point.host.parse();
-        let addr = ip.map(|ip| SocketAddr::new(ip, point.port));
-        let addrs = addr.into_iter().collect();
+        let addrs = ip
+            .map(|ip| SocketAddr::new(ip, point.port))
+            .into_iter()
+            .collect();
         self.respond_after(node, Duration::ZERO, DriverResponse::Resolved(point, addrs));
     }
 
     fn sign(&mut self, node: NodeId, fields: Vec<u8>) {
         let process = self.hosts.process_mut(node);
-        let credentials = process.and_then(|process| process.credentials.as_mut());
-        let credentials = credentials.expect("only processes with TLS sign");
+        let credentials = process
+            .and_then(|process| process.credentials.as_mut())
+            .expect("only processes with TLS sign");
         let signed = DriverResponse::Signed(Box::new(credentials.sign(fields)));
         self.respond_after_crypto_delay(node, signed);
     }
 
     fn verify(&mut self, node: NodeId, id: VerificationId, identity: &SignedIdentity) {
-        let (host, now) = (&self.hosts[node], self.now());
+        let host = &self.hosts[node];
+        let now = self.now();
         let verified = signed_identity::verify(host.trust(), identity, host.wall_clock(now));
         let outcome = verified.map(Box::new).map_err(|rejected| rejected.code);
         self.respond_after_crypto_delay(node, DriverResponse::Verified(id, outcome));
     }
 
     fn verify_chain(&mut self, node: NodeId, id: ChainId, request: &ChainToVerify) {
-        let (host, now) = (&self.hosts[node], self.now());
+        let host = &self.hosts[node];
+        let now = self.now();
         let member = (&request.id, request.advertised.as_str());
         let date = host.wall_clock(now);
         let fault = signed_identity::check_chain(host.trust(), member, &request.chain, date);
@@ -478,7 +487,8 @@ impl World {
     /// Makes a process drop the former trust anchors that no member needs. This is repeated later
     /// if some are left.
     fn review_trust(&mut self, node: NodeId) {
-        let (now, date) = (self.time_at(node), self.hosts[node].wall_clock(self.now()));
+        let now = self.time_at(node);
+        let date = self.hosts[node].wall_clock(self.now());
         let process = self.hosts.process_mut(node);
         if process.is_some_and(|process| process.review_trust(now, date)) {
             self.respond_after(node, DEFAULT_RELOAD_INTERVAL, DriverResponse::ReviewTrust);
@@ -551,8 +561,10 @@ impl World {
     ) -> InvariantViolation {
         let (checker, mut context) = self.checker_context();
         checker.record_result(&mut context, node, Err(failure));
-        let violation = checker.violation().cloned();
-        violation.expect("a run with a violation has stopped")
+        checker
+            .violation()
+            .cloned()
+            .expect("a run with a violation has stopped")
     }
 
     /// Moves the time to `end`, because nothing happens until then, unless the run has stopped.

@@ -238,7 +238,8 @@ impl<Held> Fabric<Held> {
     ) -> Option<Timestamp> {
         let mtu = self.link(from, to).mtu.unwrap_or(MTU);
         let segment_len_max = mtu.max(2 * TCP_HEADERS_LEN) - TCP_HEADERS_LEN;
-        let (mut left, mut last) = (len, now);
+        let mut left = len;
+        let mut last = now;
         loop {
             let len = left.min(segment_len_max);
             let packet = Packet {
@@ -247,7 +248,8 @@ impl<Held> Fabric<Held> {
                 protocol: IpProtocol::Tcp,
                 len: len + TCP_HEADERS_LEN,
             };
-            let (mut late, mut backoff) = (Duration::ZERO, retransmit);
+            let mut late = Duration::ZERO;
+            let mut backoff = retransmit;
             let arrival = loop {
                 if late >= timeout {
                     return None;
@@ -275,20 +277,22 @@ impl<Held> Fabric<Held> {
     }
 
     pub(crate) fn link(&self, from: NodeId, to: NodeId) -> LinkConfig {
-        let own = self.links.get(&(from, to)).copied();
-        own.unwrap_or(self.default_link)
+        self.links
+            .get(&(from, to))
+            .copied()
+            .unwrap_or(self.default_link)
     }
 
     /// Returns whether the rules stop all segments of a connection in this direction.
     pub(crate) fn is_stalled(&self, from: NodeId, to: NodeId) -> bool {
-        let mut rules = self.rules.values();
-        rules.any(|active| active.rule.blocks(from, to, IpProtocol::Tcp))
+        self.rules
+            .values()
+            .any(|active| active.rule.blocks(from, to, IpProtocol::Tcp))
     }
 
     /// Returns whether a firewall refuses connections from one host to another.
     pub(crate) fn rejects(&self, from: NodeId, to: NodeId) -> bool {
-        let mut rules = self.rules.values().map(|active| &active.rule);
-        rules.any(|rule| {
+        self.rules.values().map(|active| &active.rule).any(|rule| {
             rule.effect == FaultEffect::Reject && rule.matches(from, to, IpProtocol::Tcp)
         })
     }

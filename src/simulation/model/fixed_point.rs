@@ -35,7 +35,8 @@ pub(crate) const fn log2(value: u64) -> FixedPoint {
 
 /// Returns `value` times two to the power of `exponent`, rounded down, at most [`u64::MAX`].
 pub(crate) fn mul_exp2(value: u64, exponent: FixedPoint) -> u64 {
-    let (whole, fraction) = (exponent >> 32, exponent & (ONE - 1));
+    let whole = exponent >> 32;
+    let fraction = exponent & (ONE - 1);
     let mut power: u128 = 1 << 62;
     for (bit, root) in ROOTS.iter().enumerate() {
         if fraction & (ONE >> (bit + 1)) != 0 {

@@ -40,7 +40,8 @@ impl Latency {
     /// Returns the uniform distribution from `min` to `max`. A `max` below `min` counts as `min`.
     #[must_use]
     pub const fn between(min: Duration, max: Duration) -> Self {
-        let (min, max) = (micros(min), micros(max));
+        let min = micros(min);
+        let max = micros(max);
         Self(LatencyDistribution::Uniform {
             min,
             max: if max < min { min } else { max },
@@ -101,7 +102,8 @@ const fn micros(duration: Duration) -> u64 {
 
 /// Returns both in microseconds. Neither is 0, and the second is at least as long as the first.
 const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
-    let (median, p99) = (micros(median), micros(p99));
+    let median = micros(median);
+    let p99 = micros(p99);
     let median = if median == 0 { 1 } else { median };
     (median, if p99 < median { median } else { p99 })
 }
@@ -109,7 +111,8 @@ const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
 /// Draws from the standard normal distribution, with Marsaglia's polar method.
 fn normal(rng: &mut SimRng) -> FixedPoint {
     loop {
-        let (x, y) = (coordinate(rng), coordinate(rng));
+        let x = coordinate(rng);
+        let y = coordinate(rng);
         let square = |x: FixedPoint| u128::from(x.unsigned_abs().pow(2));
         // Both coordinates are odd, so this is never 0.
         let Ok(radius) = u64::try_from(square(x) + square(y)) else {

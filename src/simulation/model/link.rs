@@ -202,7 +202,8 @@ mod tests {
     /// Returns the share of packets that are lost, and the average number that are lost in a row.
     fn losses(loss: LossModel) -> (f64, f64) {
         const PACKETS: usize = 200_000;
-        let (mut flow, mut rng) = (FlowState::default(), SimRng::new(3, "loss"));
+        let mut flow = FlowState::default();
+        let mut rng = SimRng::new(3, "loss");
         let drops: Vec<_> = (0..PACKETS)
             .map(|_| loss.should_drop(&mut flow, &mut rng))
             .collect();

@@ -49,7 +49,8 @@ impl Probability {
 impl std::fmt::Display for Probability {
     /// Prints a percentage, with as many decimals as it needs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (whole, parts) = (self.0 / 10_000, self.0 % 10_000);
+        let whole = self.0 / 10_000;
+        let parts = self.0 % 10_000;
         if parts == 0 {
             return write!(f, "{whole} %");
         }
@@ -79,9 +80,10 @@ impl SimRng {
 
     /// Draws a number from `min` to `max`. All numbers are equally likely.
     pub(crate) fn between(&mut self, min: u64, max: u64) -> u64 {
-        match min < max {
-            true => self.0.random_range(min..=max),
-            false => min,
+        if min < max {
+            self.0.random_range(min..=max)
+        } else {
+            min
         }
     }
 

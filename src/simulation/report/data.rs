@@ -14,8 +14,10 @@ const LINES_MAX: usize = 20_000;
 const MESSAGES_MAX: usize = 200_000;
 
 pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
-    let last = transcript.entries().last();
-    let last = last.map_or(meta.duration, |entry| transcript.elapsed(entry.at()));
+    let last = transcript
+        .entries()
+        .last()
+        .map_or(meta.duration, |entry| transcript.elapsed(entry.at()));
     let failed_at = meta.failure.map_or(meta.duration, |failure| failure.at);
     let end = micros(last.max(failed_at).max(meta.duration)).max(1);
     let series = ChartSeries::new(transcript, end);
@@ -71,16 +73,19 @@ fn fault_spans(transcript: &Transcript, meta: &ReportMeta<'_>) -> Vec<Value> {
             FaultPhase::Ends => spans[fault.0].to = Some(at),
         }
     }
-    let spans = spans.iter().chain(&meta.fault_spans).map(|span| {
-        json!({
-            "row": span.row,
-            "text": span.text,
-            "from": micros(span.from),
-            "to": span.to.map(micros),
-            "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
+    spans
+        .iter()
+        .chain(&meta.fault_spans)
+        .map(|span| {
+            json!({
+                "row": span.row,
+                "text": span.text,
+                "from": micros(span.from),
+                "to": span.to.map(micros),
+                "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
+            })
         })
-    });
-    spans.collect()
+        .collect()
 }
 
 /// Returns the lines of the list, and their full number. If there are too many, early changes of
@@ -134,7 +139,8 @@ fn messages(transcript: &Transcript) -> (Vec<Value>, usize) {
             }
             PacketOutcome::Lost | PacketOutcome::Held => None,
         };
-        let (from, to) = (sent.from.index(), sent.to.index());
+        let from = sent.from.index();
+        let to = sent.to.index();
         json!([micros(at), from, to, sent.kind.as_str(), sent.len, arrives])
     });
     (rows.collect(), total)

@@ -52,7 +52,8 @@ impl ChartSeries {
             }
             match entry {
                 TranscriptEntry::Change(change) => {
-                    let (observer, subject) = (change.observer.index(), change.subject.index());
+                    let observer = change.observer.index();
+                    let subject = change.subject.index();
                     views.set(observer, subject, Some(change.to.state));
                 }
                 TranscriptEntry::Node {
@@ -132,9 +133,12 @@ impl ViewCounts {
 
     fn correct_share(&self) -> f64 {
         let up = self.is_up.iter().filter(|is_up| **is_up).count();
-        let correct = zip(&self.seen, &self.is_up).map(|(seen, is_up)| match is_up {
-            true => seen[MemberState::Alive as usize],
-            false => up - seen[MemberState::Alive as usize] - seen[MemberState::Suspect as usize],
+        let correct = zip(&self.seen, &self.is_up).map(|(seen, is_up)| {
+            if *is_up {
+                seen[MemberState::Alive as usize]
+            } else {
+                up - seen[MemberState::Alive as usize] - seen[MemberState::Suspect as usize]
+            }
         });
         match up * self.is_up.len().saturating_sub(1) {
             0 => 0.0,

@@ -22,11 +22,11 @@ fn schema_and_docs_match_scenario_types() {
     let text = format!("{text}{MARK}{}", reference(&schema));
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenario/schema.json");
     // Without indentation, because the binary contains the file.
-    let schema = serde_json::to_string_pretty(&schema).unwrap();
-    let lines = schema
+    let schema = serde_json::to_string_pretty(&schema)
+        .unwrap()
         .lines()
-        .map(|line| line.trim_start().to_owned() + "\n");
-    let schema = lines.collect::<String>();
+        .map(|line| line.trim_start().to_owned() + "\n")
+        .collect::<String>();
     for (file, expected) in [(page, text), (file, schema)] {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             fs::write(&file, expected).unwrap();
@@ -45,8 +45,11 @@ const EQUAL_ROWS_MAX: usize = 5;
 
 /// Returns a section for each type, and first for the file.
 fn reference(schema: &Json) -> String {
-    let types = schema["$defs"].as_object().unwrap().iter();
-    let types = types.map(|(name, schema)| (name.as_str(), schema));
+    let types = schema["$defs"]
+        .as_object()
+        .unwrap()
+        .iter()
+        .map(|(name, schema)| (name.as_str(), schema));
     let mut text = String::new();
     let mut owners = BTreeMap::new();
     for (name, schema) in [("The file", schema)].into_iter().chain(types) {
@@ -79,16 +82,19 @@ fn reference(schema: &Json) -> String {
 
 /// Returns the keys of a mapping, with what they take and mean.
 fn keys(schema: &Json) -> Vec<(&str, String, String)> {
-    let keys = schema["properties"].as_object().into_iter().flatten();
-    keys.map(|(key, value)| {
-        let described = if value["description"].is_string() {
-            value
-        } else {
-            schema
-        };
-        (key.as_str(), type_name(value), description(described))
-    })
-    .collect()
+    schema["properties"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| {
+            let described = if value["description"].is_string() {
+                value
+            } else {
+                schema
+            };
+            (key.as_str(), type_name(value), description(described))
+        })
+        .collect()
 }
 
 fn description(schema: &Json) -> String {

@@ -342,8 +342,9 @@ fn change_certificates(case: &mut ScenarioCase, mut change: impl FnMut(&mut Cert
 }
 
 fn rows() -> impl Iterator<Item = (&'static str, Mutation)> {
-    let rows = TABLE.iter();
-    rows.flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
+    TABLE
+        .iter()
+        .flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
 }
 
 fn root() -> PathBuf {
@@ -354,15 +355,16 @@ fn root() -> PathBuf {
 /// without them.
 fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
     let prefix = format!("{directory}/");
-    let rows = rows().filter(|(file, _)| file.starts_with(&prefix));
-    rows.filter_map(|(file, mutation)| {
-        let loaded = LoadedScenario::load(&root().join(format!("{file}.yaml"))).unwrap();
-        let is_selected = loaded.scenario.cost == cost;
-        is_selected
-            .then(|| mutation_error(&loaded, mutation))
-            .flatten()
-    })
-    .collect()
+    rows()
+        .filter(|(file, _)| file.starts_with(&prefix))
+        .filter_map(|(file, mutation)| {
+            let loaded = LoadedScenario::load(&root().join(format!("{file}.yaml"))).unwrap();
+            let is_selected = loaded.scenario.cost == cost;
+            is_selected
+                .then(|| mutation_error(&loaded, mutation))
+                .flatten()
+        })
+        .collect()
 }
 
 fn mutation_error(loaded: &LoadedScenario, mutation: Mutation) -> Option<String> {

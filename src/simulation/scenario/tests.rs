@@ -35,7 +35,9 @@ fn scenario_run_is_deterministic_per_seed() {
         let case = loaded.case(seed);
         run(&case, &mut SimRunner::new(&case))
     };
-    let (one, again, other) = (outcome(1), outcome(1), outcome(2));
+    let one = outcome(1);
+    let again = outcome(1);
+    let other = outcome(2);
     assert_eq!(one.failure, None);
     assert_eq!(one.trace_hash, again.trace_hash);
     assert_ne!(one.trace_hash, other.trace_hash);
@@ -157,8 +159,9 @@ fn scenario_errors_name_line_and_remedy() {
     let expected = "halves.yaml:9: another entry has the id split";
     assert_eq!(twice.to_string(), expected);
     let (start, _) = HALVES.split_once("expect:").unwrap();
-    let nothing = parse(&format!("{start}expect: {{}}\n"));
-    let nothing = nothing.unwrap_err().to_string();
+    let nothing = parse(&format!("{start}expect: {{}}\n"))
+        .unwrap_err()
+        .to_string();
     assert!(nothing.contains("9: nothing is expected; write only_invariants: true"));
 }
 
@@ -350,8 +353,8 @@ fn report_has_span_per_node_fault() {
     let text = HALVES
         .replace(SPLIT, entries)
         .replace("split.end", "split.start");
-    let spans = parse(&text).unwrap().case(1).fault_spans();
-    let spans: Vec<_> = spans
+    let fault_spans = parse(&text).unwrap().case(1).fault_spans();
+    let spans: Vec<_> = fault_spans
         .iter()
         .map(|span| {
             (

@@ -80,10 +80,11 @@ impl Testbed {
             .bind(net.addr(node))
             .tls(trust)
             .runtime(Arc::new(SimRuntime(self.network.clone(), node)));
-        let others = net.nodes().filter(|other| *other != node);
-        others.fold(builder, |builder, other| {
-            builder.contact_point(net.addr(other))
-        })
+        net.nodes()
+            .filter(|other| *other != node)
+            .fold(builder, |builder, other| {
+                builder.contact_point(net.addr(other))
+            })
     }
 
     /// Runs a program in a process of its own, which can be killed and paused. Further programs of
@@ -134,9 +135,10 @@ impl Testbed {
     fn set_paused(&self, id: impl ToString, is_paused: bool) {
         let node = self.id_of(id);
         self.processes.set_paused(node, is_paused);
-        let (activity, text) = match is_paused {
-            true => (ProcessState::Still, "stands still"),
-            false => (ProcessState::Up, "goes on"),
+        let (activity, text) = if is_paused {
+            (ProcessState::Still, "stands still")
+        } else {
+            (ProcessState::Up, "goes on")
         };
         self.network.lock().record_activity(node, activity, text);
     }
@@ -164,7 +166,8 @@ impl Testbed {
 
     /// Returns the node of a member, for use in rules.
     pub fn id_of(&self, id: impl ToString) -> NodeId {
-        let (id, net) = (id.to_string(), self.network.lock());
+        let id = id.to_string();
+        let net = self.network.lock();
         let names = || net.transcript.names().collect::<Vec<_>>().join(", ");
         let found = net.find(&id);
         found.unwrap_or_else(|| panic!("there is no member {id}, only {}", names()))

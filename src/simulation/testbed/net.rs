@@ -316,11 +316,13 @@ impl SimNet {
         let is_open = self.hosts[node.index()]
             .udp_sockets
             .contains_key(&from.port());
-        let (now, host) = (self.now(), self.host_at(node, to.ip()));
+        let now = self.now();
+        let host = self.host_at(node, to.ip());
         let Some(recipient) = host.filter(|_| is_open) else {
             return;
         };
-        let (path, kind) = ((node, recipient), PacketKind::of_datagram(payload));
+        let path = (node, recipient);
+        let kind = PacketKind::of_datagram(payload);
         let datagram = (kind, payload.to_vec());
         let (held_by, copies) =
             self.fabric
@@ -414,13 +416,13 @@ impl SimNet {
         let Some((from, end)) = ends(&mut self.connections, to) else {
             return;
         };
-        let (path, len) = ((from, end.node), segment.as_ref().map_or(0, Bytes::len));
-        let at = match end.stalled.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
-            true => {
-                self.fabric
-                    .send_segment(now, path, len, (RETRANSMIT_TIMEOUT, TCP_USER_TIMEOUT))
-            }
-            false => None,
+        let path = (from, end.node);
+        let len = segment.as_ref().map_or(0, Bytes::len);
+        let at = if end.stalled.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
+            self.fabric
+                .send_segment(now, path, len, (RETRANSMIT_TIMEOUT, TCP_USER_TIMEOUT))
+        } else {
+            None
         };
         let outcome = match at.map(|at| at.max(end.last_arrival)) {
             Some(at) => {
@@ -466,9 +468,10 @@ impl SimNet {
             return;
         }
         end.is_closed = true;
-        let last = match is_unread {
-            true => Err(ErrorKind::ConnectionReset),
-            false => Ok(Bytes::new()),
+        let last = if is_unread {
+            Err(ErrorKind::ConnectionReset)
+        } else {
+            Ok(Bytes::new())
         };
         self.send_from(id, last);
         if self.connections[&id.0].iter().all(|end| end.is_closed) {

@@ -36,9 +36,9 @@ struct TestbedProcess {
 
 /// Creates a runtime whose clock stands still while a task can run.
 pub(super) fn runtime() -> Runtime {
-    let mut builder = Builder::new_current_thread();
-    let builder = builder.enable_time().start_paused(true);
-    builder
+    Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
         .build()
         .expect("a runtime without I/O needs nothing")
 }

@@ -128,8 +128,10 @@ async fn deliver(network: SharedNet) {
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().cloned();
-    let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
+    let text = panic
+        .downcast_ref::<String>()
+        .cloned()
+        .or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
     text.unwrap_or_else(|| "the test has panicked".to_owned())
 }
 
@@ -149,8 +151,12 @@ fn difference(first: &Transcript, second: Option<&Transcript>) -> String {
     if first.entries() == entries {
         return String::new();
     }
-    let pairs = first.entries().iter().zip(entries);
-    let same = pairs.take_while(|(one, other)| one == other).count();
+    let same = first
+        .entries()
+        .iter()
+        .zip(entries)
+        .take_while(|(one, other)| one == other)
+        .count();
     let at = first
         .entries()
         .get(same)

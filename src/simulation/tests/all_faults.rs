@@ -89,7 +89,9 @@ fn run(seed: u64) -> Network {
 
 #[test]
 fn transcript_is_deterministic_under_all_faults() {
-    let (one, again, other) = (run(7), run(7), run(8));
+    let one = run(7);
+    let again = run(7);
+    let other = run(8);
     assert_eq!(one.transcript().to_string(), again.transcript().to_string());
     assert_eq!(
         one.transcript().trace_hash(),

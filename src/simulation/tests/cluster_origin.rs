@@ -32,16 +32,21 @@ fn two_clusters() -> (Network, [NodeId; 5]) {
 
 /// Checks the number of live members in each node's view, itself included.
 fn assert_live(network: &Network, nodes: &[NodeId], expected: &[usize]) {
-    let live = nodes.iter().map(|node| network.live_members_seen_by(*node));
-    let live: Vec<_> = live.collect();
+    let live: Vec<_> = nodes
+        .iter()
+        .map(|node| network.live_members_seen_by(*node))
+        .collect();
     assert_eq!(live, expected, "{}", network.transcript());
 }
 
 /// Returns how many events with this name each node has reported since the clusters formed.
 fn count_events(network: &mut Network, nodes: &[NodeId], name: &str) -> Vec<usize> {
     let count = |node: &NodeId| {
-        let events = network.take_events(*node).into_iter();
-        events.filter(|(_, event)| event.name() == name).count()
+        network
+            .take_events(*node)
+            .into_iter()
+            .filter(|(_, event)| event.name() == name)
+            .count()
     };
     nodes.iter().map(count).collect()
 }

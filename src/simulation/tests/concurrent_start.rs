@@ -30,7 +30,8 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
     network.run_for(secs(5)).unwrap();
 
     let flights = TlsFlights::of(network.world.hosts[network.nodes()[0]].trust());
-    let (mut handshakes, mut sent) = (0, BTreeMap::<PacketKind, u32>::new());
+    let mut handshakes = 0;
+    let mut sent = BTreeMap::<PacketKind, u32>::new();
     for entry in network.transcript().entries() {
         match entry {
             TranscriptEntry::Refusal(refusal) => panic!("{refusal:?}"),
@@ -59,8 +60,11 @@ fn readiness_latches_at_minimum_member_count() {
         })
         .collect();
     let ready = |network: &Network| -> Vec<_> {
-        let cores = nodes.iter().filter_map(|node| network.membership(*node));
-        cores.map(|core| core.joining().is_ready()).collect()
+        nodes
+            .iter()
+            .filter_map(|node| network.membership(*node))
+            .map(|core| core.joining().is_ready())
+            .collect()
     };
     network.start(nodes[0]);
     network.start(nodes[1]);
@@ -88,8 +92,9 @@ fn rolling_update_enables_and_disables_tls() {
         ("the first", first, true),
         ("the next one", next, false),
     ];
-    let cases = [3, 5].into_iter();
-    let cases = cases.flat_map(|count| contacts.map(|contacts| (count, contacts)));
+    let cases = [3, 5]
+        .into_iter()
+        .flat_map(|count| contacts.map(|contacts| (count, contacts)));
     for ((count, (name, contacts, waits_for_all)), seed) in cases.zip(1..) {
         let case = format!("{count} nodes with {name} as contact points");
         let mut network = Network::new(options(LinkConfig::LAN), seed);

@@ -28,8 +28,8 @@ fn detection_time(
         lose(&mut network, *node);
     }
     let is_known = |network: &Network| {
-        let mut left_nodes = left.iter();
-        left_nodes.all(|node| network.live_members_seen_by(*node) == left.len())
+        left.iter()
+            .all(|node| network.live_members_seen_by(*node) == left.len())
     };
     let took = network.run_until(secs(120), TEN_MS, is_known).unwrap();
     took.unwrap_or_else(|| panic!("{}", network.transcript()))
@@ -38,12 +38,14 @@ fn detection_time(
 /// Returns the nodes, except `but`, that have declared one of `subjects` dead.
 fn death_declarers(network: &Network, subjects: &[NodeId], but: NodeId) -> Vec<NodeId> {
     let changes = network.transcript().changes();
-    let deaths = changes.filter(|change| {
-        change.to.state == MemberState::Dead
-            && change.observer != but
-            && subjects.contains(&change.subject)
-    });
-    deaths.map(|death| death.observer).collect()
+    changes
+        .filter(|change| {
+            change.to.state == MemberState::Dead
+                && change.observer != but
+                && subjects.contains(&change.subject)
+        })
+        .map(|death| death.observer)
+        .collect()
 }
 
 #[test]
@@ -132,8 +134,10 @@ fn one_bad_link_causes_no_false_positives() {
 fn idle_member_sends_two_datagrams_per_second() {
     let (mut network, nodes) = idle_cluster(10, 1);
     let sent = |network: &Network| {
-        let sent = nodes.iter().map(|node| network.traffic(*node));
-        sent.map(|traffic| traffic.datagrams_sent().packets)
+        nodes
+            .iter()
+            .map(|node| network.traffic(*node))
+            .map(|traffic| traffic.datagrams_sent().packets)
             .sum::<u64>()
     };
     let before = sent(&network);

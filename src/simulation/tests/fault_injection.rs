@@ -229,11 +229,15 @@ pub(crate) fn accuses_recipient(payload: &[u8]) -> bool {
 
 /// Returns whether a body accuses this member, or any member if there is `None`.
 pub(crate) fn accuses(body: &[u8], member: Option<&str>) -> bool {
-    let updates = GossipBody::decode(body).ok().map(|body| body.updates());
-    updates.into_iter().flatten().any(|update| match update {
-        Ok(UpdateRef::Accusation(accusation)) => member.is_none_or(|id| id == accusation.id),
-        _ => false,
-    })
+    GossipBody::decode(body)
+        .ok()
+        .map(|body| body.updates())
+        .into_iter()
+        .flatten()
+        .any(|update| match update {
+            Ok(UpdateRef::Accusation(accusation)) => member.is_none_or(|id| id == accusation.id),
+            _ => false,
+        })
 }
 
 /// Changes the metadata of the first node every ten seconds.
@@ -320,9 +324,10 @@ pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) ->
         .interference
         .dialed
         .insert((node, process_number, addr));
-    let addr = match is_live || is_first && !had_peers {
-        true => addr,
-        false => UNREACHABLE_ADDR,
+    let addr = if is_live || is_first && !had_peers {
+        addr
+    } else {
+        UNREACHABLE_ADDR
     };
     Some(Output::Open {
         link,

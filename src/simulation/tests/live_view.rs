@@ -13,15 +13,16 @@ fn view(network: &Network, node: NodeId) -> LiveView {
 
 fn ids(network: &Network, node: NodeId) -> Vec<String> {
     let view = view(network, node);
-    let ids = view.iter().map(|member| member.id().to_string());
-    ids.collect()
+    view.iter().map(|member| member.id().to_string()).collect()
 }
 
 /// Returns whether each view has all nodes.
 fn are_views_complete(network: &Network) -> bool {
     let nodes = network.nodes();
-    let mut views = nodes.iter().map(|node| view(network, *node).len());
-    views.all(|len| len == nodes.len())
+    nodes
+        .iter()
+        .map(|node| view(network, *node).len())
+        .all(|len| len == nodes.len())
 }
 
 /// The newcomer's contact point tells the others about it. Only the newcomer has its metadata.

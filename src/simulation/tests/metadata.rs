@@ -86,8 +86,9 @@ fn metadata_changes_are_reported_with_versions() {
     }
     let id = MemberId::new("2").unwrap();
     for observer in nodes.iter().filter(|node| **node != subject) {
-        let events = network.take_events(*observer).into_iter();
-        let versions: Vec<_> = events
+        let versions: Vec<_> = network
+            .take_events(*observer)
+            .into_iter()
             .filter_map(|(_, event)| match event {
                 Event::MetadataChanged { id: of, version } if of == id => Some(version),
                 _ => None,

@@ -56,7 +56,8 @@ async fn assert_quorum_stays(nodes: &[&Node], expected: QuorumStatus, lasts: Dur
     let began = Instant::now();
     while began.elapsed() < lasts {
         for node in nodes {
-            let (id, after) = (node.local().id().clone(), began.elapsed());
+            let id = node.local().id().clone();
+            let after = began.elapsed();
             assert_eq!(node.quorum(), expected, "{id} after {after:?}");
         }
         sleep(POLL_INTERVAL).await;
@@ -83,9 +84,12 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
 
     // A rolling restart changes nothing for the others.
     for index in 0..voters {
-        let others = nodes.iter().enumerate();
-        let others = others.filter(|(other, _)| *other != index);
-        let others: Vec<_> = others.map(|(_, node)| node).collect();
+        let others: Vec<_> = nodes
+            .iter()
+            .enumerate()
+            .filter(|(other, _)| *other != index)
+            .map(|(_, node)| node)
+            .collect();
         let restart = async {
             match network.random(2) {
                 0 => nodes[index].abort().await,
@@ -119,12 +123,11 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
         assert_quorum_stays(few, Minority, lasts).await;
     };
     let others = async {
-        match is_even {
-            true => {
-                sleep(QUORUM_LOSS_DELAY).await;
-                assert_quorum_stays(many, Minority, lasts).await;
-            }
-            false => assert_quorum_stays(many, Majority, QUORUM_LOSS_DELAY + lasts).await,
+        if is_even {
+            sleep(QUORUM_LOSS_DELAY).await;
+            assert_quorum_stays(many, Minority, lasts).await;
+        } else {
+            assert_quorum_stays(many, Majority, QUORUM_LOSS_DELAY + lasts).await
         }
     };
     tokio::join!(minority, others);
@@ -134,7 +137,8 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
     // A process is paused.
     nodes.pop().expect("there are voters").leave(secs(1)).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let (last, recorded) = (cluster.ids[voters - 1].clone(), Arc::clone(&seen));
+    let last = cluster.ids[voters - 1].clone();
+    let recorded = Arc::clone(&seen);
     let others: Vec<_> = nodes.iter().collect();
     let program = async move {
         let node = cluster.start(voters - 1).await?;

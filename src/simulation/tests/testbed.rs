@@ -27,9 +27,10 @@ async fn cluster(network: &Testbed, count: usize) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     for id in 1..=count {
         let start = network.node(id).start();
-        nodes.push(match id == count {
-            true => network.spawn(id, start).await??,
-            false => start.await?,
+        nodes.push(if id == count {
+            network.spawn(id, start).await??
+        } else {
+            start.await?
         });
     }
     for node in &nodes {
@@ -41,7 +42,8 @@ async fn cluster(network: &Testbed, count: usize) -> Result<Vec<Node>> {
 }
 
 async fn timed_echo(from: &Node, to: &str) -> (std::result::Result<(), MessageError>, Duration) {
-    let (to, began) = (MemberId::new(to).expect("digits"), Instant::now());
+    let to = MemberId::new(to).expect("digits");
+    let began = Instant::now();
     let reply = from.messenger().request(&to, "echo", "hello").await;
     (reply.map(drop), began.elapsed())
 }
@@ -53,7 +55,8 @@ fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {
     for_each_seed(1..=9, async |network| {
         let nodes = cluster(&network, 3).await?;
         sleep(secs(5)).await;
-        let (mut events, began) = (nodes[0].events(), Instant::now());
+        let mut events = nodes[0].events();
+        let began = Instant::now();
         fault(&network);
         while !matches!(
             events.next().await,
@@ -182,8 +185,11 @@ fn paused_program_stops_then_sees_elapsed_time() {
         network.resume(2);
         sleep(secs(1)).await;
         let ticks = ticks.lock().expect("nobody panics");
-        let pauses = ticks.windows(2).map(|pair| pair[1] - pair[0]);
-        let long: Vec<_> = pauses.filter(|pause| *pause > secs(1)).collect();
+        let long: Vec<_> = ticks
+            .windows(2)
+            .map(|pair| pair[1] - pair[0])
+            .filter(|pause| *pause > secs(1))
+            .collect();
         assert!(
             matches!(long[..], [pause] if pause >= secs(7) && pause < secs(8)),
             "{long:?}"
@@ -199,7 +205,9 @@ fn log(seed: u64) -> String {
     for_each_seed([seed], async |network| {
         let nodes = cluster(&network, 10).await?;
         for node in &nodes {
-            let (mut events, id, log) = (node.events(), node.local().id().clone(), log.clone());
+            let mut events = node.events();
+            let id = node.local().id().clone();
+            let log = log.clone();
             tokio::spawn(async move {
                 while let Some(event) = events.next().await {
                     let at = events.at();

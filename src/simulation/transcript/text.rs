@@ -26,7 +26,8 @@ impl Transcript {
     #[must_use]
     pub fn format_entry(&self, entry: &TranscriptEntry) -> String {
         let elapsed = self.elapsed(entry.at());
-        let (secs, micros) = (elapsed.as_secs(), elapsed.subsec_micros());
+        let secs = elapsed.as_secs();
+        let micros = elapsed.subsec_micros();
         let text = match entry {
             TranscriptEntry::Change(change) => self.format_change(change),
             TranscriptEntry::Event { node, event, .. } => {
@@ -84,8 +85,10 @@ impl Transcript {
             PacketOutcome::Lost => "lost".to_owned(),
             PacketOutcome::Held => "waits".to_owned(),
         };
-        let (from, to) = (self.name_of(sent.from), self.name_of(sent.to));
-        let (kind, len) = (sent.kind.as_str(), sent.len);
+        let from = self.name_of(sent.from);
+        let to = self.name_of(sent.to);
+        let kind = sent.kind.as_str();
+        let len = sent.len;
         format!("{from}: {kind} of {len} bytes to {to}, {outcome}")
     }
 
@@ -103,7 +106,8 @@ impl Transcript {
             Some(cause) => format!(" ({cause})"),
             None => String::new(),
         };
-        let (node, code) = (self.name_of(refusal.node), refusal.code);
+        let node = self.name_of(refusal.node);
+        let code = refusal.code;
         format!("{node}: {verb} {peer}: {code}{cause}")
     }
 }
@@ -111,8 +115,11 @@ impl Transcript {
 fn format_event(event: &Event) -> String {
     let details = event.details();
     // The line begins with the name of the node.
-    let text = details.text.strip_prefix("this node ");
-    let mut text = text.unwrap_or(&details.text).to_owned();
+    let mut text = details
+        .text
+        .strip_prefix("this node ")
+        .unwrap_or(&details.text)
+        .to_owned();
     if let Some(code) = details.code {
         text += &format!(": {code}");
     }
@@ -140,7 +147,8 @@ mod tests {
         for name in ["a", "b"] {
             transcript.add_node(&MemberId::new(name).unwrap());
         }
-        let (a, b) = (NodeId(0), NodeId(1));
+        let a = NodeId(0);
+        let b = NodeId(1);
         let at = start + Duration::from_millis(12_345);
         let begins = FaultPhase::Begins {
             nodes: Box::default(),

@@ -197,8 +197,10 @@ impl Ca {
     /// Returns its certificate and the CAs above it, as PEM.
     #[must_use]
     pub fn certificates_pem(&self) -> String {
-        let ders = self.certificates.iter().map(ParsedCertificate::der);
-        ders.map(|der| pem::encode(CERTIFICATE, der).to_string())
+        self.certificates
+            .iter()
+            .map(ParsedCertificate::der)
+            .map(|der| pem::encode(CERTIFICATE, der).to_string())
             .collect()
     }
 

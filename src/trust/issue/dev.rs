@@ -190,7 +190,8 @@ mod tests {
             load(certificates.write_node(&made, name).unwrap())
         };
         let certificates = DevCertificates::new(NOW).unwrap();
-        let (one, two) = (make(&certificates, "one"), make(&certificates, "two"));
+        let one = make(&certificates, "one");
+        let two = make(&certificates, "two");
         let outsider = make(&DevCertificates::new(NOW).unwrap(), "stranger");
         for role in [PeerRole::Client, PeerRole::Server] {
             let peer = one.verify_peer(two.chain(), role, NOW).unwrap();
@@ -211,7 +212,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let make =
             |name| load(write_shared(directory.path(), name, DEFAULT_LIFETIME, NOW).unwrap());
-        let (one, other) = (make("one"), make("other"));
+        let one = make("one");
+        let other = make("other");
         for role in [PeerRole::Client, PeerRole::Server] {
             let peer = one.verify_peer(one.chain(), role, NOW).unwrap();
             assert!(peer.anchor().is_pinned);

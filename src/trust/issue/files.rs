@@ -79,8 +79,9 @@ impl CreatedFiles {
                 _ => write_error(&file.path, cause),
             })?;
         self.0.push(file.path.clone());
-        let written = open.write_all(file.text.as_bytes());
-        let written = written.and_then(|()| open.sync_all());
+        let written = open
+            .write_all(file.text.as_bytes())
+            .and_then(|()| open.sync_all());
         written.map_err(|cause| write_error(&file.path, cause))
     }
 }

@@ -49,8 +49,9 @@ impl CaDirectory {
     /// Returns the names of all files.
     fn files(&self) -> Vec<String> {
         let entries = fs::read_dir(self.directory.path()).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.collect()
+        entries
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect()
     }
 }
 
@@ -98,7 +99,8 @@ fn ca_issues_trusted_certificates_for_every_key_kind() {
             let issued = loaded.issue(&request(name), NodeKey::New(kind), NOW);
             tls_context(&issued.unwrap())
         };
-        let (one, two) = (make("one"), make("two"));
+        let one = make("one");
+        let two = make("two");
         for role in [PeerRole::Client, PeerRole::Server] {
             one.verify_peer(two.chain(), role, NOW).unwrap();
         }
@@ -129,8 +131,9 @@ fn encrypted_ca_key_needs_right_passphrase() {
 fn certificate_expires_no_later_than_ca() {
     let ca = new_ca(KeyKind::default());
     let at = NOW + 3_600 * DAY;
-    let issued = ca.issue(&request("one"), NodeKey::New(KeyKind::default()), at);
-    let issued = issued.unwrap();
+    let issued = ca
+        .issue(&request("one"), NodeKey::New(KeyKind::default()), at)
+        .unwrap();
     assert!(issued.is_capped_by_ca);
     assert_eq!(issued.not_after, ca.not_after());
     let early = issue(&ca, &request("one")).unwrap();
@@ -224,10 +227,8 @@ fn certificate_is_reissued_for_existing_key() {
         private_key: old.key_pem.as_ref().unwrap().as_bytes(),
         ..TlsPem::default()
     };
-    let (new, old) = (
-        TlsContext::from_pem(&new, NOW).unwrap().0,
-        tls_context(&old),
-    );
+    let new = TlsContext::from_pem(&new, NOW).unwrap().0;
+    let old = tls_context(&old);
     let peer = old.verify_peer(new.chain(), PeerRole::Server, NOW).unwrap();
     let names = peer.names().to_string();
     for name in [
@@ -246,7 +247,8 @@ fn certificate_is_reissued_for_existing_key() {
 
 #[test]
 fn issuing_respects_name_constraints() {
-    let (directory, key) = (CaDirectory::new(), TestKey::new());
+    let directory = CaDirectory::new();
+    let key = TestKey::new();
     let narrow = CertBuilder::ca("narrow", "narrow").with(permitted_dns("good.example"));
     fs::write(
         directory.path("ca.pem"),
@@ -295,8 +297,8 @@ fn new_files_are_written_all_or_nothing() {
 #[test]
 fn tampered_csr_is_rejected() {
     let directory = CaDirectory::new();
-    let csr = NewSigningRequest::create(&request("node-1"), NodeKey::New(KeyKind::default()));
-    let csr = csr.unwrap();
+    let csr =
+        NewSigningRequest::create(&request("node-1"), NodeKey::New(KeyKind::default())).unwrap();
     let file = directory.path("node.csr");
     fs::write(&file, &csr.request_pem).unwrap();
     let mut asked = request("node-1");
@@ -309,8 +311,10 @@ fn tampered_csr_is_rejected() {
         matches!(granted, Err(IssueError::IdentityMismatch { asked, .. }) if asked == "node-1")
     );
 
-    let der = pem::blocks(csr.request_pem.as_bytes()).unwrap()[0].decode();
-    let mut der = der.unwrap().to_vec();
+    let mut der = pem::blocks(csr.request_pem.as_bytes()).unwrap()[0]
+        .decode()
+        .unwrap()
+        .to_vec();
     let at = der.windows(6).position(|bytes| bytes == b"node-1").unwrap();
     der[at + 5] = b'2';
     fs::write(&file, pem::encode("CERTIFICATE REQUEST", &der).as_bytes()).unwrap();

@@ -106,7 +106,8 @@ fn is_costly(kdf: &Kdf) -> bool {
     match kdf {
         Kdf::Pbkdf2(params) => params.iteration_count > ITERATIONS_MAX,
         Kdf::Scrypt(params) => {
-            let (size, parallel) = (u64::from(params.block_size), params.parallelization);
+            let size = u64::from(params.block_size);
+            let parallel = params.parallelization;
             let memory = params
                 .cost_parameter
                 .saturating_mul(128)

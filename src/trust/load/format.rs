@@ -41,7 +41,8 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
         return Some(PKCS12);
     }
     let mut fields = DerFields::of(der)?;
-    let (first, second) = (fields.next()?, fields.next()?);
+    let first = fields.next()?;
+    let second = fields.next()?;
     Some(match (first.tag(), second.tag()) {
         (Tag::Integer, Tag::Sequence) if first.data == [3] => PKCS12,
         (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => {

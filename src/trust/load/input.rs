@@ -152,9 +152,10 @@ impl CertInput {
         position: usize,
     ) -> Result<ParsedCertificate, CertLoadError> {
         let der = block.decode().map_err(|problem| self.error(problem))?;
-        let read = match block.may_have_trailer() {
-            true => ParsedCertificate::from_der_with_trailer(&der),
-            false => ParsedCertificate::from_der(&der),
+        let read = if block.may_have_trailer() {
+            ParsedCertificate::from_der_with_trailer(&der)
+        } else {
+            ParsedCertificate::from_der(&der)
         };
         read.map_err(|problem| {
             self.error(CertLoadErrorKind::BadCertificate {

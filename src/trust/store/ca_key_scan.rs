@@ -34,19 +34,20 @@ pub fn find_exposed_ca_keys(options: &TlsConfig) -> Vec<ExposedCaKey> {
         let input = CertInput::read(CertSource::TrustedCertificates, file);
         input.and_then(|input| input.certificates()).ok()
     });
-    let cas = certificates
+    let cas: BTreeMap<_, _> = certificates
         .flatten()
-        .filter(|certificate| check_anchor_ca(certificate).is_ok());
-    let cas: BTreeMap<_, _> = cas
+        .filter(|certificate| check_anchor_ca(certificate).is_ok())
         .map(|ca| (Fingerprint::of(ca.spki()), ca.subject().to_string()))
         .collect();
     let own = public_key_fingerprint(&options.private_key);
-    let found = files.into_iter().filter_map(|file| {
-        let key = public_key_fingerprint(&file).filter(|key| Some(key) != own.as_ref())?;
-        let subject = cas.get(&key)?.clone();
-        Some(ExposedCaKey { file, subject })
-    });
-    found.collect()
+    files
+        .into_iter()
+        .filter_map(|file| {
+            let key = public_key_fingerprint(&file).filter(|key| Some(key) != own.as_ref())?;
+            let subject = cas.get(&key)?.clone();
+            Some(ExposedCaKey { file, subject })
+        })
+        .collect()
 }
 
 /// Returns the SHA-256 of the public key that belongs to the private key in a file.
@@ -60,21 +61,22 @@ fn public_key_fingerprint(file: &Path) -> Option<Fingerprint> {
 fn candidates(options: &TlsConfig) -> BTreeSet<PathBuf> {
     let named = [&options.certificate_chain, &options.private_key];
     let store = options.key_store.as_ref().map(|store| &store.file);
-    let named = named
+    let directories: BTreeSet<PathBuf> = named
         .into_iter()
         .chain(&options.trusted_certificates)
-        .chain(store);
-    let directories: BTreeSet<PathBuf> = named
+        .chain(store)
         .filter_map(|file| std::path::absolute(file).ok()?.parent().map(Path::to_owned))
         .collect();
-    let entries = directories
+    directories
         .iter()
-        .filter_map(|directory| fs::read_dir(directory).ok());
-    let files = entries.flatten().filter_map(|entry| {
-        let file = entry.ok()?.path();
-        // If an orchestrator mounts secrets, these are links.
-        let metadata = fs::metadata(&file).ok()?;
-        (metadata.is_file() && metadata.len() <= FILE_LEN_MAX).then_some(file)
-    });
-    files.take(FILES_MAX).collect()
+        .filter_map(|directory| fs::read_dir(directory).ok())
+        .flatten()
+        .filter_map(|entry| {
+            let file = entry.ok()?.path();
+            // If an orchestrator mounts secrets, these are links.
+            let metadata = fs::metadata(&file).ok()?;
+            (metadata.is_file() && metadata.len() <= FILE_LEN_MAX).then_some(file)
+        })
+        .take(FILES_MAX)
+        .collect()
 }

@@ -157,10 +157,9 @@ pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer
             }
         }
     }
-    let ders = path
-        .into_iter()
-        .map(|certificate| certificate.der().clone());
-    ders.collect()
+    path.into_iter()
+        .map(|certificate| certificate.der().clone())
+        .collect()
 }
 
 /// The most certificates that an introduction may have.

@@ -139,8 +139,11 @@ impl Passphrase {
             Self::File(file) => file,
         };
         let input = CertInput::read(CertSource::Passphrase, file)?;
-        let line = input.bytes().split(|byte| *byte == b'\n').next();
-        let line = line.unwrap_or_default();
+        let line = input
+            .bytes()
+            .split(|byte| *byte == b'\n')
+            .next()
+            .unwrap_or_default();
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         Ok(String::from_utf8_lossy(line).into_owned().into())
     }
@@ -157,12 +160,16 @@ impl TlsConfig {
         };
         let store = self.key_store.as_ref().map(|store| &store.file);
         let files = [&self.certificate_chain, &self.private_key];
-        let files = files.into_iter().chain(store).chain(passphrase);
-        let files = files.chain(&self.trusted_certificates);
-        let digests = files.chain(&self.revoked_certificates).map(|file| {
-            let read = CertInput::read(CertSource::CertificateChain, file);
-            read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
-        });
+        let digests = files
+            .into_iter()
+            .chain(store)
+            .chain(passphrase)
+            .chain(&self.trusted_certificates)
+            .chain(&self.revoked_certificates)
+            .map(|file| {
+                let read = CertInput::read(CertSource::CertificateChain, file);
+                read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
+            });
         certificate::sha256(&digests.collect::<Vec<_>>().concat())
     }
 

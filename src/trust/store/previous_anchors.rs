@@ -84,8 +84,11 @@ impl TlsContext {
     #[must_use]
     pub fn has_same_certificates(&self, other: &Self) -> bool {
         let anchors = |context: &Self| -> Vec<CertificateDer<'static>> {
-            let anchors = context.inner.truststore.anchors().iter();
-            anchors
+            context
+                .inner
+                .truststore
+                .anchors()
+                .iter()
                 .map(|anchor| anchor.certificate().der().clone())
                 .collect()
         };
@@ -101,12 +104,15 @@ impl TlsContext {
 
     /// Returns the trusted certificates that [`TlsContext::with_previous`] has added.
     pub fn previous_anchors(&self) -> impl Iterator<Item = PreviousAnchor> {
-        let anchors = self.inner.truststore.anchors().iter();
-        let previous = anchors.filter(|anchor| anchor.is_previous());
-        previous.map(|anchor| PreviousAnchor {
-            subject: anchor.certificate().subject().to_string(),
-            fingerprint: Fingerprint::of(anchor.certificate().der()),
-        })
+        self.inner
+            .truststore
+            .anchors()
+            .iter()
+            .filter(|anchor| anchor.is_previous())
+            .map(|anchor| PreviousAnchor {
+                subject: anchor.certificate().subject().to_string(),
+                fingerprint: Fingerprint::of(anchor.certificate().der()),
+            })
     }
 
     /// Returns when the presented path expires. This is the earliest end of the node's own
@@ -116,9 +122,11 @@ impl TlsContext {
         let read = |der: &CertificateDer<'_>| ParsedCertificate::from_der(der).ok();
         let path: Vec<ParsedCertificate> = self.chain().iter().filter_map(read).collect();
         let issuers = path.last().into_iter().flat_map(|last| {
-            let anchors = self.inner.truststore.find_by_subject(last.issuer());
-            let anchors = anchors.map(|anchor| anchor.certificate());
-            anchors.filter(|issuer| signature::verify_issued(last, issuer).is_ok())
+            self.inner
+                .truststore
+                .find_by_subject(last.issuer())
+                .map(|anchor| anchor.certificate())
+                .filter(|issuer| signature::verify_issued(last, issuer).is_ok())
         });
         let ends = path
             .iter()
@@ -135,7 +143,8 @@ mod tests {
 
     /// Returns a node with a CA and a certificate of this CA.
     fn issued(ca_name: &'static str, name: &'static str) -> TlsContext {
-        let (ca_key, key) = (TestKey::new(), TestKey::new());
+        let ca_key = TestKey::new();
+        let key = TestKey::new();
         let ca = CertBuilder::ca(ca_name, ca_name).self_signed(&ca_key);
         let leaf = CertBuilder::v3(name, ca_name).sign(&key, &ca_key);
         node(&[&leaf, &ca], &key)
@@ -148,7 +157,8 @@ mod tests {
 
     #[test]
     fn previous_anchors_are_trusted_during_rotation() {
-        let (old, new) = (issued("old", "a"), issued("new", "a"));
+        let old = issued("old", "a");
+        let new = issued("new", "a");
         let both = new.with_previous(&old);
         assert!(trusts(&both, &old) && trusts(&both, &new));
         assert!(!trusts(&new, &old), "what is in force does not change");
@@ -162,7 +172,8 @@ mod tests {
     /// certificate.
     #[test]
     fn tls_chain_announces_next_certificate() {
-        let (old, new) = (issued("old", "a"), issued("new", "a"));
+        let old = issued("old", "a");
+        let new = issued("new", "a");
         let both = new.with_previous(&old);
         let waiting = both.with_credentials_of(&old);
         assert_eq!(waiting.chain(), old.chain());
@@ -176,7 +187,8 @@ mod tests {
 
     #[test]
     fn path_expires_with_earliest_certificate() {
-        let (ca_key, key) = (TestKey::new(), TestKey::new());
+        let ca_key = TestKey::new();
+        let key = TestKey::new();
         let mut ca = CertBuilder::ca("old", "old");
         ca.not_after = "260201000000Z";
         let ca = ca.self_signed(&ca_key);

@@ -123,24 +123,26 @@ impl SystemRoots {
         if !truststore.identity().is_empty() {
             return None;
         }
-        let anchors = truststore.anchors().iter();
-        let (roots, listed): (Vec<_>, Vec<_>) = anchors
+        let (roots, listed): (Vec<_>, Vec<_>) = truststore
+            .anchors()
+            .iter()
             .filter(|anchor| anchor.ca_status().is_ok())
             .partition(|anchor| anchor.origin() == AnchorOrigin::SystemRoots);
         let roots: Vec<ParsedCertificate> = match (listed.is_empty(), roots.is_empty()) {
             (true, _) => return None,
             (false, true) => self.read().ok()?,
-            (false, false) => {
-                let roots = roots.into_iter();
-                roots.map(|root| root.certificate().clone()).collect()
-            }
+            (false, false) => roots
+                .into_iter()
+                .map(|root| root.certificate().clone())
+                .collect(),
         };
         let publicly_signed: Vec<_> = listed
             .iter()
             .filter(|anchor| leads_to_root(anchor.certificate(), &listed, &roots, DEPTH_MAX))
             .collect();
-        let names = publicly_signed.iter().take(SHOWN_MAX);
-        let names: Vec<String> = names
+        let names: Vec<String> = publicly_signed
+            .iter()
+            .take(SHOWN_MAX)
             .map(|anchor| format!("{} ({})", anchor.certificate().subject(), anchor.origin()))
             .collect();
         (!names.is_empty()).then(|| TlsWarning::PubliclySignedAnchors {

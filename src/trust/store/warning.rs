@@ -212,18 +212,21 @@ pub(crate) fn own_issuer_warnings(
 /// Returns the warnings about identity rules.
 pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {
     let partial = rules.binds_ids_partially();
-    let loose = rules.unescaped_dot_patterns();
-    let loose = loose.map(|pattern| TlsWarning::UnescapedDot {
-        pattern: pattern.to_owned(),
-    });
+    let loose = rules
+        .unescaped_dot_patterns()
+        .map(|pattern| TlsWarning::UnescapedDot {
+            pattern: pattern.to_owned(),
+        });
     let partial = partial.then_some(TlsWarning::IdsPartiallyBound);
     partial.into_iter().chain(loose).collect()
 }
 
 /// Returns the warning about certificates for development. One warning is enough.
 pub(crate) fn development_warning(truststore: &Truststore) -> Option<TlsWarning> {
-    let mut anchors = truststore.anchors().iter();
-    let found = anchors.find(|anchor| anchor.certificate().is_for_development())?;
+    let found = truststore
+        .anchors()
+        .iter()
+        .find(|anchor| anchor.certificate().is_for_development())?;
     Some(TlsWarning::ForDevelopment {
         subject: found.certificate().subject().to_string(),
         origin: found.origin(),
@@ -241,10 +244,8 @@ pub(crate) fn expiry_warnings(
     let mut warnings = Vec::new();
     for anchor in truststore.anchors() {
         let certificate = anchor.certificate();
-        let (subject, not_after) = (
-            certificate.subject().to_string(),
-            certificate.validity().not_after,
-        );
+        let subject = certificate.subject().to_string();
+        let not_after = certificate.validity().not_after;
         if own_path.contains(certificate.der()) && expires_soon(certificate, now) {
             warnings.push(TlsWarning::ExpiresSoon { subject, not_after });
         } else if anchor.origin() != AnchorOrigin::SystemRoots

@@ -107,7 +107,8 @@ fn readable_key_file_follows_permission_policy() {
 #[test]
 fn load_error_names_actual_file_format() {
     let directory = tempfile::tempdir().unwrap();
-    let (key, path) = (TestKey::new(), |name: &str| directory.path().join(name));
+    let key = TestKey::new();
+    let path = |name: &str| directory.path().join(name);
     let own = CertBuilder::v3("own", "own").self_signed(&key);
     let chain = chain_file(&[&own]);
     fs::write(path("own.pem"), &chain).unwrap();

@@ -37,7 +37,8 @@ fn identity_rule_binds_certificate_to_member_id() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let bound = pki.verifier_with_rules(common_name(&["node-{memberId}"]));
     let either = pki.verifier_with_rules(common_name(&["node-{memberId}", "admin"]));
-    let (node_1, admin) = (peer(&pki, "node-1", None), peer(&pki, "admin", None));
+    let node_1 = peer(&pki, "node-1", None);
+    let admin = peer(&pki, "admin", None);
     for (verifier, peer, id, expected) in [
         (&bound, &node_1, "1", Ok(true)),
         (&bound, &node_1, "2", Err("identity")),

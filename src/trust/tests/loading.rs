@@ -9,12 +9,10 @@ use super::*;
 /// own certificate, in any order.
 #[test]
 fn presented_chain_has_only_issuers_of_leaf() {
-    let (old_key, new_key, int_key, own_key) = (
-        TestKey::new(),
-        TestKey::new(),
-        TestKey::new(),
-        TestKey::new(),
-    );
+    let old_key = TestKey::new();
+    let new_key = TestKey::new();
+    let int_key = TestKey::new();
+    let own_key = TestKey::new();
     let old = CertBuilder::ca("old", "old").self_signed(&old_key);
     let new = CertBuilder::ca("new", "new").self_signed(&new_key);
     let cross = CertBuilder::ca("new", "old").sign(&new_key, &old_key);
@@ -45,7 +43,8 @@ fn presented_chain_has_only_issuers_of_leaf() {
 /// This is the most that an introduction may have.
 #[test]
 fn at_most_sixteen_certificates_are_presented() {
-    let (root_key, own_key) = (TestKey::new(), TestKey::new());
+    let root_key = TestKey::new();
+    let own_key = TestKey::new();
     let above = (1..30).map(|serial| {
         let one = CertBuilder::ca("int", "root").serial(serial);
         one.sign(&root_key, &root_key)

@@ -56,7 +56,8 @@ struct TestPki {
 
 impl TestPki {
     fn new(root: &CertBuilder) -> Self {
-        let (root_key, own_key) = (TestKey::new(), TestKey::new());
+        let root_key = TestKey::new();
+        let own_key = TestKey::new();
         let own = CertBuilder::v3("own", root.subject).sign(&own_key, &root_key);
         Self {
             root: root.self_signed(&root_key),
@@ -72,7 +73,8 @@ impl TestPki {
 
     /// Returns the same node with identity rules.
     fn verifier_with_rules(&self, identity: PeerIdentityConfig) -> TlsContext {
-        let (chain, key) = (chain_file(&[&self.own, &self.root]), self.own_key.pem());
+        let chain = chain_file(&[&self.own, &self.root]);
+        let key = self.own_key.pem();
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
@@ -164,7 +166,8 @@ fn extended_key_usage_must_allow_role() {
 /// An intermediate without its root can be a trusted certificate, as in webpki.
 #[test]
 fn intermediate_without_root_can_be_anchor() {
-    let (int_key, own_key) = (TestKey::new(), TestKey::new());
+    let int_key = TestKey::new();
+    let own_key = TestKey::new();
     let int = CertBuilder::ca("int", "root").sign(&int_key, &TestKey::new());
     let own = CertBuilder::v3("own", "int").sign(&own_key, &int_key);
     let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
@@ -332,7 +335,8 @@ fn path_building_skips_bad_candidates() {
 fn path_allows_at_most_eight_intermediates() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let names = ["i0", "i1", "i2", "i3", "i4", "i5", "i6", "i7", "i8", "i9"];
-    let (mut issuer, mut issuer_key) = ("root", &pki.root_key);
+    let mut issuer = "root";
+    let mut issuer_key = &pki.root_key;
     let keys: Vec<TestKey> = names.iter().map(|_| TestKey::new()).collect();
     let mut chain = Vec::new();
     for (count, (name, key)) in names.iter().zip(&keys).enumerate() {
@@ -353,7 +357,8 @@ fn path_building_work_is_bounded() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     // Two CAs have signed each other many times. Therefore the number of paths multiplies at each
     // step.
-    let (left, right) = (TestKey::new(), TestKey::new());
+    let left = TestKey::new();
+    let right = TestKey::new();
     let mut sent = vec![CertBuilder::v3("peer", "left").sign(&TestKey::new(), &left)];
     for serial in 2..25 {
         sent.push(
@@ -430,7 +435,8 @@ fn name_constraints_are_enforced() {
 /// unless there is a DNS name in the subjectAltName.
 #[test]
 fn name_constraints_cover_common_name_used_by_rule() {
-    let (permitted, excluded) = (permitted_dns("a.test"), excluded_dns("b.test"));
+    let permitted = permitted_dns("a.test");
+    let excluded = excluded_dns("b.test");
     // The last two values tell whether it matches a rule for common names, and whether OpenSSL
     // accepts it.
     let rows = [
@@ -451,14 +457,15 @@ fn name_constraints_cover_common_name_used_by_rule() {
     for (name, alternative, constraint, passes_rule, openssl) in rows {
         let pki = TestPki::new(&CertBuilder::ca("root", "root"));
         let key = TestKey::new();
-        let narrow = CertBuilder::ca("narrow", "root").with(constraint.to_vec());
-        let narrow = narrow.sign(&key, &pki.root_key);
+        let narrow = CertBuilder::ca("narrow", "root")
+            .with(constraint.to_vec())
+            .sign(&key, &pki.root_key);
         let leaf = CertBuilder::v3(name, "narrow");
         let leaf = alternative
             .into_iter()
             .map(dns_name)
-            .fold(leaf, CertBuilder::with);
-        let leaf = leaf.sign(&TestKey::new(), &key);
+            .fold(leaf, CertBuilder::with)
+            .sign(&TestKey::new(), &key);
         let case = format!("CN={name}, subjectAltName {alternative:?}");
         let chain = [leaf.clone(), narrow.clone()];
         let verdict = |common_name: &[&str], dns: &[&str]| {
@@ -468,8 +475,9 @@ fn name_constraints_cover_common_name_used_by_rule() {
                 dns: texts(dns),
                 ..PeerIdentityConfig::default()
             };
-            let verdict = pki.verifier_with_rules(identity);
-            let verdict = verdict.verify_peer(&chain, PeerRole::Client, NOW);
+            let verdict =
+                pki.verifier_with_rules(identity)
+                    .verify_peer(&chain, PeerRole::Client, NOW);
             verdict.map_err(|error| error.reason())
         };
         let is_permitted = alternative != Some("x.b.test");

@@ -9,7 +9,8 @@ use crate::x509::der::{SEQUENCE, tlv};
 #[test]
 fn missing_ca_is_reported_despite_equal_subjects() {
     let root_key = TestKey::new();
-    let (one_key, two_key) = (TestKey::new(), TestKey::new());
+    let one_key = TestKey::new();
+    let two_key = TestKey::new();
     let one = CertBuilder::v1("same", "same").sign(&one_key, &root_key);
     let two = CertBuilder::v1("same", "same").sign(&two_key, &root_key);
     let (context, warnings) = load(&chain_file(&[&one]), &one_key.pem()).unwrap();
@@ -35,7 +36,8 @@ fn missing_ca_is_reported_despite_equal_subjects() {
 #[test]
 fn unknown_issuer_error_names_first_missing_ca() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-    let (top, int) = (TestKey::new(), TestKey::new());
+    let top = TestKey::new();
+    let int = TestKey::new();
     let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int);
     let int = CertBuilder::ca("int", "top").sign(&int, &top);
     let top = CertBuilder::ca("top", "top").self_signed(&top);
@@ -107,9 +109,12 @@ fn critical_extensions_are_accepted_or_rejected_with_remedy() {
     ];
     for (added, remedy) in rows {
         for position in 0..3 {
-            let with = |builder: CertBuilder, at| match at == position {
-                true => builder.with(added.clone()),
-                false => builder,
+            let with = |builder: CertBuilder, at| {
+                if at == position {
+                    builder.with(added.clone())
+                } else {
+                    builder
+                }
             };
             let pki = TestPki::new(&with(CertBuilder::ca("root", "root"), 0));
             let int_key = TestKey::new();
@@ -132,7 +137,8 @@ fn critical_extensions_are_accepted_or_rejected_with_remedy() {
 #[test]
 fn certificates_above_anchor_are_ignored() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-    let (policy_key, int_key) = (TestKey::new(), TestKey::new());
+    let policy_key = TestKey::new();
+    let int_key = TestKey::new();
     let constraints = extension(&[0x55, 0x1d, 36], true, &[0x30, 3, 0x80, 1, 0]);
     let policy = CertBuilder::ca("policy", "root")
         .with(constraints)
@@ -215,7 +221,8 @@ fn directory_name_and_uri_constraints_are_enforced() {
         tlv(0xa4, &tlv(SEQUENCE, &tlv(0x31, &tlv(SEQUENCE, &attribute))))
     };
     let uri = |base: &str| tlv(0x86, base.as_bytes());
-    let (permitted, excluded) = (0xa0, 0xa1);
+    let permitted = 0xa0;
+    let excluded = 0xa1;
     let peer = || CertBuilder::v3("peer", "root");
     let mut rows = vec![
         (constraint(permitted, &name("PEER")), peer(), true),

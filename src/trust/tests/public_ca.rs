@@ -12,7 +12,8 @@ struct PublicCaFixture {
 
 impl PublicCaFixture {
     fn new() -> Self {
-        let (int_key, own_key) = (TestKey::new(), TestKey::new());
+        let int_key = TestKey::new();
+        let own_key = TestKey::new();
         Self {
             int: CertBuilder::ca("R12", "X1").sign(&int_key, &TestKey::new()),
             own: leaf("own", dns_name("node-0.example")).sign(&own_key, &int_key),
@@ -60,7 +61,8 @@ fn publicly_trusted_certificate_needs_contact_point_host() {
     let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
     let member = leaf("node", dns_name("node-1.example")).sign(&TestKey::new(), &public.int_key);
     let company = CertBuilder::v3("own", "own").self_signed(&public.own_key);
-    let (own, int) = (&public.own, &public.int);
+    let own = &public.own;
+    let int = &public.int;
     for (chain, trusted) in [
         (&[own, int][..], &[][..]),
         (&[own], &[int]),
@@ -107,7 +109,8 @@ fn publicly_trusted_certificate_is_rejected_via_cross_signing() {
 fn publicly_trusted_certificate_passes_if_pinned_or_matched() {
     let public = PublicCaFixture::new();
     let friend = leaf("friend", dns_name("friend.example")).sign(&TestKey::new(), &public.int_key);
-    let (own, int) = (&public.own, &public.int);
+    let own = &public.own;
+    let int = &public.int;
     let (context, _) = public.verifier(
         &[own, int, &friend],
         &[],
@@ -147,7 +150,8 @@ fn publicly_trusted_certificate_must_match_member_id_rule() {
 #[test]
 fn own_publicly_trusted_certificate_causes_warning() {
     let public = PublicCaFixture::new();
-    let (own, int) = (&public.own, &public.int);
+    let own = &public.own;
+    let int = &public.int;
     let warnings = |hosts: &[&str]| {
         let (_, warnings) =
             public.verifier(&[own, int], &[], (hosts, PeerIdentityConfig::default()));
@@ -162,7 +166,9 @@ fn own_publicly_trusted_certificate_causes_warning() {
 /// The system's roots have signed trusted CAs directly or through another one, or are the same CAs.
 #[test]
 fn warning_names_anchors_signed_by_system_roots() {
-    let (root_key, int_key, own_key) = (TestKey::new(), TestKey::new(), TestKey::new());
+    let root_key = TestKey::new();
+    let int_key = TestKey::new();
+    let own_key = TestKey::new();
     let root = CertBuilder::ca("X1", "X1").self_signed(&root_key);
     let int = CertBuilder::ca("R12", "X1").sign(&int_key, &root_key);
     let below = CertBuilder::ca("R12a", "R12").sign(&TestKey::new(), &int_key);

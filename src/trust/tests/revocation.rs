@@ -49,9 +49,11 @@ impl RevocationFixture {
 }
 
 fn colons(text: &str) -> String {
-    let pairs = text.as_bytes().chunks(2);
-    let pairs = pairs.map(|pair| String::from_utf8_lossy(pair).into_owned());
-    pairs.collect::<Vec<_>>().join(":")
+    text.as_bytes()
+        .chunks(2)
+        .map(|pair| String::from_utf8_lossy(pair).into_owned())
+        .collect::<Vec<_>>()
+        .join(":")
 }
 
 fn key_of(der: &CertificateDer<'_>) -> Fingerprint {
@@ -61,7 +63,8 @@ fn key_of(der: &CertificateDer<'_>) -> Fingerprint {
 #[test]
 fn every_revocation_entry_format_revokes_only_its_key() {
     let node = RevocationFixture::new();
-    let (leaked, other) = (node.issue(), node.issue());
+    let leaked = node.issue();
+    let other = node.issue();
     let key = key_of(&leaked);
     let pem = chain_file(&[&leaked]);
     let public = certificates_to_pem(std::slice::from_ref(&CertificateDer::from(
@@ -100,7 +103,8 @@ fn damaged_revocation_file_is_error() {
     let node = RevocationFixture::new();
     assert_eq!(node.load_as_is().unwrap_err().reason(), "missing-file");
     let leaked = node.issue();
-    let (key, pem) = (key_of(&leaked).to_string(), chain_file(&[&leaked]));
+    let key = key_of(&leaked).to_string();
+    let pem = chain_file(&[&leaked]);
     for (file, reason) in [
         (key[1..].to_owned(), "bad-revocation"),
         (format!("{key}\n{key}0"), "bad-revocation"),

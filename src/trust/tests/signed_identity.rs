@@ -55,10 +55,8 @@ fn identity_signature_detects_tampering_for_every_key_kind() {
 
 #[test]
 fn identity_signature_fails_with_other_scheme_or_certificate() {
-    let (one, other) = (
-        shared(&rcgen::PKCS_RSA_SHA256),
-        shared(&rcgen::PKCS_RSA_SHA256),
-    );
+    let one = shared(&rcgen::PKCS_RSA_SHA256);
+    let other = shared(&rcgen::PKCS_RSA_SHA256);
     let signed = one.sign_identity(b"fields").unwrap();
     // These are SHA-512, PKCS#1, SHA-1 and an unknown number.
     for scheme in [0x0806, 0x0401, 0x0201, 0xfefe] {

@@ -16,7 +16,8 @@ impl SystemRootsFixture {
     /// machine.
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (public_key, own_key) = (TestKey::new(), TestKey::new());
+        let public_key = TestKey::new();
+        let own_key = TestKey::new();
         let root = CertBuilder::ca("public", "public").self_signed(&public_key);
         let own = CertBuilder::v3("own", "public").sign(&own_key, &public_key);
         fs::write(directory.path().join("roots.pem"), chain_file(&[&root])).unwrap();
@@ -150,12 +151,12 @@ fn chosen(
     is_restricted: bool,
 ) -> (bool, Option<TlsWarning>) {
     let read = |ders: &[&CertificateDer<'_>]| -> Vec<ParsedCertificate> {
-        let read = ders
-            .iter()
-            .map(|der| ParsedCertificate::from_der(der).unwrap());
-        read.collect()
+        ders.iter()
+            .map(|der| ParsedCertificate::from_der(der).unwrap())
+            .collect()
     };
-    let (listed, mut warnings) = (read(listed), Vec::new());
+    let listed = read(listed);
+    let mut warnings = Vec::new();
     let listed: Vec<_> = listed.iter().collect();
     let selector = SystemRootsSelector {
         option: &SystemRoots::Auto,
@@ -174,7 +175,9 @@ fn chosen(
 
 #[test]
 fn auto_system_roots_apply_without_listed_root() {
-    let (root_key, int_key, own_key) = (TestKey::new(), TestKey::new(), TestKey::new());
+    let root_key = TestKey::new();
+    let int_key = TestKey::new();
+    let own_key = TestKey::new();
     let root = CertBuilder::ca("root", "root").self_signed(&root_key);
     let int = CertBuilder::ca("int", "root").sign(&int_key, &root_key);
     let own = CertBuilder::v3("own", "int").sign(&own_key, &int_key);
@@ -229,7 +232,8 @@ fn intermediates_of_one_public_ca_trust_each_other() {
     let root = CertBuilder::ca("X1", "X1").self_signed(&root_key);
     fs::write(path("roots.pem"), chain_file(&[&root])).unwrap();
     let node = |own: &'static str, int: &'static str, host| {
-        let (own_key, int_key) = (TestKey::new(), TestKey::new());
+        let own_key = TestKey::new();
+        let int_key = TestKey::new();
         let int_der = CertBuilder::ca(int, "X1").sign(&int_key, &root_key);
         let own_der = CertBuilder::v3(own, int)
             .with(policies(&[PUBLIC_POLICY]))
@@ -247,7 +251,8 @@ fn intermediates_of_one_public_ca_trust_each_other() {
         };
         TlsContext::load(&options, NOW).unwrap().0
     };
-    let (a, b) = (node("a", "R12", "a.example"), node("b", "R13", "b.example"));
+    let a = node("a", "R12", "a.example");
+    let b = node("b", "R13", "b.example");
     assert_accepted(&a, &b.chain().iter().collect::<Vec<_>>());
     assert_accepted(&b, &a.chain().iter().collect::<Vec<_>>());
     let outsider = node("c", "R12", "c.example");

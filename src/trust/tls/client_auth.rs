@@ -46,9 +46,10 @@ pub fn client_verifier(
         added.map_err(|error| unusable(error.to_string()))?;
     }
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let builder = match is_required {
-        true => builder,
-        false => builder.allow_unauthenticated(),
+    let builder = if is_required {
+        builder
+    } else {
+        builder.allow_unauthenticated()
     };
     builder.build().map_err(|error| unusable(error.to_string()))
 }
@@ -65,7 +66,8 @@ impl TlsContext {
             let truststore = Arc::clone(&self.inner.truststore);
             Arc::new(RevocationVerifier { inner, truststore })
         });
-        let (transport, provider) = (TlsTransport::Tcp, TlsTransport::Tcp.provider(None));
+        let transport = TlsTransport::Tcp;
+        let provider = TlsTransport::Tcp.provider(None);
         let mut config =
             config::server_config(&self.inner.credentials, clients, transport, provider);
         config.alpn_protocols = vec![protocol.to_vec()];
@@ -111,9 +113,10 @@ impl ClientCertVerifier for RevocationVerifier {
             .verify_client_cert(end_entity, intermediates, now)?;
         let own = std::slice::from_ref(end_entity);
         let mut presented = [own, intermediates].into_iter();
-        match presented.all(|path| self.truststore.check_revocation(path).is_ok()) {
-            true => Ok(verified),
-            false => Err(CertificateError::Revoked.into()),
+        if presented.all(|path| self.truststore.check_revocation(path).is_ok()) {
+            Ok(verified)
+        } else {
+            Err(CertificateError::Revoked.into())
         }
     }
 
@@ -243,12 +246,14 @@ mod tests {
     #[test]
     fn each_rejected_client_certificate_has_distinct_reason() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, key) = (directory.path().join("scrapers.pem"), TestKey::new());
+        let file = directory.path().join("scrapers.pem");
+        let key = TestKey::new();
         let ca = CertBuilder::ca("scrapers", "scrapers").self_signed(&key);
         fs::write(&file, chain_file(&[&ca])).unwrap();
         let issue = |builder: CertBuilder| builder.sign(&TestKey::new(), &key);
         let leaf = || CertBuilder::v3("prometheus", "scrapers");
-        let (good, revoked) = (issue(leaf()), issue(leaf()));
+        let good = issue(leaf());
+        let revoked = issue(leaf());
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         let entries = chain_file(&[&revoked]);
         let entries = CertInput::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());

@@ -44,8 +44,11 @@ impl PeerIdentityConfig {
     /// Returns whether a rule binds certificates to member ids.
     #[must_use]
     pub fn binds_ids(&self) -> bool {
-        let mut rules = self.common_name.iter().chain(&self.dns).chain(&self.uri);
-        rules.any(|rule| rule.contains(MEMBER_ID))
+        self.common_name
+            .iter()
+            .chain(&self.dns)
+            .chain(&self.uri)
+            .any(|rule| rule.contains(MEMBER_ID))
     }
 }
 
@@ -168,12 +171,12 @@ impl IdentityRules {
             (IdentityRuleKind::Ip, &options.ip),
             (IdentityRuleKind::Uri, &options.uri),
         ];
-        let texts = lists
+        let rules = lists
             .into_iter()
-            .flat_map(|(kind, texts)| texts.iter().map(move |text| (kind, text)));
-        let rules = texts.map(|(kind, text)| {
-            IdentityRule::new(kind, text).map_err(|error| (kind, text.clone(), error))
-        });
+            .flat_map(|(kind, texts)| texts.iter().map(move |text| (kind, text)))
+            .map(|(kind, text)| {
+                IdentityRule::new(kind, text).map_err(|error| (kind, text.clone(), error))
+            });
         Ok(Self {
             rules: rules.collect::<Result<_, _>>()?,
             hostname_verification: options.hostname_verification,
@@ -194,11 +197,9 @@ impl IdentityRules {
     /// Returns the patterns with a dot that matches any character. The author probably meant a
     /// literal dot.
     pub(crate) fn unescaped_dot_patterns(&self) -> impl Iterator<Item = &str> {
-        let patterns = self
-            .rules
+        self.rules
             .iter()
-            .filter(|rule| rule.kind == IdentityRuleKind::CommonName);
-        patterns
+            .filter(|rule| rule.kind == IdentityRuleKind::CommonName)
             .map(|rule| rule.text.as_str())
             .filter(|text| has_unescaped_dot(text))
     }
@@ -248,19 +249,19 @@ impl IdentityRules {
 
     /// Returns the rules that allow these names for this member, as in the settings.
     pub(crate) fn matching(&self, names: &CertNames, member_id: &str) -> Vec<String> {
-        let matching = self
-            .rules
+        self.rules
             .iter()
-            .filter(|rule| rule.matches(names, Some(member_id)));
-        matching
+            .filter(|rule| rule.matches(names, Some(member_id)))
             .map(|rule| format!("{}: {}", rule.kind.setting(), rule.text))
             .collect()
     }
 
     /// Returns whether a rule with `{memberId}` allows these names for this id.
     pub(crate) fn binds_id(&self, names: &CertNames, member_id: &str) -> bool {
-        let mut binding = self.rules.iter().filter(|rule| rule.has_member_id());
-        binding.any(|rule| rule.matches(names, Some(member_id)))
+        self.rules
+            .iter()
+            .filter(|rule| rule.has_member_id())
+            .any(|rule| rule.matches(names, Some(member_id)))
     }
 }
 
@@ -382,7 +383,8 @@ fn percent_encoded(id: &str) -> String {
 /// Returns whether a pattern has a dot outside brackets that is neither escaped nor repeated.
 fn has_unescaped_dot(pattern: &str) -> bool {
     let bytes = pattern.as_bytes();
-    let (mut index, mut depth) = (0, 0_usize);
+    let mut index = 0;
+    let mut depth = 0_usize;
     while index < bytes.len() {
         match bytes[index] {
             b'\\' => index += 1,

@@ -66,7 +66,8 @@ pub(crate) fn verify(
     };
     match builder.run() {
         Some(anchor) => {
-            let (rules, subject) = (truststore.identity(), leaf.subject().to_string());
+            let rules = truststore.identity();
+            let subject = leaf.subject().to_string();
             let mut names = CertNames::of(leaf.der());
             rules.authorize(&subject, &names, claims)?;
             if let Some(ca) = builder.find_ca_excluding_common_names(anchor, &names) {
@@ -355,8 +356,11 @@ impl<'a> PathBuilder<'a> {
     /// Checks the names of the peer's certificate against the name constraints of each CA on the
     /// path.
     fn check_name_constraints(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
-        let signer = self.path.first().copied();
-        let signer = signer.unwrap_or_else(|| anchor.certificate());
+        let signer = self
+            .path
+            .first()
+            .copied()
+            .unwrap_or_else(|| anchor.certificate());
         match self
             .constrained(anchor)
             .find(|ca| !self.satisfies_constraints(ca, signer))
@@ -374,8 +378,11 @@ impl<'a> PathBuilder<'a> {
         &'b self,
         anchor: &'b TrustedCertificate,
     ) -> impl Iterator<Item = &'b ParsedCertificate> {
-        let cas = self.path.iter().copied().chain([anchor.certificate()]);
-        cas.filter(|ca| ca.extensions().has_name_constraints)
+        self.path
+            .iter()
+            .copied()
+            .chain([anchor.certificate()])
+            .filter(|ca| ca.extensions().has_name_constraints)
     }
 
     /// Returns a CA that may not sign the common names of the peer, if there is one. This matters
@@ -389,8 +396,9 @@ impl<'a> PathBuilder<'a> {
             constraints_of(ca).is_some_and(|constraints| constraints.permits_common_names(names))
         };
         let is_listed = anchor.certificate().der() == self.leaf.der();
-        let mut constrained = self.constrained(anchor).filter(|_| !is_listed);
-        constrained.find(|ca| !permits(ca))
+        self.constrained(anchor)
+            .filter(|_| !is_listed)
+            .find(|ca| !permits(ca))
     }
 
     /// Calls webpki with only the peer's certificate and `signer`, which has signed it, as if
@@ -443,8 +451,7 @@ impl<'a> PathBuilder<'a> {
     /// another issuer than itself.
     fn unknown_issuer(&self) -> VerifyError {
         let leaf = self.leaf;
-        let mut above = self.path.iter().rev();
-        let above = above.find(|ca| !ca.is_self_issued());
+        let above = self.path.iter().rev().find(|ca| !ca.is_self_issued());
         VerifyError::UnknownIssuer {
             subject: match above {
                 None => leaf.subject().to_string(),

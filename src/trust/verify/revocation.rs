@@ -84,12 +84,13 @@ impl RevokedKeys {
         // Somebody may have listed the hash of the certificate by mistake. This does not stop an
         // attacker, but it is what the operator wanted.
         let hashes = [&**certificate.spki(), &**certificate.der()].map(Fingerprint::of);
-        match self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains(hash)) {
-            true => Ok(()),
-            false => Err(VerifyError::Revoked {
+        if self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains(hash)) {
+            Ok(())
+        } else {
+            Err(VerifyError::Revoked {
                 subject: certificate.subject().to_string(),
                 key: hashes[0],
-            }),
+            })
         }
     }
 }
@@ -104,7 +105,8 @@ fn lines_between_blocks(bytes: &[u8]) -> Vec<(usize, String)> {
         .split(['\n', '\r'])
         .zip(1..)
     {
-        let (begin, end) = (line.rfind("-----BEGIN "), line.rfind("-----END "));
+        let begin = line.rfind("-----BEGIN ");
+        let end = line.rfind("-----END ");
         let is_marker = begin.is_some() || end.is_some();
         if is_marker {
             is_inside = begin > end;

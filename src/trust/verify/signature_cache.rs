@@ -25,8 +25,11 @@ impl SignatureCache {
         parts: &[&[u8]],
         verify: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        let lens = parts.iter().flat_map(|part| part.len().to_le_bytes());
-        let key: Vec<u8> = lens.chain(parts.concat()).collect();
+        let key: Vec<u8> = parts
+            .iter()
+            .flat_map(|part| part.len().to_le_bytes())
+            .chain(parts.concat())
+            .collect();
         let key = sha256(&key);
         if self.with(|cache| cache.contains(&key)) {
             return Ok(());

@@ -329,8 +329,7 @@ impl Extensions {
 /// Returns whether the certificate policies include one of a public CA. They are a
 /// `SEQUENCE OF SEQUENCE { OBJECT IDENTIFIER, .. }` (RFC 5280 §4.2.1.4).
 fn has_public_policy(value: &[u8]) -> bool {
-    let mut policies = DerFields::of(value).into_iter().flatten();
-    policies.any(|policy| {
+    DerFields::of(value).into_iter().flatten().any(|policy| {
         Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
     })
 }

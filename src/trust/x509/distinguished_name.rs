@@ -107,8 +107,12 @@ fn text(value: &Any<'_>) -> Option<String> {
             let (quads, []) = bytes.as_chunks::<4>() else {
                 return None;
             };
-            let codes = quads.iter().copied().map(u32::from_be_bytes);
-            codes.map(char::from_u32).collect()
+            quads
+                .iter()
+                .copied()
+                .map(u32::from_be_bytes)
+                .map(char::from_u32)
+                .collect()
         }
         _ => None,
     }
@@ -187,10 +191,8 @@ mod tests {
 
     #[test]
     fn distinguished_name_order_matters_only_between_sets() {
-        let (common, organization) = (
-            (COMMON_NAME, 0x13, &b"a"[..]),
-            (ORGANIZATION, 0x13, &b"b"[..]),
-        );
+        let common = (COMMON_NAME, 0x13, &b"a"[..]);
+        let organization = (ORGANIZATION, 0x13, &b"b"[..]);
         assert!(name(&[&[common, organization]]) == name(&[&[organization, common]]));
         assert!(name(&[&[common], &[organization]]) != name(&[&[organization], &[common]]));
     }

@@ -82,9 +82,11 @@ impl NameConstraints {
     /// checks it only if the subjectAltName has no DNS name.
     pub(crate) fn permits_common_names(&self, names: &CertNames) -> bool {
         // Names of people can have dots too, but they also have spaces.
-        let hosts = names.common_names().iter();
-        let hosts = hosts.filter(|name| name.contains('.') && !name.contains(' '));
-        let hosts = hosts.map(|name| name.to_ascii_lowercase());
+        let hosts = names
+            .common_names()
+            .iter()
+            .filter(|name| name.contains('.') && !name.contains(' '))
+            .map(|name| name.to_ascii_lowercase());
         self.allows(hosts, |name, base| match base {
             Subtree::Host(base) => Some(is_below(name, base)),
             _ => None,
@@ -163,8 +165,7 @@ fn is_below(name: &str, base: &str) -> bool {
 fn uri_host(uri: &str) -> Option<String> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
-    let host = authority.rsplit('@').next()?;
-    let host = host.split(':').next()?;
+    let host = authority.rsplit('@').next()?.split(':').next()?;
     let is_name =
         !host.is_empty() && !host.starts_with('[') && host.parse::<std::net::Ipv4Addr>().is_err();
     is_name.then(|| host.to_ascii_lowercase())

@@ -169,19 +169,22 @@ impl std::fmt::Display for CertNames {
     /// Prints the names for the log. They are escaped and shortened, because another node has
     /// chosen them.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let common_names = self.common_names.iter();
-        let all = common_names
+        let shown: Vec<String> = self
+            .common_names
+            .iter()
             .map(|name| format!("CN {}", sanitize(name)))
             .chain(
                 self.hosts
                     .iter()
                     .map(|host| format!("host {}", self.display_host(host))),
             )
-            .chain(self.uris.iter().map(|uri| format!("URI {}", sanitize(uri))));
-        let shown: Vec<String> = all.take(NAMES_SHOWN_MAX).collect();
-        match shown.is_empty() {
-            true => f.write_str("no name"),
-            false => f.write_str(&shown.join(", ")),
+            .chain(self.uris.iter().map(|uri| format!("URI {}", sanitize(uri))))
+            .take(NAMES_SHOWN_MAX)
+            .collect();
+        if shown.is_empty() {
+            f.write_str("no name")
+        } else {
+            f.write_str(&shown.join(", "))
         }
     }
 }

@@ -112,10 +112,12 @@ impl PemError {
 pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     let mut blocks = Vec::new();
     // The end of the last marker, and the block that it begins.
-    let (mut end, mut open) = (0, None::<PemBlock<'_>>);
+    let mut end = 0;
+    let mut open = None::<PemBlock<'_>>;
     for (start, marker) in matches(&MARKER, text) {
         let (marker, [word, label]) = marker.extract();
-        let (before, body) = (&text[..start], &text[end..start]);
+        let before = &text[..start];
+        let body = &text[end..start];
         check_between(before, body)?;
         end = start + marker.len();
         open = match (open, word) {
@@ -212,8 +214,11 @@ pub(crate) fn decode_base64(body: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 #[cfg(any(test, feature = "issue"))]
 #[must_use]
 pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
-    let blocks = certificates.iter().map(|one| encode("CERTIFICATE", one));
-    blocks.map(|block| block.to_string()).collect()
+    certificates
+        .iter()
+        .map(|one| encode("CERTIFICATE", one))
+        .map(|block| block.to_string())
+        .collect()
 }
 
 /// Encodes a block of PEM (RFC 7468 §2), with a line end after it.

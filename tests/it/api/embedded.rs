@@ -54,9 +54,13 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
 async fn member_example_leaves_on_signal() {
     let directory = TempDir::new().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
-    let watcher = Node::builder().member_id("watcher").bind("127.0.0.1:0");
-    let watcher = watcher.tls(certificates.tls_config("watcher").unwrap());
-    let watcher = watcher.start().await.unwrap();
+    let watcher = Node::builder()
+        .member_id("watcher")
+        .bind("127.0.0.1:0")
+        .tls(certificates.tls_config("watcher").unwrap())
+        .start()
+        .await
+        .unwrap();
     let mut events = watcher.events();
     for signal in ["TERM", "INT"] {
         let files = directory.path().join("certificates");
@@ -84,7 +88,8 @@ async fn node_leaves_when_runtime_shuts_down() {
     let mut events = watcher.events();
     for is_dropped_first in [true, false] {
         for runtime in [Runtime::new, current_thread] {
-            let (contact, (end, stop_signal)) = (watcher.addr(), oneshot::channel());
+            let contact = watcher.addr();
+            let (end, stop_signal) = oneshot::channel();
             let program = thread::spawn(move || {
                 let runtime = runtime().unwrap();
                 let node = testing::node("program").contact_point(contact);
@@ -139,8 +144,9 @@ async fn crypto_provider_is_unchanged_in_child_process() {
     let default = CryptoProvider::get_default();
     assert_eq!(default.map(|it| it.cipher_suites.len()), own.then_some(1));
     if own {
-        let config = ClientConfig::builder().with_root_certificates(RootCertStore::empty());
-        let config = config.with_no_client_auth();
+        let config = ClientConfig::builder()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
         assert_eq!(config.crypto_provider().cipher_suites.len(), 1);
     }
 }

@@ -190,8 +190,8 @@ impl BrokerProcess {
     /// Returns the state of each member in its view, itself included, or an error if it does not
     /// answer.
     pub(crate) fn states(&self) -> Result<MemberStates, String> {
-        let members = self.get("/members")?;
-        let members = members.as_array().ok_or("no array")?;
+        let response = self.get("/members")?;
+        let members = response.as_array().ok_or("no array")?;
         let text = |member: &Value, name| member[name].as_str().unwrap().to_owned();
         Ok(members
             .iter()
@@ -201,9 +201,11 @@ impl BrokerProcess {
 
     /// Returns how often it has refused another node, or was refused, with `code`.
     pub(crate) fn refusals(&self, code: &str) -> u64 {
-        let refusals = self.get("/refusals").unwrap();
-        let mut refusals = refusals.as_array().unwrap().iter();
-        refusals
+        self.get("/refusals")
+            .unwrap()
+            .as_array()
+            .unwrap()
+            .iter()
             .find(|refusal| refusal["code"] == code)
             .map_or(0, |refusal| refusal["count"].as_u64().unwrap())
     }
@@ -219,9 +221,10 @@ impl BrokerProcess {
     /// Returns an answer from its management port.
     pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
         let (head, body) = request(self.admin_port, "GET", path)?;
-        match head.starts_with("HTTP/1.0 200") {
-            true => serde_json::from_str(&body).map_err(|error| error.to_string()),
-            false => Err(head),
+        if head.starts_with("HTTP/1.0 200") {
+            serde_json::from_str(&body).map_err(|error| error.to_string())
+        } else {
+            Err(head)
         }
     }
 

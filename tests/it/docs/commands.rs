@@ -197,8 +197,10 @@ fn owned(block: &CodeBlock<'_>) -> Vec<String> {
 fn can_be_pasted(line: &str) -> bool {
     let has_prompt = line.starts_with("$ ") || line.starts_with("> ");
     let has_comment = line.starts_with('#') || line.contains(" #");
-    let mut behind_marks = line.split('!').skip(1);
-    let has_history = behind_marks.any(|behind| !behind.is_empty() && !behind.starts_with(' '));
+    let has_history = line
+        .split('!')
+        .skip(1)
+        .any(|behind| !behind.is_empty() && !behind.starts_with(' '));
     !(has_prompt || has_comment || has_history || line.contains('…'))
 }
 
@@ -220,8 +222,11 @@ fn pattern(expected: &[String]) -> Regex {
 /// Returns the lines with single spaces and a line break each. Empty lines are left out.
 fn normalize_whitespace(text: &str) -> String {
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    let lines = text.lines().map(words).filter(|line| !line.is_empty());
-    lines.map(|line| line + "\n").collect()
+    text.lines()
+        .map(words)
+        .filter(|line| !line.is_empty())
+        .map(|line| line + "\n")
+        .collect()
 }
 
 #[test]

@@ -55,8 +55,9 @@ async fn measure_example_reports_latency_and_throughput() {
     let nodes = testing::cluster(2).await;
     measure::serve(&nodes[1].messenger());
     let other = nodes[1].local();
-    let measured = measure::measure(&nodes[0].messenger(), other.id()).await;
-    let measured = measured.unwrap();
+    let measured = measure::measure(&nodes[0].messenger(), other.id())
+        .await
+        .unwrap();
     let (round_trip, requests, bytes) = measured;
     assert!(round_trip < Duration::from_secs(1));
     assert!(requests > 0 && bytes > 0, "{measured:?}");
@@ -88,9 +89,9 @@ fn shard_never_has_two_owners() {
 
 #[test]
 fn book_snippets_match_example_sources() {
-    let files = fs::read_dir(root().join("examples")).unwrap();
-    let files = files.map(|entry| entry.unwrap().path());
-    let programs: Vec<String> = files
+    let programs: Vec<String> = fs::read_dir(root().join("examples"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
         .chain(
             [

@@ -17,8 +17,9 @@ fn book_summary_lists_every_page_once() {
         .map(|(_, link)| format!("docs/{link}"))
         .collect();
     listed.sort();
-    let existing = pages().into_iter().map(|page| page.file);
-    let existing: Vec<_> = existing
+    let existing: Vec<_> = pages()
+        .into_iter()
+        .map(|page| page.file)
         .filter(|file| file.starts_with("docs/") && *file != contents.file)
         .collect();
     assert_eq!(listed, existing);
@@ -143,10 +144,13 @@ fn tests_named_in_book_exist() {
 /// Returns the text of all programs below a directory.
 fn sources(directory: &Path) -> String {
     let paths = fs::read_dir(directory).unwrap();
-    let texts = paths.map(|entry| match entry.unwrap().path() {
-        path if path.is_dir() => sources(&path),
-        path if path.extension().is_some_and(|it| it == "rs") => fs::read_to_string(path).unwrap(),
-        _ => String::new(),
-    });
-    texts.collect()
+    paths
+        .map(|entry| match entry.unwrap().path() {
+            path if path.is_dir() => sources(&path),
+            path if path.extension().is_some_and(|it| it == "rs") => {
+                fs::read_to_string(path).unwrap()
+            }
+            _ => String::new(),
+        })
+        .collect()
 }

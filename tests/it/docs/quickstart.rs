@@ -190,7 +190,9 @@ fn crates(feature: &str) -> usize {
         .unwrap();
     assert!(tree.status.success(), "{tree:?}");
     let tree = String::from_utf8(tree.stdout).unwrap();
-    let names = tree.lines().filter_map(|line| line.split(' ').next());
-    let others = names.filter(|name| !name.is_empty() && !name.starts_with("phalanx"));
-    others.collect::<BTreeSet<_>>().len()
+    tree.lines()
+        .filter_map(|line| line.split(' ').next())
+        .filter(|name| !name.is_empty() && !name.starts_with("phalanx"))
+        .collect::<BTreeSet<_>>()
+        .len()
 }

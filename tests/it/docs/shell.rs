@@ -103,8 +103,8 @@ impl ShellSession {
 
     /// Returns the differences between the results and the page.
     pub(super) fn mismatches(&self, steps: &[PageStep], file: &str) -> Vec<String> {
-        let statuses = statuses(self.directory.path());
-        let mut statuses = statuses.lines();
+        let all_statuses = statuses(self.directory.path());
+        let mut statuses = all_statuses.lines();
         let mut mismatches = Vec::new();
         for (number, step) in steps.iter().enumerate() {
             let PageStep::Run(commands) = step else {
@@ -196,7 +196,8 @@ fn script(steps: &[PageStep]) -> String {
                 script += &format!("cat > {file} <<'END OF FILE'\n{content}END OF FILE\n");
             }
             PageStep::Run(commands) => {
-                let (text, failures) = (&commands.text, commands.failures());
+                let text = &commands.text;
+                let failures = commands.failures();
                 script += &format!(
                     "failures=0; exec >\"$SESSION/out.{number}\" 2>&1\n{text}\n\
                      echo $failures >>\"$SESSION/statuses\"; [ $failures = {failures} ] || exit\n"

@@ -110,8 +110,9 @@ const MEASUREMENTS: [Measurement; 5] = [
 #[test]
 fn docs_performance_table_matches_measurements() {
     let results = thread::scope(|scope| {
-        let runs = MEASUREMENTS.map(|(description, measure)| (description, scope.spawn(measure)));
-        runs.map(|(description, run)| format!("| {description} | {} |\n", run.join().unwrap()))
+        MEASUREMENTS
+            .map(|(description, measure)| (description, scope.spawn(measure)))
+            .map(|(description, run)| format!("| {description} | {} |\n", run.join().unwrap()))
     });
     let rows = results.concat();
     let table = format!("\n| what happens | result |\n|---|---|\n{rows}\n");
@@ -192,10 +193,11 @@ pub(crate) fn longest_death(network: &Network) -> Duration {
             }
         }
     }
-    let open = died
-        .values()
-        .map(|since| network.now().saturating_since(*since));
-    open.max().unwrap_or_default().max(longest)
+    died.values()
+        .map(|since| network.now().saturating_since(*since))
+        .max()
+        .unwrap_or_default()
+        .max(longest)
 }
 
 fn measure_packet_loss() -> String {
@@ -209,7 +211,8 @@ fn measure_packet_loss() -> String {
         let changes = network.transcript().changes();
         changes.filter(|change| change.to.state == state).count()
     };
-    let (suspected, died) = (count(MemberState::Suspect), count(MemberState::Dead));
+    let suspected = count(MemberState::Suspect);
+    let died = count(MemberState::Dead);
     let longest = longest_death(&network);
     print_figure("20 % loss for 600 s, 100 nodes: suspicions", suspected);
     print_figure("20 % loss for 600 s, 100 nodes: deaths", died);
@@ -241,7 +244,8 @@ pub(crate) fn shared_tls_context(now: Timestamp) -> TlsContext {
     let certificate = rcgen::CertificateParams::default()
         .self_signed(&key)
         .unwrap();
-    let (chain, key) = (certificate.pem(), key.serialize_pem());
+    let chain = certificate.pem();
+    let key = key.serialize_pem();
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),

@@ -50,8 +50,8 @@ fn mass_join(count: u32) -> Duration {
         network.start(*node);
         network.run_for(secs(1) / count).unwrap();
     }
-    let known = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
-    let known = known
+    let known = network
+        .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap()
         .expect("everybody knows everybody within a minute");
     let records = nodes
@@ -95,8 +95,10 @@ fn long_tls_partition_heals_within_15s() {
     let cut = network.add_rule(FaultRule::partition(&[left, right]));
     network.run_for(secs(600)).unwrap();
     network.remove_rule(cut);
-    let heal_time = network.run_until(secs(120), POLL_INTERVAL, Network::views_are_complete);
-    let heal_time = heal_time.unwrap().expect("whole within two minutes");
+    let heal_time = network
+        .run_until(secs(120), POLL_INTERVAL, Network::views_are_complete)
+        .unwrap()
+        .expect("whole within two minutes");
     print_figure(
         "TLS, halves of 60, cut for 10 min, whole after",
         millis(&[heal_time]),

@@ -131,8 +131,11 @@ impl SoakCluster {
                 MEMBERS => Transport::Tcp,
                 _ => Transport::Quic,
             });
-        let contacts = self.members.values().map(|member| member.node.addr());
-        let builder = contacts.fold(builder, |builder, addr| builder.contact_point(addr));
+        let builder = self
+            .members
+            .values()
+            .map(|member| member.node.addr())
+            .fold(builder, |builder, addr| builder.contact_point(addr));
         let node = builder.start().await.unwrap();
         register_handlers(&node.messenger());
         let is_killed = Arc::new(AtomicBool::new(false));
@@ -241,7 +244,8 @@ fn register_handlers(messenger: &Messenger) {
     let news = async |_| Ok::<_, HandlerError>("");
     messenger.handle("news", news).forever();
     let hash = async |stream: IncomingStream| {
-        let (mut stream, mut bytes) = (stream.accept(), Vec::new());
+        let mut stream = stream.accept();
+        let mut bytes = Vec::new();
         if stream.read_to_end(&mut bytes).await.is_ok() {
             let _ = stream.write_all(&sha256(&bytes)).await;
             let _ = stream.shutdown().await;
@@ -287,7 +291,8 @@ impl TrafficGenerator {
         if subject == "stream" {
             return self.stream(to, &bytes).await;
         }
-        let (messenger, began) = (&self.messenger, Instant::now());
+        let messenger = &self.messenger;
+        let began = Instant::now();
         let ended = if subject == "news" {
             messenger
                 .send_with_timeout(REQUEST_TIMEOUT, to, subject, bytes)

@@ -99,10 +99,8 @@ fn detection_times_match_swim_paper() {
 #[test]
 fn probe_failure_rate_matches_swim_formula() {
     for relays in [1, 3] {
-        let (failed, expected) = (
-            swim::false_detections(10, relays, 1_000),
-            swim::expected_false_detections(10, relays),
-        );
+        let failed = swim::false_detections(10, relays, 1_000);
+        let expected = swim::expected_false_detections(10, relays);
         println!(
             "figure failed probes of live members, 10 % loss, {relays} relays: {failed:.4}, formula {expected:.4}"
         );

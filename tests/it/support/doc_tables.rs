@@ -8,8 +8,11 @@ use std::{env, fs};
 /// written there instead.
 pub(crate) fn assert_doc_table(page: &str, name: &str, expected: &str) {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = package.ancestors().map(|folder| folder.join(page));
-    let Some(file) = files.find(|file| file.exists()) else {
+    let Some(file) = package
+        .ancestors()
+        .map(|folder| folder.join(page))
+        .find(|file| file.exists())
+    else {
         return println!("skipped: {page} is not a part of this package");
     };
     let text = fs::read_to_string(&file).unwrap();

@@ -105,8 +105,8 @@ impl BrowserPage {
     /// Returns the role and the name of the element that has the focus, as a screen reader reads
     /// them.
     pub(crate) fn focused(&self) -> (String, String) {
-        let element = self.get("element/active");
-        let element = element.as_object().unwrap().values().next().unwrap();
+        let active = self.get("element/active");
+        let element = active.as_object().unwrap().values().next().unwrap();
         let property = |what| {
             let response = self.get(&format!("element/{}/{what}", element.as_str().unwrap()));
             response.as_str().unwrap().to_owned()
@@ -133,9 +133,11 @@ impl BrowserPage {
 
     /// Returns the errors and warnings of the browser since the last call.
     pub(crate) fn console_errors(&self) -> Vec<String> {
-        let log = self.command("se/log", &json!({ "type": "browser" }));
-        let log = log.as_array().unwrap().iter();
-        log.map(|entry| entry["message"].as_str().unwrap().to_owned())
+        self.command("se/log", &json!({ "type": "browser" }))
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|entry| entry["message"].as_str().unwrap().to_owned())
             .collect()
     }
 
@@ -185,7 +187,8 @@ fn driver_request(
     )
     .map_err(text)?;
     let mut reader = BufReader::new(stream);
-    let (mut status, mut length) = (String::new(), 0);
+    let mut status = String::new();
+    let mut length = 0;
     reader.read_line(&mut status).map_err(text)?;
     loop {
         let mut line = String::new();
@@ -202,8 +205,9 @@ fn driver_request(
     reader.read_exact(&mut response).map_err(text)?;
     let mut response: Value =
         serde_json::from_slice(&response).map_err(|error| error.to_string())?;
-    match status.contains(" 200 ") {
-        true => Ok(response["value"].take()),
-        false => Err(response.to_string()),
+    if status.contains(" 200 ") {
+        Ok(response["value"].take())
+    } else {
+        Err(response.to_string())
     }
 }

@@ -235,7 +235,8 @@ async fn handshake_with_silent_dialer_times_out() {
 async fn handshake_with_silent_listener_times_out() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let (options, security) = (SocketOptions::default(), TransportSecurity::tls());
+    let options = SocketOptions::default();
+    let security = TransportSecurity::tls();
     let timeout = Duration::from_millis(50);
     let dialed = handshake::dial(addr.into(), &options, &security, timeout);
     let error = with_timeout(dialed).await.err().unwrap();
@@ -708,7 +709,8 @@ impl SecurityExt for TransportSecurity {
     /// Returns TLS with one shared certificate, because these tests do not check trust.
     fn tls() -> Self {
         let CertifiedKey { cert, signing_key } = &*CERTIFICATE;
-        let (chain, key) = (cert.pem(), signing_key.serialize_pem());
+        let chain = cert.pem();
+        let key = signing_key.serialize_pem();
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),

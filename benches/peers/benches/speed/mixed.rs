@@ -75,7 +75,8 @@ async fn latencies_during_bulk(
 ) -> Result<Vec<f64>, BoxError> {
     let is_done = Arc::new(AtomicBool::new(false));
     let copying = {
-        let (copier, is_done) = (Arc::clone(copier), Arc::clone(&is_done));
+        let copier = Arc::clone(copier);
+        let is_done = Arc::clone(&is_done);
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
                 copier.copy(COPIED_LEN).await?;

@@ -191,9 +191,10 @@ impl RequestPair {
 
 async fn request_echo(messenger: &Messenger, payload: &Bytes) -> Result<(), BoxError> {
     let reply = messenger.request(&id(2), "echo", payload.clone()).await?;
-    match reply.len() == payload.len() {
-        true => Ok(()),
-        false => Err("another reply".into()),
+    if reply.len() == payload.len() {
+        Ok(())
+    } else {
+        Err("another reply".into())
     }
 }
 

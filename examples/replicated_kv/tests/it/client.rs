@@ -126,9 +126,10 @@ pub(crate) async fn run_client(
             SHARED_KEYS => format!("own-{id}-{count}"),
             shared => format!("shared-{shared}"),
         };
-        let operation = match rng.random_bool(0.5) || key.starts_with("own") {
-            true => Operation::Write(format!("{id}-{count}")),
-            false => Operation::Read(None),
+        let operation = if rng.random_bool(0.5) || key.starts_with("own") {
+            Operation::Write(format!("{id}-{count}"))
+        } else {
+            Operation::Read(None)
         };
         let begun = elapsed_nanos(start);
         let response = match &operation {

@@ -250,15 +250,14 @@ mod tests {
         for seed in 0..20 {
             println!("seed {seed}");
             let mut rng = Pcg64::seed_from_u64(seed);
-            let (mut history, mut value) = (Vec::new(), None::<u64>);
+            let mut history = Vec::new();
+            let mut value = None::<u64>;
             let mut overwritten = Vec::new();
             for step in 1..400 {
                 // Each call overlaps with up to four others on either side.
                 let at = step * 10;
-                let (begun, ended) = (
-                    at - rng.random_range(1..40).min(at),
-                    at + rng.random_range(1..40),
-                );
+                let begun = at - rng.random_range(1..40).min(at);
+                let ended = at + rng.random_range(1..40);
                 if rng.random_bool(0.5) {
                     overwritten.extend(value.replace(step));
                     let is_known = rng.random_bool(0.9);

@@ -39,7 +39,8 @@ async fn kill_leaders(transport: &'static str) {
     cluster.wait_for_leader("0,1,2").await;
 
     println!("seed {SEED}");
-    let (start, log) = (Instant::now(), Arc::new(CallLog::default()));
+    let start = Instant::now();
+    let log = Arc::new(CallLog::default());
     let three = cluster.client_ports()[..3].to_vec();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|id| tokio::spawn(run_client(id, SEED, three.clone(), start, Arc::clone(&log))))

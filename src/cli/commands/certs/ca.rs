@@ -39,8 +39,13 @@ pub(super) fn run(args: &CaArgs) -> ExitStatus {
 }
 
 fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
-    let passphrase = args.key_password_file.clone().map(Passphrase::File);
-    let secret = passphrase.as_ref().map(Passphrase::secret).transpose()?;
+    let secret = args
+        .key_password_file
+        .clone()
+        .map(Passphrase::File)
+        .as_ref()
+        .map(Passphrase::secret)
+        .transpose()?;
     if secret
         .as_ref()
         .is_some_and(|secret| secret.expose().is_empty())
@@ -56,12 +61,14 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
         key: args.key_algorithm,
     };
     let ca = Ca::create(&request, now)?;
-    let (certificate, key) = (args.directory.join("ca.pem"), args.directory.join("ca.key"));
+    let certificate = args.directory.join("ca.pem");
+    let key = args.directory.join("ca.key");
     let mut files = NewFiles::default();
     files.add_secret(key.clone(), ca.key_pem(secret.as_ref())?);
     files.add(certificate.clone(), ca.certificates_pem());
     files.write()?;
-    let (certificate, key) = (certificate.display(), key.display());
+    let certificate = certificate.display();
+    let key = key.display();
     if secret.is_none() {
         eprintln!("warning: {key} is not encrypted. Use --key-password-file to encrypt it");
     }

@@ -31,7 +31,8 @@ pub(super) fn run(args: &DevArgs) -> ExitStatus {
         Err(error) => return report_failure(error),
     };
     let files = nodes.iter().map(|node| {
-        let (chain, key) = (&node.certificate_chain, &node.private_key);
+        let chain = &node.certificate_chain;
+        let key = &node.private_key;
         format!("{}   {}\n", chain.display(), key.display())
     });
     print(&format!(
@@ -44,7 +45,9 @@ pub(super) fn run(args: &DevArgs) -> ExitStatus {
 }
 
 fn create_certificates(args: &DevArgs) -> Result<Vec<DevNodeFiles>, IssueError> {
-    let (directory, validity, now) = (&args.directory, DAY * args.days, now());
+    let directory = &args.directory;
+    let validity = DAY * args.days;
+    let now = now();
     let Some(count) = args.nodes else {
         return Ok(vec![write_shared(directory, "dev", validity, now)?]);
     };

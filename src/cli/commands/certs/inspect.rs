@@ -77,8 +77,11 @@ pub(super) fn run(args: &InspectArgs) -> ExitStatus {
         Ok(result) => result,
         Err(error) => return report_failure(error),
     };
-    let certificates = inspection.infos.iter();
-    let certificates: Vec<_> = certificates.map(|facts| describe(facts, now)).collect();
+    let certificates: Vec<_> = inspection
+        .infos
+        .iter()
+        .map(|facts| describe(facts, now))
+        .collect();
     let printed = match args.format {
         OutputFormat::Human => print(&human(&certificates, &verdict)),
         OutputFormat::Json => print_json(&json!({
@@ -86,9 +89,10 @@ pub(super) fn run(args: &InspectArgs) -> ExitStatus {
             "verdict": verdict,
         })),
     };
-    match verdict.ok {
-        true => printed,
-        false => ExitStatus::CheckFailed,
+    if verdict.ok {
+        printed
+    } else {
+        ExitStatus::CheckFailed
     }
 }
 
@@ -173,12 +177,13 @@ impl InspectVerdict {
             Err(error) => return Self::refused(&error),
         };
         let anchor = peer.anchor();
-        let by = match anchor.is_pinned {
-            true => format!("it is in the {}", anchor.origin),
-            false => format!(
+        let by = if anchor.is_pinned {
+            format!("it is in the {}", anchor.origin)
+        } else {
+            format!(
                 "signed by {}, which is in the {}",
                 anchor.subject, anchor.origin
-            ),
+            )
         };
         let until = UtcDateTime(peer.path_not_after());
         Self::accepted(format!("{}: {by}; valid until {until}", peer.subject()))
@@ -225,8 +230,12 @@ impl InspectVerdict {
 /// Returns all facts of a certificate with their names.
 fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
     // The names may have any characters, because the maker of the certificate chose them.
-    let names = info.hosts.iter().chain(&info.uris);
-    let names: Vec<_> = names.map(|name| name.escape_debug().to_string()).collect();
+    let names: Vec<_> = info
+        .hosts
+        .iter()
+        .chain(&info.uris)
+        .map(|name| name.escape_debug().to_string())
+        .collect();
     let days = info.not_after.saturating_since(now).as_secs() / 86_400;
     let info = [
         ("subject", json!(info.subject)),

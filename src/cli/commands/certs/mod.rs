@@ -86,9 +86,10 @@ fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
         }
         CertsError::Load(error) => {
             eprintln!("error: {error:?}");
-            match error.is_unusable() {
-                true => ExitStatus::CheckFailed,
-                false => ExitStatus::Usage,
+            if error.is_unusable() {
+                ExitStatus::CheckFailed
+            } else {
+                ExitStatus::Usage
             }
         }
         CertsError::Usage(error) => {

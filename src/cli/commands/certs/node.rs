@@ -167,11 +167,13 @@ impl NodeCertArgs {
             [] => String::new(),
             hosts => format!(", for {}", hosts.join(", ")),
         };
-        let note = match issued.is_capped_by_ca {
-            true => ", because the CA ends then",
-            false => "",
+        let note = if issued.is_capped_by_ca {
+            ", because the CA ends then"
+        } else {
+            ""
         };
-        let (name, until) = (&request.common_name, UtcDateTime(issued.not_after));
+        let name = &request.common_name;
+        let until = UtcDateTime(issued.not_after);
         Ok(format!(
             "{id}: CN={name}{hosts}, valid until {until}{note}\n"
         ))
@@ -248,19 +250,20 @@ pub(super) fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     if id.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(format!("node{id}"));
     }
-    match Path::new(id).file_name() == Some(id.as_ref()) {
-        true => Ok(id.to_owned()),
-        false => Err(CertsError::Usage(format!(
+    if Path::new(id).file_name() == Some(id.as_ref()) {
+        Ok(id.to_owned())
+    } else {
+        Err(CertsError::Usage(format!(
             "--id {id}: this cannot be the name of a file"
-        ))),
+        )))
     }
 }
 
 fn as_yaml(settings: &[(String, Value)]) -> String {
-    let lines = settings
+    settings
         .iter()
-        .map(|(path, value)| format!("{path}: {value}\n"));
-    lines.collect()
+        .map(|(path, value)| format!("{path}: {value}\n"))
+        .collect()
 }
 
 /// Returns an environment file. No shell reads it, so nothing is quoted.

@@ -29,9 +29,10 @@ async fn request_reload(
         files_alone,
     }: &ReloadArgs,
 ) -> Result<ExitStatus, ClientError> {
-    let path = match files_alone {
-        true => "/certificates/reload?overlap=false",
-        false => "/certificates/reload",
+    let path = if *files_alone {
+        "/certificates/reload?overlap=false"
+    } else {
+        "/certificates/reload"
     };
     // The node asks its members about a new certificate before it replies.
     let reload =

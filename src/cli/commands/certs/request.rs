@@ -41,9 +41,10 @@ fn create_request(args: &CsrArgs) -> Result<String, CertsError> {
     }
     files.add(file("csr"), new.request_pem);
     files.write()?;
-    let key = subject.key.clone().unwrap_or_else(|| file("key"));
-    let (key, request) = (key.display(), file("csr"));
-    let request = request.display();
+    let request_path = subject.key.clone().unwrap_or_else(|| file("key"));
+    let key = request_path.display();
+    let key_path = file("csr");
+    let request = key_path.display();
     Ok(format!(
         "{key}   stays on this machine\n\
          {request}   goes to the CA, which returns the certificate\n\n\

@@ -44,11 +44,9 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
             first.subject
         );
     }
-    let (key, subject, until) = (
-        first.key_sha256,
-        &first.subject,
-        UtcDateTime(first.not_after),
-    );
+    let key = first.key_sha256;
+    let subject = &first.subject;
+    let until = UtcDateTime(first.not_after);
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
         // The last line of the file may lack its end.

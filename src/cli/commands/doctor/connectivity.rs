@@ -41,8 +41,11 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
 pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option<String> {
     let first = certificates.former.first()?;
     let members = (!first.needed_by.is_empty()).then(|| first.needed_by.join(", "))?;
-    let previous = certificates.former.iter();
-    let previous: Vec<_> = previous.map(|one| one.subject.as_str()).collect();
+    let previous: Vec<_> = certificates
+        .former
+        .iter()
+        .map(|one| one.subject.as_str())
+        .collect();
     Some(format!(
         "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. Give these members new \
          certificates, or list their CA in this node's files again",
@@ -53,16 +56,18 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
 
 /// Explains why the node still uses its old certificate.
 fn describe_pending(next: &NextCertificateView) -> String {
-    let distrusting = next.doubted_by.iter();
-    let distrusting: Vec<_> = distrusting
+    let distrusting: Vec<_> = next
+        .doubted_by
+        .iter()
         .map(|one| format!("{} ({})", one.member, one.code))
         .collect();
-    let cause = match distrusting.is_empty() {
-        true => "no member has answered yet".to_owned(),
-        false => format!(
+    let cause = if distrusting.is_empty() {
+        "no member has answered yet".to_owned()
+    } else {
+        format!(
             "not trusted by member {}. Install the new files there",
             distrusting.join(", ")
-        ),
+        )
     };
     format!(
         "the node does not use its new certificate {} yet, but will from {} at the latest. Reason: {cause}",
@@ -99,15 +104,16 @@ fn human(reports: &[PeerCheckView], verb: &str) -> String {
         return "there is no other member. To find out why, use `phalanx events`, or `phalanx doctor` with the configuration of the node".to_owned();
     }
     let verdict = |report: &PeerCheckView| report.code.map_or("ok", |code| code.as_str());
-    let pairs = reports.iter();
-    let verdicts: BTreeMap<_, _> = pairs
+    let verdicts: BTreeMap<_, _> = reports
+        .iter()
         .map(|report| ((report.from.as_str(), report.to.as_str()), verdict(report)))
         .collect();
     let sources: BTreeSet<_> = verdicts.keys().map(|(from, _)| *from).collect();
     let targets: BTreeSet<_> = verdicts.keys().map(|(_, to)| *to).collect();
     let rows = sources.into_iter().map(|from| {
-        let row = targets.iter();
-        let row = row.map(|to| verdicts.get(&(from, *to)).copied().unwrap_or_default());
+        let row = targets
+            .iter()
+            .map(|to| verdicts.get(&(from, *to)).copied().unwrap_or_default());
         once(from).chain(row).collect::<Vec<_>>()
     });
     let header: Vec<_> = once(verb).chain(targets.iter().copied()).collect();

@@ -159,14 +159,11 @@ fn human(report: &DryRunReport) -> String {
             .for_each(|attempt| describe_attempt(&mut lines, attempt));
     }
     if report.is_tls_mode_mismatch() {
-        let text = match report.ready_on_tls_mismatch {
-            true => {
-                "until the other nodes have the same security.enabled, the node would be ready in its own cluster"
-            }
-            false => {
-                "to update one node after the other, set joinRetryRefused. Then the node is ready in its own cluster meanwhile (without TLS, \
+        let text = if report.ready_on_tls_mismatch {
+            "until the other nodes have the same security.enabled, the node would be ready in its own cluster"
+        } else {
+            "to update one node after the other, set joinRetryRefused. Then the node is ready in its own cluster meanwhile (without TLS, \
                  only if security.enabled is set to false)"
-            }
         };
         lines.push(text.to_owned());
     }
@@ -194,9 +191,10 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
             )
         }
     };
-    lines.push(match whom.is_empty() {
-        true => format!("  {verdict}"),
-        false => format!("  {whom}: {verdict}"),
+    lines.push(if whom.is_empty() {
+        format!("  {verdict}")
+    } else {
+        format!("  {whom}: {verdict}")
     });
     let is_accepted = attempt.failure.is_none() && !attempt.is_itself;
     let cluster = match attempt.origin {
@@ -228,16 +226,18 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
 }
 
 fn describe_skew(skew: ClockSkew) -> String {
-    let whose = match skew.ours_is_ahead {
-        true => "the clock of this machine is ahead of that node's",
-        false => "the clock of this machine is behind that node's",
+    let whose = if skew.ours_is_ahead {
+        "the clock of this machine is ahead of that node's"
+    } else {
+        "the clock of this machine is behind that node's"
     };
     let by = skew.amount.as_secs();
-    match skew.is_exact {
-        true => format!("{whose} by {by} s. Correct it (`timedatectl`)"),
-        false => format!(
+    if skew.is_exact {
+        format!("{whose} by {by} s. Correct it (`timedatectl`)")
+    } else {
+        format!(
             "compare the clocks first (`date -u` on both machines). If the dates of the certificate are right, {whose} by at least {by} s"
-        ),
+        )
     }
 }
 

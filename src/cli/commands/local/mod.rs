@@ -66,10 +66,8 @@ pub(crate) struct LocalArgs {
 
 /// Runs `phalanx local`.
 pub(crate) fn run(args: &LocalArgs) -> ExitStatus {
-    let (out, err) = (
-        NonBlockingWriter::new(io::stdout()),
-        NonBlockingWriter::new(io::stderr()),
-    );
+    let out = NonBlockingWriter::new(io::stdout());
+    let err = NonBlockingWriter::new(io::stderr());
     let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
     let exit = outcome.unwrap_or_else(|CommandError { exit, text }| {
         err.write_line(format_args!("error: {text}"));
@@ -98,9 +96,10 @@ async fn run_cluster(
         err,
     };
     cluster.print(&cluster.describe(), cluster.to_json());
-    let exit = match args.check {
-        true => cluster.check().await?,
-        false => cluster.show().await?,
+    let exit = if args.check {
+        cluster.check().await?
+    } else {
+        cluster.show().await?
     };
     if !args.keep
         && let Err(error) = cluster.plan.remove_logs()
@@ -167,11 +166,10 @@ impl LocalCluster<'_> {
             let table = views.to_table();
             if table != drawn {
                 let nodes = self.describe();
-                let human = match is_live {
-                    true => {
-                        format!("{CLEAR}{nodes}\n\n{table}\n\nPress Ctrl-C to stop all nodes")
-                    }
-                    false => format!("{table}\n"),
+                let human = if is_live {
+                    format!("{CLEAR}{nodes}\n\n{table}\n\nPress Ctrl-C to stop all nodes")
+                } else {
+                    format!("{table}\n")
                 };
                 self.print(&human, views.to_json());
                 drawn = table;
@@ -200,11 +198,15 @@ impl LocalCluster<'_> {
         if is_signaled {
             self.err.write_line(LEAVING);
         }
-        let nodes = self.plan.nodes.iter().zip(&mut self.children);
-        let running = nodes.filter_map(|(node, child)| {
-            child.stdin = None;
-            matches!(child.try_wait(), Ok(None)).then_some((node, child))
-        });
+        let running = self
+            .plan
+            .nodes
+            .iter()
+            .zip(&mut self.children)
+            .filter_map(|(node, child)| {
+                child.stdin = None;
+                matches!(child.try_wait(), Ok(None)).then_some((node, child))
+            });
         for (node, child) in running.collect::<Vec<_>>() {
             let left = loop {
                 tokio::select! {
@@ -229,12 +231,15 @@ impl LocalCluster<'_> {
 
     /// Returns an error for each node that has ended by itself.
     fn exit_errors(&mut self) -> Vec<CommandError> {
-        let nodes = self.plan.nodes.iter().zip(&mut self.children);
-        let exited = nodes.filter_map(|(node, child)| {
-            let status = child.try_wait().ok()??;
-            Some(node.error(&format!("ended by itself ({status})")))
-        });
-        exited.collect()
+        self.plan
+            .nodes
+            .iter()
+            .zip(&mut self.children)
+            .filter_map(|(node, child)| {
+                let status = child.try_wait().ok()??;
+                Some(node.error(&format!("ended by itself ({status})")))
+            })
+            .collect()
     }
 
     /// Prints the text or the JSON, as `--format` says.
@@ -248,16 +253,20 @@ impl LocalCluster<'_> {
 
     /// Returns a table of the nodes, with process, addresses and log.
     fn describe(&self) -> String {
-        let nodes = self.plan.nodes.iter().zip(&self.children);
-        let rows = nodes.map(|(node, child)| {
-            [
-                node.id.to_string(),
-                child.id().unwrap_or_default().to_string(),
-                node.addr.to_string(),
-                format!("http://{}", node.admin),
-                node.log.display().to_string(),
-            ]
-        });
+        let rows = self
+            .plan
+            .nodes
+            .iter()
+            .zip(&self.children)
+            .map(|(node, child)| {
+                [
+                    node.id.to_string(),
+                    child.id().unwrap_or_default().to_string(),
+                    node.addr.to_string(),
+                    format!("http://{}", node.admin),
+                    node.log.display().to_string(),
+                ]
+            });
         columns(
             ["node", "pid", "address", "phalanx members --admin", "log"],
             rows,
@@ -266,16 +275,20 @@ impl LocalCluster<'_> {
 
     /// Returns the same as JSON.
     fn to_json(&self) -> Value {
-        let nodes = self.plan.nodes.iter().zip(&self.children);
-        let nodes = nodes.map(|(node, child)| {
-            json!({
-                "id": node.id,
-                "pid": child.id(),
-                "address": node.addr,
-                "admin": format!("http://{}", node.admin),
-                "log": node.log,
-            })
-        });
+        let nodes = self
+            .plan
+            .nodes
+            .iter()
+            .zip(&self.children)
+            .map(|(node, child)| {
+                json!({
+                    "id": node.id,
+                    "pid": child.id(),
+                    "address": node.addr,
+                    "admin": format!("http://{}", node.admin),
+                    "log": node.log,
+                })
+            });
         json!({ "nodes": nodes.collect::<Vec<_>>() })
     }
 }

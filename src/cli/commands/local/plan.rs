@@ -45,23 +45,26 @@ impl ClusterPlan {
         let mut reserved = Vec::new();
         let ports = match base_port {
             Some(base) => numbered_ports(base, size)?,
-            None => {
-                let pairs =
-                    (0..size).map(|_| Ok((free_port(&mut reserved)?, free_port(&mut reserved)?)));
-                pairs.collect::<io::Result<_>>().map_err(|error| {
+            None => (0..size)
+                .map(|_| Ok((free_port(&mut reserved)?, free_port(&mut reserved)?)))
+                .collect::<io::Result<_>>()
+                .map_err(|error| {
                     cannot_start(format!(
                         "there is no free port on 127.0.0.1: {error}. Choose ports with --base-port"
                     ))
-                })?
-            }
+                })?,
         };
         let directory = make_directory()?;
-        let mut files = match tls {
-            true => make_certificates(&directory, size)?.into_iter(),
-            false => Vec::new().into_iter(),
+        let mut files = if tls {
+            make_certificates(&directory, size)?.into_iter()
+        } else {
+            Vec::new().into_iter()
         };
-        let addrs = ports.iter().map(|(port, _)| loopback(*port).to_string());
-        let contact_points = addrs.collect::<Vec<_>>().join(",");
+        let contact_points = ports
+            .iter()
+            .map(|(port, _)| loopback(*port).to_string())
+            .collect::<Vec<_>>()
+            .join(",");
         let nodes = (0..).zip(ports).map(|(id, (port, admin_port))| {
             let mut variables = vec![
                 ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", size.to_string()),
@@ -219,8 +222,9 @@ fn make_certificates(
     };
     let ca = DevCertificates::new(now()).map_err(failed)?;
     let make = |id| {
-        let made = ca.write_node(&certificates(directory), &format!("node{id}"));
-        let made = made.map_err(failed)?;
+        let made = ca
+            .write_node(&certificates(directory), &format!("node{id}"))
+            .map_err(failed)?;
         let text = |path: &Path| path.display().to_string();
         Ok([
             ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()),

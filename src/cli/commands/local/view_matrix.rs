@@ -37,11 +37,13 @@ impl ViewMatrix {
     /// Returns the first node that does not see every node alive, if there is one.
     pub(super) fn first_unconverged(&self) -> Option<usize> {
         let sees_all = |seen: &BTreeMap<String, MemberState>| {
-            let mut ids = (0..self.0.len()).map(|id| id.to_string());
-            ids.all(|id| seen.get(&id) == Some(&MemberState::Alive))
+            (0..self.0.len())
+                .map(|id| id.to_string())
+                .all(|id| seen.get(&id) == Some(&MemberState::Alive))
         };
-        let mut observers = self.0.iter();
-        observers.position(|seen| !seen.as_ref().is_some_and(sees_all))
+        self.0
+            .iter()
+            .position(|seen| !seen.as_ref().is_some_and(sees_all))
     }
 
     /// Returns a table with a row for each observer.

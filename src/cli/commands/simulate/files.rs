@@ -26,17 +26,21 @@ pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<St
             Err(error) => problems.push(format!("cannot read {}: {error}", path.display())),
         }
     }
-    match problems.is_empty() {
-        true => Ok(scenarios),
-        false => Err(problems),
+    if problems.is_empty() {
+        Ok(scenarios)
+    } else {
+        Err(problems)
     }
 }
 
 /// Explains why a directory has no scenarios.
 fn no_scenarios_message(path: &Path) -> String {
     let path_shown = path.display();
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let mut files = entries.map(|entry| entry.path());
+    let mut files = fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     match files.find(|file| has_extension(file, "yml")) {
         Some(file) => format!(
             "{path_shown} has no .yaml file; rename {} to {}",
@@ -51,8 +55,9 @@ fn files_below(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
-    let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+    let mut entries = fs::read_dir(path)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
     entries.sort();
     let mut files = Vec::new();
     for entry in entries {

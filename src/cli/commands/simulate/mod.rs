@@ -75,12 +75,14 @@ impl FromStr for SeedRange {
             text.parse()
                 .map_err(|_| format!("{text:?} is not a seed; write 1..5 or 7"))
         };
-        let (first, last) = (seed(first)?, seed(last)?);
-        match first <= last {
-            true => Ok(Self { first, last }),
-            false => Err(format!(
+        let first = seed(first)?;
+        let last = seed(last)?;
+        if first <= last {
+            Ok(Self { first, last })
+        } else {
+            Err(format!(
                 "{first}..{last} has no seeds; write the smaller number first"
-            )),
+            ))
         }
     }
 }

@@ -58,8 +58,10 @@ impl<'a> SweepReporter<'a> {
     }
 
     pub(super) fn record(&mut self, job: &SweepJob, result: &SweepJobResult) {
-        let (name, seed) = (&job.loaded.scenario.name, job.seed);
-        let (failure, hash) = (&result.outcome.failure, result.outcome.trace_hash);
+        let name = &job.loaded.scenario.name;
+        let seed = job.seed;
+        let failure = &result.outcome.failure;
+        let hash = result.outcome.trace_hash;
         self.failures += usize::from(failure.is_some());
         self.not_repeatable += usize::from(result.other_hash.is_some());
         self.seeds.0 += 1;
@@ -125,7 +127,8 @@ impl<'a> SweepReporter<'a> {
             }
             _ => String::new(),
         };
-        let (runs, failures) = (jobs.len(), self.failures);
+        let runs = jobs.len();
+        let failures = self.failures;
         eprintln!("scenarios: {count}, runs: {runs}, failed: {failures}{note}");
         match (self.not_repeatable, failures + self.unwritten) {
             (0, 0) => ExitStatus::Success,
@@ -137,7 +140,8 @@ impl<'a> SweepReporter<'a> {
 
 /// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.
 fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path) {
-    let (start, is_terminal) = (now(), io::stderr().is_terminal());
+    let start = now();
+    let is_terminal = io::stderr().is_terminal();
     if is_terminal {
         eprint!("  looking for a smaller scenario, for up to {SHRINK_TIMEOUT:?}");
     }

@@ -45,9 +45,10 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
     let mut jobs = Vec::new();
     for loaded in scenarios {
         let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
-        let last = match args.large || is_quick {
-            true => args.seeds.last,
-            false => args.seeds.first,
+        let last = if args.large || is_quick {
+            args.seeds.last
+        } else {
+            args.seeds.first
         };
         jobs.extend((args.seeds.first..=last).map(|seed| SweepJob {
             loaded: Arc::clone(loaded),
@@ -71,7 +72,8 @@ pub(super) fn run_all(
     let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..threads.min(jobs.len()) {
-            let (sender, next_index) = (sender.clone(), &next_index);
+            let sender = sender.clone();
+            let next_index = &next_index;
             scope.spawn(move || {
                 loop {
                     let index = next_index.fetch_add(1, Ordering::Relaxed);

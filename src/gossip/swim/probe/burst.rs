@@ -142,7 +142,8 @@ impl ProbeHandler<'_> {
             return;
         };
         let config = &self.sender.context.config;
-        let (timeout, interval) = (config.probe_timeout, config.effective_probe_interval());
+        let timeout = config.probe_timeout;
+        let interval = config.effective_probe_interval();
         // If this node was late or could not send, the missing answers prove nothing.
         let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
         if is_late || self.sender.context.blocked_timers.is_blocked() {

@@ -241,8 +241,10 @@ impl InFlightProbes {
 
     /// Takes the result of a port check. If a process listens, the probe waits for the fallback.
     pub(crate) fn handle_port(&mut self, check: u64, state: PortState) {
-        let mut in_flight = self.in_flight.iter_mut();
-        let probe = in_flight.find(|probe| probe.port_check == Some(check));
+        let probe = self
+            .in_flight
+            .iter_mut()
+            .find(|probe| probe.port_check == Some(check));
         if let Some(probe) = probe.filter(|_| state == PortState::Open) {
             probe.port_check = None;
         }
@@ -305,8 +307,10 @@ impl InFlightProbes {
 
     /// Returns the target of the probe whose request to relays has this number.
     pub(crate) fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
-        let mut in_flight = self.in_flight.iter();
-        let probe = in_flight.find(|probe| probe.relay_nonce == Some(seq))?;
+        let probe = self
+            .in_flight
+            .iter()
+            .find(|probe| probe.relay_nonce == Some(seq))?;
         Some(&probe.target_id)
     }
 
@@ -330,13 +334,17 @@ impl InFlightProbes {
 
     /// Returns when the next step is due.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        let active = self.in_flight.iter().filter(|probe| !probe.is_paused);
-        active.map(Probe::deadline).min()
+        self.in_flight
+            .iter()
+            .filter(|probe| !probe.is_paused)
+            .map(Probe::deadline)
+            .min()
     }
 
     fn find_by_relay_nonce(&mut self, seq: u64) -> Option<&mut Probe> {
-        let mut in_flight = self.in_flight.iter_mut();
-        in_flight.find(|probe| probe.relay_nonce == Some(seq))
+        self.in_flight
+            .iter_mut()
+            .find(|probe| probe.relay_nonce == Some(seq))
     }
 
     fn position(&self, seq: u64) -> Option<usize> {

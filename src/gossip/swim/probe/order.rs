@@ -231,8 +231,10 @@ impl ProbeOrder {
         slots.shuffle(rng);
         let mut sampled: Vec<_> = slots.into_iter().map(|slot| self.round[slot]).collect();
         if sampled.len() < count {
-            let others = self.groups.values();
-            let others = others.flat_map(|sharing| sharing.iter().skip(1).copied());
+            let others = self
+                .groups
+                .values()
+                .flat_map(|sharing| sharing.iter().skip(1).copied());
             sampled.extend(others.sample(rng, count - sampled.len()));
         }
         sampled
@@ -241,17 +243,20 @@ impl ProbeOrder {
     /// Returns the members to which a broadcast goes. In a small cluster these are all, in a larger
     /// one some at random.
     pub(crate) fn broadcast_targets(&self, rng: &mut Pcg64) -> Vec<MemberIndex> {
-        let count = match self.round.len() < BROADCAST_MEMBERS_MAX {
-            true => BROADCAST_MEMBERS_MAX,
-            false => BROADCAST_FANOUT,
+        let count = if self.round.len() < BROADCAST_MEMBERS_MAX {
+            BROADCAST_MEMBERS_MAX
+        } else {
+            BROADCAST_FANOUT
         };
         self.sample(rng, count)
     }
 
     /// Returns the voice of a member.
     pub(crate) fn key_group(&self, index: MemberIndex) -> KeyGroup {
-        let key = self.keys.get(&index).copied();
-        key.map_or(KeyGroup::Member(index.0), KeyGroup::Key)
+        self.keys
+            .get(&index)
+            .copied()
+            .map_or(KeyGroup::Member(index.0), KeyGroup::Key)
     }
 
     /// Returns the number of voices.

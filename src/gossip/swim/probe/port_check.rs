@@ -181,10 +181,15 @@ impl ProbeHandler<'_> {
     }
 
     fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
-        let (view, order) = (self.sender.view, &*self.order);
+        let view = self.sender.view;
+        let order = &*self.order;
         let key_group = order.key_group(member);
-        let running = self.prober.ports.running.values();
-        let in_group = running.filter(|other| order.key_group(**other) == key_group);
+        let in_group = self
+            .prober
+            .ports
+            .running
+            .values()
+            .filter(|other| order.key_group(**other) == key_group);
         let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX
             && in_group.count() < PORT_CHECKS_MAX / 4;
         let is_live = view.members.version(member).state.is_live();

@@ -300,7 +300,8 @@ impl ProbeHandler<'_> {
     fn probe(&mut self, target: MemberIndex, times: (Duration, Duration), follows_burst: bool) {
         let seq = self.prober.next_seq();
         let member = self.sender.view.members.member(target);
-        let (id, version) = (member.id().clone(), member.version());
+        let id = member.id().clone();
+        let version = member.version();
         let mut probe = Probe::new(self.now, seq, (target, id), version, times);
         probe.follows_burst = follows_burst;
         self.prober.probes.start(probe);
@@ -472,8 +473,7 @@ impl ProbeHandler<'_> {
             (member.state(), member.is_udp_unreachable())
         });
         let members = &self.sender.view.members;
-        let mut responders = self.prober.responders.iter().copied();
-        let responder = responders.find(|responder| {
+        let responder = self.prober.responders.iter().copied().find(|responder| {
             *responder != target && members.version(*responder).state == MemberState::Alive
         });
         if let Some(responder) = responder {

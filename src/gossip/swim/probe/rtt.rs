@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn probe_stats_last_until_member_is_forgotten() {
-        let (mut stats, member) = (ProbeStats::default(), MemberId::new("1").unwrap());
+        let mut stats = ProbeStats::default();
+        let member = MemberId::new("1").unwrap();
         assert_eq!(stats.get("1"), None);
         stats.record(&member, Some(Duration::from_millis(2)));
         stats.record(&member, None);

@@ -183,8 +183,10 @@ impl UnvalidatedMembers {
     /// Returns the member that this node has tried to reach most often. It is removed if another
     /// member needs its place.
     pub(crate) fn eviction_candidate(&self) -> Option<MemberIndex> {
-        let waiting = self.due.iter().map(|(_, index)| *index);
-        waiting.max_by_key(|index| (self.waiting[index].steps, *index))
+        self.due
+            .iter()
+            .map(|(_, index)| *index)
+            .max_by_key(|index| (self.waiting[index].steps, *index))
     }
 
     /// Returns when the next step is due.
@@ -197,7 +199,8 @@ impl ProbeHandler<'_> {
     /// Updates the place of a member after a change. A reached member goes into the order of
     /// probes, and another live member goes among the newcomers.
     pub(crate) fn enroll(&mut self, index: MemberIndex) {
-        let (now, view) = (self.now, self.sender.view);
+        let now = self.now;
+        let view = self.sender.view;
         let member = view.members.member(index);
         if member.is_validated() || !member.state().is_live() {
             self.prober.unvalidated.remove(index);
@@ -213,9 +216,10 @@ impl ProbeHandler<'_> {
         } else if !view.local.has_left() {
             // If this node has reached no member, it is joining, and the others do not know it yet.
             // So it waits until they have heard of it and ping it.
-            let at = match self.order.is_empty() {
-                true => now + self.sender.context.config.effective_probe_interval(),
-                false => now,
+            let at = if self.order.is_empty() {
+                now + self.sender.context.config.effective_probe_interval()
+            } else {
+                now
             };
             let addr = member.record().addr;
             self.prober.unvalidated.insert(at, index, addr);
@@ -288,7 +292,8 @@ mod tests {
 
     #[test]
     fn validation_pings_then_probes_with_backoff() {
-        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
+        let mut unvalidated = waiting();
+        let config = SwimConfig::lan();
         let mut steps = Vec::new();
         for _ in 0..8 {
             let now = unvalidated.next_timeout().unwrap();
@@ -323,7 +328,8 @@ mod tests {
 
     #[test]
     fn ping_back_is_rate_limited() {
-        let (mut unvalidated, config) = (waiting(), SwimConfig::lan());
+        let mut unvalidated = waiting();
+        let config = SwimConfig::lan();
         let millis = Timestamp::from_millis;
         assert!(unvalidated.should_ping_back(millis(5), &config, MEMBER));
         assert!(!unvalidated.should_ping_back(millis(6), &config, MEMBER));
@@ -333,7 +339,8 @@ mod tests {
 
     #[test]
     fn probes_of_unvalidated_members_are_paced() {
-        let (mut unvalidated, config) = (UnvalidatedMembers::default(), SwimConfig::lan());
+        let mut unvalidated = UnvalidatedMembers::default();
+        let config = SwimConfig::lan();
         for row in 0..50 {
             unvalidated.insert(Timestamp::ZERO, MemberIndex(row), addr(1));
         }

@@ -81,8 +81,9 @@ impl Dissemination {
         let is_long = self.queue.len() >= context.config.count_received_queue_min;
         let is_new = |member: &Member| !is_long && member.record().generation.get() >= new_from;
         let new = members.live().filter(|(_, member)| is_new(member));
-        let kept = std::iter::once(MemberIndex::LOCAL).chain(new.map(|(index, _)| index));
-        let kept: Vec<_> = kept.collect();
+        let kept: Vec<_> = std::iter::once(MemberIndex::LOCAL)
+            .chain(new.map(|(index, _)| index))
+            .collect();
         self.queue.retain_about(&kept);
     }
 
@@ -364,9 +365,10 @@ impl MessageSender<'_> {
     fn start_body(&self, to: MemberIndex, message: &GossipMessage<'_>) -> Vec<u8> {
         let member = self.view.members.member(to);
         let has_updates = member.is_validated() && !self.dissemination.queue.is_empty();
-        let mut body = Vec::with_capacity(match has_updates {
-            true => self.context.config.datagram_len_max,
-            false => BODY_CAPACITY_MIN,
+        let mut body = Vec::with_capacity(if has_updates {
+            self.context.config.datagram_len_max
+        } else {
+            BODY_CAPACITY_MIN
         });
         encode_message(message, &mut body);
         let omits_accusation = member.state() == MemberState::Suspect && !self.context.config.buddy;
@@ -398,7 +400,8 @@ impl MessageSender<'_> {
 
     /// Returns the room for updates in messages to a member.
     fn update_budget(&self, to: MemberIndex, bodies_max: usize) -> UpdateBudget {
-        let (local, to) = (self.view.local.id(), self.view.members.member(to).id());
+        let local = self.view.local.id();
+        let to = self.view.members.member(to).id();
         let config = &self.context.config;
         let overhead = datagram::overhead(local.as_str(), to.as_str(), config.tagged);
         let transmissions_max = transmissions_max(self.view.live_len());
@@ -425,9 +428,10 @@ impl MessageSender<'_> {
         for body in bodies {
             self.context.stats.sends += 1;
             let to = self.view.members.member(to).id().clone();
-            self.context.push(match by_frame {
-                true => SwimAction::SendFrame { to, body },
-                false => SwimAction::Send { to, body },
+            self.context.push(if by_frame {
+                SwimAction::SendFrame { to, body }
+            } else {
+                SwimAction::Send { to, body }
             });
         }
     }

@@ -74,7 +74,8 @@ impl UpdateQueue {
     pub(crate) fn push(&mut self, about: MemberIndex, bytes: Arc<[u8]>) {
         self.remove(about);
         self.pushed += 1;
-        let (seq, slot) = (self.pushed, slot_of(about));
+        let seq = self.pushed;
+        let slot = slot_of(about);
         if self.newest.len() <= slot {
             self.newest.resize(slot + 1, LatestUpdate::default());
         }
@@ -130,12 +131,14 @@ impl UpdateQueue {
         if self.is_empty() {
             return false;
         }
-        let (mut skipped, mut written) = (0, VecDeque::new());
+        let mut skipped = 0;
+        let mut written = VecDeque::new();
         let transmissions_max = budget.transmissions_max as usize;
         let lists = self.lists.len().min(budget.sent_max as usize);
         for transmissions in 0..lists {
             let list = &mut self.lists[transmissions];
-            let (mut sent, mut too_long) = (VecDeque::new(), Vec::new());
+            let mut sent = VecDeque::new();
+            let mut too_long = Vec::new();
             while skipped <= SKIPPED_MAX
                 && let Some(update) = list.pop_front()
             {
@@ -200,10 +203,13 @@ impl UpdateQueue {
 
     /// Removes all updates except those about these members. The kept ones count as never sent.
     pub(crate) fn retain_about(&mut self, kept: &[MemberIndex]) {
-        let updates = self.lists.iter_mut().flat_map(|list| list.drain(..));
-        let newest = updates.filter(|update| update.is_newest(&self.newest));
-        let mut newest: BTreeMap<_, _> =
-            newest.map(|update| (update.about, update.bytes)).collect();
+        let mut newest: BTreeMap<_, _> = self
+            .lists
+            .iter_mut()
+            .flat_map(|list| list.drain(..))
+            .filter(|update| update.is_newest(&self.newest))
+            .map(|update| (update.about, update.bytes))
+            .collect();
         self.clear();
         for about in kept {
             if let Some(bytes) = newest.remove(about) {

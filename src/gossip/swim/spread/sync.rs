@@ -201,7 +201,8 @@ impl Swim {
     ) -> Result<Option<PageEntry>, DecodeError> {
         let record = entry.record()?;
         let kind = entry.accusation.map(AccusationKind::from);
-        let (id, version) = (record.id, record.version());
+        let id = record.id;
+        let version = record.version();
         let remote = MemberVersion {
             state: kind.map_or(version.state, AccusationKind::state),
             ..version

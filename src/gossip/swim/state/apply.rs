@@ -351,9 +351,10 @@ impl UpdateHandler<'_> {
         let both_udp = self.local.record().udp && self.members.member(index).record().udp;
         if both_udp && self.members.set_udp_unreachable(index, unreachable) {
             let id = self.members.member(index).id().clone();
-            self.context.report(match unreachable {
-                true => Event::UdpUnreachable(id),
-                false => Event::UdpReachable(id),
+            self.context.report(if unreachable {
+                Event::UdpUnreachable(id)
+            } else {
+                Event::UdpReachable(id)
             });
         }
     }
@@ -434,7 +435,8 @@ impl UpdateHandler<'_> {
         index: MemberIndex,
         request: &AccusationRef<'_>,
     ) -> Option<MemberChange> {
-        let (current, requested) = (self.members.version(index), request.version());
+        let current = self.members.version(index);
+        let requested = request.version();
         let is_covered = (current.generation, current.incarnation)
             <= (requested.generation, requested.incarnation);
         if !is_covered || self.members.is_forgetting(index) {

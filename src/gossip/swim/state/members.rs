@@ -184,7 +184,8 @@ impl MemberTable {
         self.live_len += 1;
         self.live_hash = self.live_hash.wrapping_add(member.hash_term());
         self.rows[index.row()] = Some(member);
-        let (rows, hasher) = (&self.rows, &self.hasher);
+        let rows = &self.rows;
+        let hasher = &self.hasher;
         let hash = |index: &MemberIndex| {
             let member = rows[index.row()].as_ref();
             hasher.hash_one(member.map_or("", |member| member.id().as_str()).as_bytes())
@@ -339,8 +340,7 @@ impl MemberTable {
 
     /// Returns the rows by [`Member::id_hash`], to compare views.
     pub(crate) fn by_hash(&self) -> HashMap<u64, MemberIndex> {
-        let members = self.iter();
-        members
+        self.iter()
             .map(|(index, member)| (member.id_hash(), index))
             .collect()
     }

@@ -140,8 +140,9 @@ impl Suspicion {
     }
 
     fn has_accuser(&self, accuser: &str) -> bool {
-        let mut accusers = std::iter::once(&self.accuser).chain(&self.confirmed_by);
-        accusers.any(|known| known.as_str() == accuser)
+        std::iter::once(&self.accuser)
+            .chain(&self.confirmed_by)
+            .any(|known| known.as_str() == accuser)
     }
 
     /// Returns when it ends if it is not refuted. Late pings can delay this end: see

@@ -239,7 +239,8 @@ impl MembershipView {
 
     /// Returns whether an accusation has no effect. See [`super::apply`].
     fn is_known_accusation(&self, accusation: &AccusationRef<'_>, index: MemberIndex) -> bool {
-        let (current, remote) = (self.members.version(index), accusation.version());
+        let current = self.members.version(index);
+        let remote = accusation.version();
         // An order to forget can also concern members that are dead or have left.
         let is_forget_request = accusation.kind == AccusationKind::Forgotten;
         if is_forget_request || !self.untrusted.is_empty() {

@@ -143,7 +143,8 @@ impl SwimCluster {
         self.nodes[node].up = false;
         self.nodes[node].refuses = has_host;
         for other in (0..self.nodes.len()).filter(|_| has_host) {
-            let (now, name) = (self.now, name(node));
+            let now = self.now;
+            let name = name(node);
             let peer = (name.as_str(), Generation::new(1));
             self.with(other, |swim| {
                 swim.handle_link_lost(now, peer, Some(LinkEnd::Closed));
@@ -181,7 +182,8 @@ impl SwimCluster {
     /// Merges the views of two members, like a sync.
     pub(super) fn sync(&mut self, a: usize, b: usize) {
         let now = self.now;
-        let (id_a, id_b) = (id(&name(a)), id(&name(b)));
+        let id_a = id(&name(a));
+        let id_b = id(&name(b));
         if self.nodes[a].swim.view().hash() == self.nodes[b].swim.view().hash() {
             return;
         }
@@ -191,7 +193,8 @@ impl SwimCluster {
         let mut to_b = diff.give;
         let mut to_a = wanted;
         while !to_a.is_empty() || !to_b.is_empty() {
-            let (mut replies_a, mut replies_b) = (Vec::new(), Vec::new());
+            let mut replies_a = Vec::new();
+            let mut replies_b = Vec::new();
             for entry in &to_b {
                 self.with(b, |swim| {
                     replies_a.extend(swim.merge(now, &id_a, entry).unwrap());
@@ -232,18 +235,22 @@ impl SwimCluster {
 
     pub(super) fn events_about(&self, node: usize) -> Vec<&Event> {
         let name = name(node);
-        let about = self
-            .events
+        self.events
             .iter()
-            .filter(|(_, _, event)| about(event).as_str() == name);
-        about.map(|(_, _, event)| event).collect()
+            .filter(|(_, _, event)| about(event).as_str() == name)
+            .map(|(_, _, event)| event)
+            .collect()
     }
 
     fn next_step(&self) -> Option<Timestamp> {
         let arrival = self.arrivals.first_key_value().map(|((at, _), _)| *at);
-        let timers = self.nodes.iter().filter(|node| node.up);
-        let timer = timers.filter_map(|node| node.swim.next_timeout()).min();
-        let timer = timer.map(|(at, _)| at.max(self.now));
+        let timer = self
+            .nodes
+            .iter()
+            .filter(|node| node.up)
+            .filter_map(|node| node.swim.next_timeout())
+            .min()
+            .map(|(at, _)| at.max(self.now));
         arrival.into_iter().chain(timer).min()
     }
 
@@ -412,8 +419,7 @@ impl SwimCluster {
         use MemberState::{Alive, Dead, Left, Suspect};
         let about = about(&event);
         let seen = &mut self.nodes[node].seen;
-        let previous = seen.get(&about).copied();
-        let was = previous.map(|(state, _)| state);
+        let was = seen.get(&about).copied().map(|(state, _)| state);
         let (record, legal, becomes) = match &event {
             Event::MemberJoined(record) => (record, !was.is_some_and(MemberState::is_live), Alive),
             Event::MemberSuspected { record, .. } => (record, was == Some(Alive), Suspect),

@@ -94,8 +94,10 @@ fn suspicion_is_gossiped_until_fully_confirmed() {
         }
         drain(&mut swim);
         let actions = run_until(&mut swim, START + Duration::from_millis(999));
-        let bodies = sends(&actions).into_iter().map(|(_, body)| body);
-        let sent = bodies.flat_map(|body| GossipBody::decode(body).unwrap().updates());
+        let sent = sends(&actions)
+            .into_iter()
+            .map(|(_, body)| body)
+            .flat_map(|body| GossipBody::decode(body).unwrap().updates());
         let is_about = |update: &UpdateRef<'_>| matches!(update, UpdateRef::Accusation(sent) if sent.id == "m0");
         let count = sent.flatten().filter(is_about).count();
         assert_eq!(count, expected, "{accusers:?}");

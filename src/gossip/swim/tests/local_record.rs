@@ -8,11 +8,13 @@ fn local_version(swim: &Swim) -> (u64, u32) {
 }
 
 fn requested_generations(swim: &mut Swim) -> Vec<u64> {
-    let requested = drain(swim).into_iter().filter_map(|action| match action {
-        SwimAction::NeedsGeneration { above } => Some(above.get()),
-        _ => None,
-    });
-    requested.collect()
+    drain(swim)
+        .into_iter()
+        .filter_map(|action| match action {
+            SwimAction::NeedsGeneration { above } => Some(above.get()),
+            _ => None,
+        })
+        .collect()
 }
 
 #[test]

@@ -76,19 +76,23 @@ fn drain(swim: &mut Swim) -> Vec<SwimAction> {
 }
 
 fn events(swim: &mut Swim) -> Vec<Event> {
-    let events = drain(swim).into_iter().filter_map(|action| match action {
-        SwimAction::Event(event) => Some(event),
-        _ => None,
-    });
-    events.collect()
+    drain(swim)
+        .into_iter()
+        .filter_map(|action| match action {
+            SwimAction::Event(event) => Some(event),
+            _ => None,
+        })
+        .collect()
 }
 
 fn sends(actions: &[SwimAction]) -> Vec<(&str, &[u8])> {
-    let sends = actions.iter().filter_map(|action| match action {
-        SwimAction::Send { to, body } => Some((to.as_str(), body.as_slice())),
-        _ => None,
-    });
-    sends.collect()
+    actions
+        .iter()
+        .filter_map(|action| match action {
+            SwimAction::Send { to, body } => Some((to.as_str(), body.as_slice())),
+            _ => None,
+        })
+        .collect()
 }
 
 /// Returns the number of the port check for this member, if the actions have one.

@@ -41,8 +41,10 @@ fn closed_connection_and_refused_port_prove_death() {
     assert!(is_proven(&mut swim, START, Refused));
     let death = accusation("a", (1, 0), AccusationKind::Dead, "me");
     let actions = drain(&mut swim);
-    let notified = sends(&actions).into_iter();
-    let notified = notified.filter(|(_, body)| body.ends_with(&death)).count();
+    let notified = sends(&actions)
+        .into_iter()
+        .filter(|(_, body)| body.ends_with(&death))
+        .count();
     assert_eq!(notified, 4, "the others, and the accused");
 
     let actions = run_until(

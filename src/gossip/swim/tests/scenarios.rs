@@ -136,14 +136,17 @@ fn partition_heals_after_one_sync() {
 /// Returns the number of events in which a member of a group reports another one of the same group
 /// as suspect or dead.
 fn events_within(cluster: &SwimCluster, group: &[usize]) -> usize {
-    let accused = cluster.events.iter().filter(|(_, node, event)| {
-        let (Event::MemberDied { record, .. } | Event::MemberSuspected { record, .. }) = event
-        else {
-            return false;
-        };
-        group.contains(node) && group.iter().any(|other| name(*other) == record.id.as_str())
-    });
-    accused.count()
+    cluster
+        .events
+        .iter()
+        .filter(|(_, node, event)| {
+            let (Event::MemberDied { record, .. } | Event::MemberSuspected { record, .. }) = event
+            else {
+                return false;
+            };
+            group.contains(node) && group.iter().any(|other| name(*other) == record.id.as_str())
+        })
+        .count()
 }
 
 #[test]
@@ -182,8 +185,10 @@ fn failure_detection_works_with_udp_blocked() {
         cluster.cut(from, to, true, false);
     }
     cluster.run(60 * SECOND);
-    let died = cluster.events.iter();
-    let died = died.filter(|(_, _, event)| matches!(event, Event::MemberDied { .. }));
+    let died = cluster
+        .events
+        .iter()
+        .filter(|(_, _, event)| matches!(event, Event::MemberDied { .. }));
     assert_eq!(died.count(), 0);
     let flagged = cluster
         .swim(0)

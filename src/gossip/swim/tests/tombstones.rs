@@ -23,8 +23,10 @@ fn is_forgotten_everywhere(cluster: &SwimCluster, node: usize) -> bool {
 
 /// Returns the number of tombstones that are marked to be forgotten.
 fn forgetting(swim: &Swim) -> usize {
-    let indices = swim.view.members.iter().map(|(index, _)| index);
-    indices
+    swim.view
+        .members
+        .iter()
+        .map(|(index, _)| index)
         .filter(|index| swim.view.members.is_forgetting(*index))
         .count()
 }

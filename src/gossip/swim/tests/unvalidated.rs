@@ -80,9 +80,10 @@ fn accused_unvalidated_member_gets_port_check() {
             receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
         }
         run_until(&mut swim, START + SECOND / 2);
-        let expected = match refutes {
-            true => MemberState::Alive,
-            false => MemberState::Dead,
+        let expected = if refutes {
+            MemberState::Alive
+        } else {
+            MemberState::Dead
         };
         assert_eq!(state(&swim, "b"), Some(expected));
     }
@@ -124,8 +125,8 @@ fn unvalidated_sender_is_pinged_back() {
     };
     receive(&mut swim, START, "b", &ping, &[]);
     let actions = drain(&mut swim);
-    let messages = sends(&actions).into_iter();
-    let messages: Vec<_> = messages
+    let messages: Vec<_> = sends(&actions)
+        .into_iter()
         .map(|(_, body)| GossipBody::decode(body).unwrap().message)
         .collect();
     assert!(matches!(

@@ -383,8 +383,10 @@ impl Frame {
             REFUSED => return decode_refused(payload),
             _ => {}
         }
-        let variant = KINDS.iter().position(|(kind, _)| *kind == header.kind);
-        let variant = variant.ok_or(DecodeError::Malformed { what: "frame kind" })?;
+        let variant = KINDS
+            .iter()
+            .position(|(kind, _)| *kind == header.kind)
+            .ok_or(DecodeError::Malformed { what: "frame kind" })?;
         let (_, what) = KINDS[variant];
         let variant = u8::try_from(variant).expect("there are few kinds");
         codec::decode::<Self>(what, &[&[variant], payload].concat())?.validate()
@@ -449,8 +451,11 @@ impl Frame {
             Self::PeerCheckReport {
                 failure, checks, ..
             } => {
-                let failures = checks.iter_mut().flat_map(|check| &mut check.failure);
-                failures.chain(failure).for_each(PeerCheckFailure::sanitize);
+                checks
+                    .iter_mut()
+                    .flat_map(|check| &mut check.failure)
+                    .chain(failure)
+                    .for_each(PeerCheckFailure::sanitize);
                 checks.len() <= PEER_CHECKS_MAX
             }
             Self::Identity(identity) => has_chain(&identity.chain),

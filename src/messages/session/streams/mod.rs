@@ -194,8 +194,10 @@ impl StreamTable {
         result: Result<(), MessageError>,
         work: &mut PendingWork,
     ) -> Result<(), ProtocolViolationError> {
-        let stream = self.streams.get_mut(&id);
-        let stream = stream.ok_or(ProtocolViolationError::Unexpected(frame))?;
+        let stream = self
+            .streams
+            .get_mut(&id)
+            .ok_or(ProtocolViolationError::Unexpected(frame))?;
         let StreamOpenState::Requested { deadline } = stream.opening else {
             return Err(ProtocolViolationError::Unexpected(frame));
         };

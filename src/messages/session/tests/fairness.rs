@@ -14,12 +14,16 @@ const OPTIONS: SessionOptions = SessionOptions {
 
 /// Returns the calls that the listener receives, by subject and length.
 fn received_calls(pair: &mut SessionPair) -> Vec<(String, usize)> {
-    let events = pair.listener.events().into_iter();
-    let received = events.filter_map(|event| match event {
-        SessionEvent::CallReceived(received) => Some((received.subject, received.message.len())),
-        _ => None,
-    });
-    received.collect()
+    pair.listener
+        .events()
+        .into_iter()
+        .filter_map(|event| match event {
+            SessionEvent::CallReceived(received) => {
+                Some((received.subject, received.message.len()))
+            }
+            _ => None,
+        })
+        .collect()
 }
 
 #[test]
@@ -85,7 +89,8 @@ fn overtaken_calls_complete_cancel_and_time_out() {
         SessionEvent::CallReceived(received) => Some(received.id),
         _ => None,
     });
-    let (first, last) = (received.next().unwrap(), received.next_back().unwrap());
+    let first = received.next().unwrap();
+    let last = received.next_back().unwrap();
     pair.respond(last, Ok(Bytes::new()));
     assert_eq!(pair.dialer.events(), [completed(other, Ok(Bytes::new()))]);
     pair.respond(first, Ok(Bytes::new()));

@@ -42,8 +42,12 @@ impl TestEndpoint {
             .poll_transmit(now, &mut self.out, self.burst_len);
         let mut slices = [std::io::IoSlice::new(&[]); 8];
         let count = self.out.fill(&mut slices);
-        let pieces = slices[..count].iter().flat_map(|slice| slice.iter());
-        let bytes: Vec<u8> = pieces.copied().take(max).collect();
+        let bytes: Vec<u8> = slices[..count]
+            .iter()
+            .flat_map(|slice| slice.iter())
+            .copied()
+            .take(max)
+            .collect();
         self.out.advance(bytes.len());
         bytes
     }

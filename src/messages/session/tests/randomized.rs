@@ -413,7 +413,8 @@ impl RandomSessionRun {
     fn check(&mut self) {
         let seed = self.seed;
         for side in [0, 1] {
-            let (near, far) = (&self.models[side], &self.models[1 - side]);
+            let near = &self.models[side];
+            let far = &self.models[1 - side];
             assert!(near.pending.is_empty(), "seed {seed}: {:?}", near.pending);
             let unsent = near.unsent.intersection(&far.received).count();
             assert_eq!(unsent, 0, "seed {seed}: not sent, and yet offered");
@@ -466,7 +467,8 @@ fn same_seed_gives_same_session_bytes() {
         }
         run.transcript
     };
-    let (once, again) = (transcript(5), transcript(5));
+    let once = transcript(5);
+    let again = transcript(5);
     assert!(!once.is_empty() && once == again);
 }
 

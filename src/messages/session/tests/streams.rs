@@ -2,8 +2,11 @@ use super::*;
 use crate::session::streams::state;
 
 fn opened(pair: &mut SessionPair) -> StreamId {
-    let id = pair.dialer.session.open_stream(pair.now, "log", LATER);
-    let id = id.unwrap();
+    let id = pair
+        .dialer
+        .session
+        .open_stream(pair.now, "log", LATER)
+        .unwrap();
     pair.deliver();
     let subject = "log".to_owned();
     assert_eq!(

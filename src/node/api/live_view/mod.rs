@@ -138,9 +138,10 @@ impl Node {
         let DrainResult { unconfirmed, .. } = self
             .wait_propagated(PropagationBarrier::Metadata(version), timeout)
             .await;
-        match unconfirmed.is_empty() {
-            true => Ok(()),
-            false => Err(unconfirmed),
+        if unconfirmed.is_empty() {
+            Ok(())
+        } else {
+            Err(unconfirmed)
         }
     }
 

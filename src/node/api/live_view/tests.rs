@@ -44,8 +44,12 @@ async fn live_view_reflects_each_event() {
     let nodes = cluster(2).await;
     let mut events = nodes[0].events();
     let contact = nodes[1].addr();
-    let three = builder(3).metadata("role", "api").contact_point(contact);
-    let three = three.start().await.unwrap();
+    let three = builder(3)
+        .metadata("role", "api")
+        .contact_point(contact)
+        .start()
+        .await
+        .unwrap();
     let mut names = Vec::new();
     while names.last() != Some(&"MemberLeft") {
         let Some(StreamItem::Event(event)) = events.next().await else {
@@ -103,9 +107,13 @@ async fn view_receiver_wakes_on_change_and_stop() {
 #[tokio::test]
 async fn refused_node_reports_reason_to_all_waiters() {
     let nodes = cluster(2).await;
-    let refused = builder(2).contact_point(nodes[0].addr());
-    let refused = refused.start().await.unwrap();
-    let (messenger, own) = (refused.messenger(), refused.local().id().clone());
+    let refused = builder(2)
+        .contact_point(nodes[0].addr())
+        .start()
+        .await
+        .unwrap();
+    let messenger = refused.messenger();
+    let own = refused.local().id().clone();
     let _never = messenger.handle("never", async |_| std::future::pending::<()>().await);
     let _silent = messenger.handle_streams("silent", async |stream| {
         let _stream = stream.accept();
@@ -237,8 +245,12 @@ async fn restarted_member_never_shows_stale_metadata() {
     let contact = nodes[0].addr();
     let mut views = nodes[1].watch();
     for role in ["api", "store", "api", "store"] {
-        let three = builder(3).metadata("role", role).contact_point(contact);
-        let three = three.start().await.unwrap();
+        let three = builder(3)
+            .metadata("role", role)
+            .contact_point(contact)
+            .start()
+            .await
+            .unwrap();
         three.joined().await.unwrap();
         three
             .wait_metadata_propagated(1, TEST_TIMEOUT)
@@ -273,8 +285,10 @@ async fn restarted_member_never_shows_stale_metadata() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_view_never_goes_backwards() {
     let nodes = cluster(2).await;
-    let (one, two) = (nodes[0].clone(), nodes[1].local().id().clone());
-    let (views, mut events) = (one.watch(), one.events());
+    let one = nodes[0].clone();
+    let two = nodes[1].local().id().clone();
+    let views = one.watch();
+    let mut events = one.events();
     let changes = tokio::spawn(async move {
         for value in 0..30 {
             let set = nodes[1].set_metadata("value", value.to_string()).await;

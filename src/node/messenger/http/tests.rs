@@ -83,8 +83,8 @@ async fn large_http_bodies_stream_in_both_directions() {
     let _server = serve(&nodes[0], Router::new().route("/echo", echo));
     for client in clients(&nodes[1]) {
         let (chunks, body) = mpsc::channel::<Result<Bytes, Infallible>>(1);
-        let request = ::http::Request::post("http://0/echo");
-        let request = request.body(Body::from_stream(ReceiverStream::new(body)));
+        let request = ::http::Request::post("http://0/echo")
+            .body(Body::from_stream(ReceiverStream::new(body)));
         let first = Bytes::from_static(b"first");
         chunks.send(Ok(first.clone())).await.unwrap();
         let response = client.request(request.unwrap());
@@ -99,8 +99,11 @@ async fn large_http_bodies_stream_in_both_directions() {
                 chunks.send(Ok(chunk.clone())).await.unwrap();
             }
         });
-        let rest = timeout(TEST_TIMEOUT, echoed.collect()).await.unwrap();
-        let rest = rest.unwrap().to_bytes();
+        let rest = timeout(TEST_TIMEOUT, echoed.collect())
+            .await
+            .unwrap()
+            .unwrap()
+            .to_bytes();
         assert_eq!(rest.len(), 8 << 20);
         assert!(rest.iter().all(|byte| *byte == 7));
         sending.await.unwrap();
@@ -140,8 +143,11 @@ async fn leaving_server_finishes_open_requests() {
 #[tokio::test]
 async fn uri_port_does_not_misroute_request() {
     let nodes = cluster(2).await;
-    let third = node("1:8080").contact_point(nodes[0].addr());
-    let third = third.start().await.unwrap();
+    let third = node("1:8080")
+        .contact_point(nodes[0].addr())
+        .start()
+        .await
+        .unwrap();
     let known = nodes[0].wait_until(|live| live.len() == 3);
     timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
     let _servers = [&nodes[1], &third].map(|node| {
@@ -178,8 +184,11 @@ async fn http_client_reconnects_to_restarted_member() {
         assert_eq!(fetch(client, "http://1:8080/who").await.unwrap(), "0");
     }
     nodes[1].abort().await;
-    let restarted = node("1").contact_point(nodes[0].addr());
-    let restarted = restarted.start().await.unwrap();
+    let restarted = node("1")
+        .contact_point(nodes[0].addr())
+        .start()
+        .await
+        .unwrap();
     let _server = serve(&restarted, Router::new());
     timeout(TEST_TIMEOUT, restarted.joined())
         .await
@@ -213,8 +222,9 @@ fn member_id_round_trips_through_uri_host() {
         &letters,
         &others,
     ] {
-        let uri = format!("http://{}/path?query", host(&id(text))).parse::<Uri>();
-        let uri = uri.unwrap();
+        let uri = format!("http://{}/path?query", host(&id(text)))
+            .parse::<Uri>()
+            .unwrap();
         assert_eq!(member(&uri), Some(id(text)), "{uri}");
         assert_eq!(uri.path(), "/path");
         // Some clients change the case of the host.
@@ -238,8 +248,7 @@ async fn http_client_times_out_unless_accepted() {
         request_timeout: Duration::from_millis(200),
         ..MessagingConfig::default()
     };
-    let node = node("A").messaging(options);
-    let node = node.start().await.unwrap();
+    let node = node("A").messaging(options).start().await.unwrap();
     let [client, _] = clients(&node);
     let error = async || {
         let error = fetch(&client, "http://A/").await.unwrap_err();

@@ -137,8 +137,8 @@ mod tests {
             (SkewEvidence::Refusal(RefusalCode::UnknownIssuer), None),
         ];
         for (evidence, expected) in rows {
-            let found = diagnose(NOW, Some(&ours), evidence);
-            let found = found.map(|skew| (skew.ours_is_ahead, skew.amount));
+            let found =
+                diagnose(NOW, Some(&ours), evidence).map(|skew| (skew.ours_is_ahead, skew.amount));
             assert_eq!(found, expected, "{evidence:?}");
         }
     }

@@ -82,10 +82,10 @@ pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, Start
     }
     for (point, addrs) in contacts {
         let attempts = match addrs {
-            Ok(addrs) => {
-                let found = addrs.iter().filter_map(|addr| attempts.get(addr).cloned());
-                found.collect()
-            }
+            Ok(addrs) => addrs
+                .iter()
+                .filter_map(|addr| attempts.get(addr).cloned())
+                .collect(),
             Err(error) => vec![DryRunAttempt::unresolved(&error)],
         };
         report.contacts.push((point, attempts));

@@ -149,8 +149,7 @@ impl DryRunFailure {
 impl DryRunReport {
     /// Returns the results of all addresses.
     pub fn attempts(&self) -> impl Iterator<Item = &DryRunAttempt> {
-        let contacts = self.contacts.iter();
-        contacts.flat_map(|(_, attempts)| attempts)
+        self.contacts.iter().flat_map(|(_, attempts)| attempts)
     }
 
     /// Returns the other members that have the same key as this node.
@@ -166,9 +165,10 @@ impl DryRunReport {
     /// Returns whether all nodes that answer refuse this one because only one side has TLS.
     #[must_use]
     pub fn is_tls_mode_mismatch(&self) -> bool {
-        let others = self.attempts().filter(|attempt| !attempt.is_itself);
-        let codes = others.map(|attempt| attempt.failure.as_ref().map(|failure| failure.code));
-        let mut answered = codes
+        let mut answered = self
+            .attempts()
+            .filter(|attempt| !attempt.is_itself)
+            .map(|attempt| attempt.failure.as_ref().map(|failure| failure.code))
             .filter(|code| *code != Some(RefusalCode::Unreachable))
             .peekable();
         answered.peek().is_some()

@@ -80,7 +80,8 @@ impl NodeLog {
                 return self.resource_exhausted(now, "cannot dial", source, remedy);
             }
         }
-        let (chain, correlation) = (ErrorChain(error), error.correlation.map(display));
+        let chain = ErrorChain(error);
+        let correlation = error.correlation.map(display);
         if error.code == RefusalCode::HandshakeTimeout
             && self.allow(now, "cannot open a link", error.code)
         {
@@ -101,11 +102,10 @@ impl NodeLog {
         let is_cut_off = advertised.ip().is_loopback() && !addr.ip().is_loopback();
         let kind = ("loopback is advertised", RefusalCode::OwnAddress);
         if is_cut_off && self.limiter.is_first(now, kind) {
-            let remedy = match addr.is_ipv6() && advertised.is_ipv4() {
-                true => "set host to `::`",
-                false => {
-                    "set advertisedHost to an address of this machine, and also host if it is loopback"
-                }
+            let remedy = if addr.is_ipv6() && advertised.is_ipv4() {
+                "set host to `::`"
+            } else {
+                "set advertisedHost to an address of this machine, and also host if it is loopback"
             };
             tracing::warn!(
                 %advertised,
@@ -193,8 +193,10 @@ impl NodeLog {
 
     /// Returns the known facts about the refusal of a connection.
     pub(crate) fn refusal(&self, correlation: Option<CorrelationId>) -> LoggedRefusal {
-        let mut refusals = self.refusals.iter();
-        let found = refusals.find(|refusal| refusal.correlation == correlation);
+        let found = self
+            .refusals
+            .iter()
+            .find(|refusal| refusal.correlation == correlation);
         found.cloned().unwrap_or_default()
     }
 

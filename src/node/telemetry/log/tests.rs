@@ -20,7 +20,8 @@ fn suspicion_events_are_rate_limited_per_member() {
         identity: None,
     };
     let mut logged = |now, id| {
-        let (record, by) = (record(id), node.clone());
+        let record = record(id);
+        let by = node.clone();
         let suspected = Event::MemberSuspected {
             record: record.clone(),
             by,

@@ -194,9 +194,10 @@ impl Responder {
                     return;
                 }
                 // A reply that is too long is refused, so it is not compressed first.
-                Ok(match is_compressed {
-                    true => shared.compress_inline(payload),
-                    false => EncodedPayload::plain(payload),
+                Ok(if is_compressed {
+                    shared.compress_inline(payload)
+                } else {
+                    EncodedPayload::plain(payload)
                 })
             }
             Ok(_) => Ok(EncodedPayload::default()),

@@ -131,7 +131,8 @@ pub fn open(
     MessageChannel,
     impl Future<Output = ChannelClosed> + Send + 'static,
 ) {
-    let (side, quic) = (opened.side, opened.quic.take());
+    let side = opened.side;
+    let quic = opened.quic.take();
     let (carrier, carried) = mpsc::unbounded_channel();
     let carrier = quic.is_some().then_some(carrier);
     let shared = Arc::new(SharedSession::new(

@@ -126,9 +126,10 @@ impl SessionTask {
     /// other tasks run first, because this round may have woken some of them. The task may then go
     /// on in another thread.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
-        let mut read = match self.shared.take_woken() {
-            true => Poll::Ready(Ok(())),
-            false => self.read(cx, SHORT_LEN_MAX),
+        let mut read = if self.shared.take_woken() {
+            Poll::Ready(Ok(()))
+        } else {
+            self.read(cx, SHORT_LEN_MAX)
         };
         if matches!(read, Poll::Ready(Ok(()))) && self.unprocessed < SHORT_LEN_MAX {
             if let Some(end) = self.round(cx, None, false) {
@@ -262,7 +263,8 @@ impl SessionTask {
         if self.is_paused {
             return Poll::Pending;
         }
-        let (mut read, mut is_drained) = (0, false);
+        let mut read = 0;
+        let mut is_drained = false;
         while read < self.read_len && !is_drained {
             if self.buffer.capacity() - self.buffer.len() < READ_LEN_MIN / 2 {
                 self.buffer.reserve(self.read_len);

@@ -133,8 +133,8 @@ impl QuicEndpoint {
         config.supported_versions(vec![VERSION]);
         let socket = bind(addr, options).map_err(failed)?;
         let runtime = Arc::new(TokioRuntime);
-        let inner = quinn::Endpoint::new(config, Some(server.clone()), socket, runtime);
-        let inner = inner.map_err(failed)?;
+        let inner =
+            quinn::Endpoint::new(config, Some(server.clone()), socket, runtime).map_err(failed)?;
         Ok(Self {
             port: inner.local_addr().map_err(failed)?.port(),
             inner,
@@ -201,8 +201,10 @@ impl QuicEndpoint {
             .version(VERSION);
         // The name is neither sent nor checked.
         let name = addr.ip().to_string();
-        let connecting = self.inner.connect_with(config, addr, &name);
-        let connecting = connecting.map_err(setup_error)?;
+        let connecting = self
+            .inner
+            .connect_with(config, addr, &name)
+            .map_err(setup_error)?;
         let secured = with_handshake_timeout(
             handshake_timeout,
             secure(connecting, Side::Dialer, trust, &verdict),
@@ -246,8 +248,10 @@ impl IncomingQuic {
         let correlation = Some(CorrelationId::from_random(&self.incoming.orig_dst_cid()));
         let mut server = self.server;
         server.crypto = crypto;
-        let connecting = self.incoming.accept_with(Arc::new(server));
-        let connecting = connecting.map_err(handshake_error)?;
+        let connecting = self
+            .incoming
+            .accept_with(Arc::new(server))
+            .map_err(handshake_error)?;
         let secured = with_handshake_timeout(
             handshake_timeout,
             secure(connecting, Side::Listener, trust, &verdict),
@@ -354,8 +358,9 @@ fn server_crypto(trust: &TlsContext) -> io::Result<(Arc<QuicServerConfig>, PeerV
 /// Returns the cipher suite that protects the first packets of every connection (RFC 9001 §5.2),
 /// before there is a secret.
 fn initial_suite() -> Suite {
-    let suite = cipher_suite::TLS13_AES_128_GCM_SHA256.tls13();
-    let suite = suite.and_then(Tls13CipherSuite::quic_suite);
+    let suite = cipher_suite::TLS13_AES_128_GCM_SHA256
+        .tls13()
+        .and_then(Tls13CipherSuite::quic_suite);
     suite.expect("it is a suite of TLS 1.3 that QUIC can use")
 }
 

@@ -44,7 +44,8 @@ impl QuicConnection {
     ) -> Infallible {
         let connection = &self.0;
         let mut streams = BTreeMap::new();
-        let (mut opening, mut arriving) = (VecDeque::new(), VecDeque::new());
+        let mut opening = VecDeque::new();
+        let mut arriving = VecDeque::new();
         let mut tasks = JoinSet::new();
         loop {
             tokio::select! {
@@ -113,7 +114,8 @@ impl CarriedStream {
         mut frames: mpsc::UnboundedReceiver<SessionFrame>,
         is_opener: bool,
     ) -> StreamId {
-        let (mut has_sent, mut has_received) = (false, false);
+        let mut has_sent = false;
+        let mut has_received = false;
         if is_opener {
             // QUIC announces a stream to the peer only with its first byte.
             let _ = self.send.write_all(&[0]).await;

@@ -31,7 +31,8 @@ impl QuicTestCa {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["node".to_owned()]).unwrap();
         let leaf = params.signed_by(&key, &issuer.0).unwrap();
-        let (chain, key) = (leaf.pem() + &issuer.0.pem(), key.serialize_pem());
+        let chain = leaf.pem() + &issuer.0.pem();
+        let key = key.serialize_pem();
         let trusted = self.0.pem();
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
@@ -61,7 +62,8 @@ fn spawn_accept(
     endpoint: &QuicEndpoint,
     trust: &TlsContext,
 ) -> JoinHandle<Result<SecuredStream, LinkError>> {
-    let (endpoint, trust) = (endpoint.clone(), trust.clone());
+    let endpoint = endpoint.clone();
+    let trust = trust.clone();
     tokio::spawn(async move {
         let (incoming, _permit) = endpoint.accept().await.expect("it is open");
         incoming.accept(&trust, TEST_TIMEOUT).await
@@ -120,7 +122,8 @@ async fn quic_peers_derive_same_exporter() {
 /// A refused peer learns the same code over QUIC as over TCP.
 #[tokio::test]
 async fn untrusted_dialer_gets_same_code_as_over_tcp() {
-    let (ours, theirs) = (QuicTestCa::new("ours"), QuicTestCa::new("theirs"));
+    let ours = QuicTestCa::new("ours");
+    let theirs = QuicTestCa::new("theirs");
     let trust = ours.context(ClientAuth::Required);
     // The stranger trusts our CA.
     let untrusted = ours.context_issued_by(&theirs, ClientAuth::Required);
@@ -132,8 +135,11 @@ async fn untrusted_dialer_gets_same_code_as_over_tcp() {
         // At the dialer, TLS was complete before the listener had verified the certificate.
         Ok(mut dialed) => {
             let _ = dialed.stream.write_all(b"hello").await;
-            let error = dialed.stream.read_to_end(&mut Vec::new()).await;
-            let error = error.unwrap_err();
+            let error = dialed
+                .stream
+                .read_to_end(&mut Vec::new())
+                .await
+                .unwrap_err();
             assert!(crate::transport::tls::is_alert(&error));
             crate::transport::tls::established_code(&error).unwrap()
         }
@@ -170,11 +176,10 @@ async fn untrusted_dialer_gets_same_code_as_over_tcp() {
 
 #[tokio::test]
 async fn untrusted_listener_receives_refusal_code() {
-    let (ours, theirs) = (QuicTestCa::new("ours"), QuicTestCa::new("theirs"));
-    let (trust, untrusted) = (
-        ours.context(ClientAuth::None),
-        theirs.context(ClientAuth::None),
-    );
+    let ours = QuicTestCa::new("ours");
+    let theirs = QuicTestCa::new("theirs");
+    let trust = ours.context(ClientAuth::None);
+    let untrusted = theirs.context(ClientAuth::None);
     let (listener, addr) = endpoint(&untrusted);
     let (dialer, _) = endpoint(&trust);
     let accepted = spawn_accept(&listener, &untrusted);
@@ -258,7 +263,8 @@ async fn invalid_packets_are_not_amplified() {
     dialed.stream.write_all(b"hello").await.unwrap();
     accepted.await.unwrap().unwrap();
     for (socket, bytes) in sockets.iter().zip(&rows) {
-        let (mut reply, mut answered) = (vec![0; 65_535], 0);
+        let mut reply = vec![0; 65_535];
+        let mut answered = 0;
         while let Ok(len) = socket.recv(&mut reply) {
             answered += len;
         }
@@ -328,7 +334,8 @@ async fn silent_peer_hits_handshake_timeout() {
     // This dialer opens no stream.
     let (listener, addr) = endpoint(&trust);
     let accepting = {
-        let (listener, trust) = (listener.clone(), trust.clone());
+        let listener = listener.clone();
+        let trust = trust.clone();
         tokio::spawn(async move {
             let (incoming, _permit) = listener.accept().await.unwrap();
             incoming.accept(&trust, soon).await.err().unwrap().code

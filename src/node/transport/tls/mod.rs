@@ -123,8 +123,9 @@ pub const fn certificate_code(error: &VerifyError) -> RefusalCode {
 /// certificates, its decision arrives only at that time.
 #[must_use]
 pub fn established_code(error: &io::Error) -> Option<RefusalCode> {
-    let alert = tls_error(error).map(|_| listener_code(error));
-    alert.or_else(|| quic::closed_code(error))
+    tls_error(error)
+        .map(|_| listener_code(error))
+        .or_else(|| quic::closed_code(error))
 }
 
 /// Returns the code with which a peer with these certificates is refused. If the peer's next
@@ -136,9 +137,10 @@ pub fn refusal_code(
     role: PeerRole,
     now: Timestamp,
 ) -> RefusalCode {
-    match trust.would_trust_next(presented, role, now) {
-        true => RefusalCode::CertificateOutdated,
-        false => certificate_code(error),
+    if trust.would_trust_next(presented, role, now) {
+        RefusalCode::CertificateOutdated
+    } else {
+        certificate_code(error)
     }
 }
 

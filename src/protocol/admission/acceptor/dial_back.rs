@@ -31,7 +31,8 @@ impl Acceptor {
         join: JoinId,
     ) {
         let PendingJoin { peer, record, .. } = &self.pending[&join];
-        let (addr, source) = (record.addr, peer.addr.ip());
+        let addr = record.addr;
+        let source = peer.addr.ip();
         let options = context.local.options();
         let is_same_host = is_same_host(addr.ip(), source, options.advertised.ip());
         let dialed = match options.dial_back {
@@ -94,8 +95,12 @@ impl Acceptor {
     pub(super) fn next_to_dial_back(&mut self) -> Option<JoinId> {
         let is_dialed =
             |pending: &&PendingJoin| matches!(pending.stage, PendingJoinStage::DialingBack(_));
-        let dialed = self.pending.values().filter(is_dialed);
-        let dialed: Vec<_> = dialed.map(|pending| pending.peer.addr.ip()).collect();
+        let dialed: Vec<_> = self
+            .pending
+            .values()
+            .filter(is_dialed)
+            .map(|pending| pending.peer.addr.ip())
+            .collect();
         let is_free = |join| !dialed.contains(&self.pending[join].peer.addr.ip());
         let next = self.queue.iter().position(is_free)?;
         if dialed.len() < DIAL_BACKS_MAX {
@@ -197,7 +202,8 @@ impl Acceptor {
             context.send_secret(link, reply);
             links.close(context, link.id(), LinkClosure::Bye(RefusalCode::JoinFirst));
         } else {
-            let (peer, record) = (pending.peer.clone(), pending.record.clone());
+            let peer = pending.peer.clone();
+            let record = pending.record.clone();
             let action = AdmissionAction::Accept { join, peer, record };
             context.actions.push_back(action);
         }
@@ -211,9 +217,10 @@ impl PendingJoin {
         cause: RefusalCode,
     ) -> (RefusalCode, Option<RefusalCode>, Option<SocketAddr>) {
         let addr = self.record.addr;
-        match self.dialed == addr {
-            true => (RefusalCode::DialBackFailed, Some(cause), Some(addr)),
-            false => (RefusalCode::AddressMismatch, None, Some(addr)),
+        if self.dialed == addr {
+            (RefusalCode::DialBackFailed, Some(cause), Some(addr))
+        } else {
+            (RefusalCode::AddressMismatch, None, Some(addr))
         }
     }
 }

@@ -256,9 +256,10 @@ impl Acceptor {
             return Ok(());
         }
         let identity = peer.identity.map(|hash| hash.digest());
-        let work = match pending.is_dry_run {
-            false => LinkTask::JoinRequest(join),
-            true => LinkTask::DryRun { join, identity },
+        let work = if pending.is_dry_run {
+            LinkTask::DryRun { join, identity }
+        } else {
+            LinkTask::JoinRequest(join)
         };
         links.set_task(link.id(), work);
         self.deadlines.set(join, context.now + PENDING_JOIN_TIMEOUT);
@@ -270,8 +271,9 @@ impl Acceptor {
     }
 
     fn has_accepted(&self, link: LinkId) -> bool {
-        let mut pending = self.pending.values();
-        pending.any(|entry| entry.link.id() == link && entry.stage == PendingJoinStage::Accepted)
+        self.pending
+            .values()
+            .any(|entry| entry.link.id() == link && entry.stage == PendingJoinStage::Accepted)
     }
 
     fn is_full_for(&self, source: IpAddr) -> bool {
@@ -431,14 +433,15 @@ impl Acceptor {
         let Some(pending) = self.remove(join) else {
             return;
         };
-        let reply = match pending.is_dry_run {
-            true => dry_run_result(context.now, join, Some(code), cause, address),
-            false => Frame::JoinRefused {
+        let reply = if pending.is_dry_run {
+            dry_run_result(context.now, join, Some(code), cause, address)
+        } else {
+            Frame::JoinRefused {
                 join,
                 code,
                 cause,
                 address,
-            },
+            }
         };
         context.send_secret(pending.link, reply);
         let link = pending.link.id();
@@ -533,8 +536,9 @@ impl Acceptor {
 
     /// Returns whether a joining node has this node's view, but is not a member yet.
     pub(super) fn has_pending_join(&self) -> bool {
-        let mut pending = self.pending.values();
-        pending.any(|entry| entry.stage == PendingJoinStage::Accepted)
+        self.pending
+            .values()
+            .any(|entry| entry.stage == PendingJoinStage::Accepted)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
@@ -576,7 +580,8 @@ impl PendingJoin {
 /// connection over loopback comes from this node's own host. In this case, the joining node may
 /// advertise the same host as this node.
 fn is_same_host(advertised: IpAddr, source: IpAddr, ours: IpAddr) -> bool {
-    let (advertised, source) = (advertised.to_canonical(), source.to_canonical());
+    let advertised = advertised.to_canonical();
+    let source = source.to_canonical();
     advertised == source
         || source.is_loopback() && (advertised.is_loopback() || advertised == ours.to_canonical())
 }

@@ -20,8 +20,7 @@ fn dry_run_join_leaves_no_state() {
     for mut world in AdmissionNetwork::both(2) {
         world.dry_run(1, 0);
         assert_eq!(world.outcomes(1), [dry_run_outcome(&world, None, None)]);
-        let names = world.frames.iter().map(|(_, frame)| frame.name());
-        let names: Vec<_> = names.collect();
+        let names: Vec<_> = world.frames.iter().map(|(_, frame)| frame.name()).collect();
         for absent in ["JoinRequest", "JoinAccept", "Page", "Keys"] {
             assert!(!names.contains(&absent), "{names:?}");
         }
@@ -164,7 +163,8 @@ fn unanswered_peer_check_times_out() {
 }
 
 fn check(world: &mut AdmissionNetwork, from: usize, to: usize) {
-    let (id, addr) = (world.id(to), world.nodes[to].addr);
+    let id = world.id(to);
+    let addr = world.nodes[to].addr;
     let admission = &mut world.nodes[from].admission;
     admission.check_member(world.now, 1, &id, addr);
     world.run();
@@ -175,10 +175,13 @@ fn check_results(
     world: &AdmissionNetwork,
     n: usize,
 ) -> Vec<Option<phalanx_gossip::wire::frame::PeerCheckFailure>> {
-    let events = world.nodes[n].events.iter();
-    let faults = events.filter_map(|event| match event {
-        AdmissionAction::Checked { fault, .. } => Some(fault.clone()),
-        _ => None,
-    });
-    faults.take(1).collect()
+    world.nodes[n]
+        .events
+        .iter()
+        .filter_map(|event| match event {
+            AdmissionAction::Checked { fault, .. } => Some(fault.clone()),
+            _ => None,
+        })
+        .take(1)
+        .collect()
 }

@@ -168,8 +168,10 @@ impl AdmissionNetwork {
         let options = node.admission.state.local.options();
         let credentials = node.trust.as_ref().map(|trust| {
             let mut secrets = SecretGenerator::new(seed(n));
-            let pairs = (0..generation.get()).map(|_| secrets.gossip_key_pair());
-            let key_pair = pairs.last().expect("generations start at 1");
+            let key_pair = (0..generation.get())
+                .map(|_| secrets.gossip_key_pair())
+                .last()
+                .expect("generations start at 1");
             let claims = IdentityClaims {
                 cluster: options.cluster.clone(),
                 cluster_id: options.cluster_id.clone(),
@@ -228,14 +230,16 @@ impl AdmissionNetwork {
     }
 
     pub(super) fn dial_member(&mut self, from: usize, to: usize) -> LinkId {
-        let (id, addr) = (self.id(to), self.nodes[to].addr);
+        let id = self.id(to);
+        let addr = self.nodes[to].addr;
         let link = self.nodes[from].admission.dial_member(self.now, &id, addr);
         self.run();
         link
     }
 
     pub(super) fn dial_for_messages(&mut self, from: usize, to: usize) -> LinkId {
-        let (id, addr) = (self.id(to), self.nodes[to].addr);
+        let id = self.id(to);
+        let addr = self.nodes[to].addr;
         let admission = &mut self.nodes[from].admission;
         let link = admission.dial_for_messages(self.now, &id, addr);
         self.run();
@@ -288,8 +292,12 @@ impl AdmissionNetwork {
         let end = self.now + time;
         loop {
             self.run();
-            let next = self.nodes.iter().filter(|node| !node.is_down);
-            let next = next.filter_map(|node| node.admission.next_timeout()).min();
+            let next = self
+                .nodes
+                .iter()
+                .filter(|node| !node.is_down)
+                .filter_map(|node| node.admission.next_timeout())
+                .min();
             let Some(at) = next.filter(|at| *at <= end) else {
                 break;
             };
@@ -304,8 +312,12 @@ impl AdmissionNetwork {
     /// Kills a node and breaks its connections.
     pub(super) fn kill(&mut self, n: usize) {
         self.nodes[n].is_down = true;
-        let ends = self.endpoints.iter().filter(|((node, _), _)| *node == n);
-        let remote_ends: Vec<_> = ends.map(|(_, endpoint)| endpoint.remote).collect();
+        let remote_ends: Vec<_> = self
+            .endpoints
+            .iter()
+            .filter(|((node, _), _)| *node == n)
+            .map(|(_, endpoint)| endpoint.remote)
+            .collect();
         for end in remote_ends {
             self.disconnect(end);
         }
@@ -459,8 +471,11 @@ impl AdmissionNetwork {
         if self.black_holes.contains(&addr) {
             return;
         }
-        let target = self.diverted.get(&addr).copied();
-        let target = target.or_else(|| self.nodes.iter().position(|node| node.addr == addr));
+        let target = self
+            .diverted
+            .get(&addr)
+            .copied()
+            .or_else(|| self.nodes.iter().position(|node| node.addr == addr));
         let Some(to) = target.filter(|to| !self.nodes[*to].is_down) else {
             return self
                 .queue
@@ -505,14 +520,16 @@ impl AdmissionNetwork {
                 our_leaf: (side == Side::Listener).then_some(leaf),
             },
         };
-        let (side, peer) = (Side::Dialer, addr);
+        let side = Side::Dialer;
+        let peer = addr;
         let dialed = OpenedLink {
             side,
             peer,
             channel: channel(side),
             correlation: None,
         };
-        let (side, peer) = (Side::Listener, source);
+        let side = Side::Listener;
+        let peer = source;
         let accepted = OpenedLink {
             side,
             peer,
@@ -576,14 +593,15 @@ impl AdmissionNetwork {
         } else {
             own
         };
-        let outcome = trust.verify_identity(
-            &signed_identity.claims,
-            &chain,
-            &signature,
-            &PeerClaims::default(),
-            self.now,
-        );
-        let outcome = outcome.map_err(|_| RefusalCode::UnknownIssuer);
+        let outcome = trust
+            .verify_identity(
+                &signed_identity.claims,
+                &chain,
+                &signature,
+                &PeerClaims::default(),
+                self.now,
+            )
+            .map_err(|_| RefusalCode::UnknownIssuer);
         self.nodes[n]
             .admission
             .handle_verified(self.now, id, outcome);
@@ -774,7 +792,8 @@ pub(super) fn trust() -> &'static TlsContext {
 /// Returns another self-signed certificate.
 pub(super) fn another_trust() -> TlsContext {
     let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
-    let (certificate, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let certificate = generated.cert.pem();
+    let key = generated.signing_key.serialize_pem();
     let pem = TlsPem {
         certificate_chain: certificate.as_bytes(),
         private_key: key.as_bytes(),

@@ -338,7 +338,8 @@ fn joiner_refuses_contact_after_receiving_view() {
         world.nodes[1].finishes = false;
         world.join(1, 0);
         let link = world.nodes[1].inbox[0].0;
-        let (now, joiner) = (world.now, &mut world.nodes[1].admission);
+        let now = world.now;
+        let joiner = &mut world.nodes[1].admission;
         joiner.refuse_listener(now, link, RefusalCode::MemberIdInUse);
         world.run();
         assert!(matches!(world.outcomes(1)[..], [JoinOutcome::Busy { .. }]));
@@ -362,7 +363,8 @@ fn declined_joiner_gets_retry_delay() {
         };
         let join = world.nodes[0].events.iter().find_map(accept).unwrap();
         let after = Duration::from_secs(5);
-        let (now, contact) = (world.now, &mut world.nodes[0].admission);
+        let now = world.now;
+        let contact = &mut world.nodes[0].admission;
         contact.decline(now, join, after);
         world.run();
         let code = RefusalCode::IdNotFreeYet;

@@ -53,7 +53,8 @@ fn join_requires_matching_tokens() {
             let case = format!("tls {tls}, {tokens:?}");
             assert_eq!(world.joined(1), code.is_none(), "{case}");
             let expected: Vec<_> = code.into_iter().map(|code| (code, None)).collect();
-            let (contact, joiner) = (usize::from(!by_contact), usize::from(by_contact));
+            let contact = usize::from(!by_contact);
+            let joiner = usize::from(by_contact);
             assert_eq!(world.refusals(contact, true), expected, "{case}");
             assert_eq!(world.refusals(joiner, false), expected, "{case}");
             if let Some(code) = code {

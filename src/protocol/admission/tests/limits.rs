@@ -174,8 +174,12 @@ fn unauthenticated_peer_is_limited_to_32_kib() {
         // Real signatures differ in length.
         signed_identity.signature = vec![0; 64];
         world.join(1, 0);
-        let frames = world.frames.iter().filter(|(from, _)| *from == 1);
-        let len: usize = frames.map(|(_, frame)| frame.encode().unwrap().len()).sum();
+        let len: usize = world
+            .frames
+            .iter()
+            .filter(|(from, _)| *from == 1)
+            .map(|(_, frame)| frame.encode().unwrap().len())
+            .sum();
         (len, world.refusals(0, true))
     };
     let (least, _) = send_padded(1_000);

@@ -213,8 +213,12 @@ impl Keyring {
         (from, key_group): KeyReporter<'_>,
         ring: &WireKeyring,
     ) -> bool {
-        let keys = ring.keys.iter().take(KEY_IDS_MAX).map(GossipKey::from);
-        let keys: Vec<_> = keys.collect();
+        let keys: Vec<_> = ring
+            .keys
+            .iter()
+            .take(KEY_IDS_MAX)
+            .map(GossipKey::from)
+            .collect();
         let ids: Vec<_> = keys.iter().map(|key| key.id.0).collect();
         let Some(advertised) = AdvertisedKeys::from_ids(&ids) else {
             return false;
@@ -334,8 +338,11 @@ impl Keyring {
     /// Makes a known key the active one.
     fn activate(&mut self, now: Timestamp, id: KeyId) {
         self.active = id;
-        let newest = self.keys.iter().max_by_key(|key| self.lead_of(key));
-        let newest = newest.map_or(id, |key| key.id);
+        let newest = self
+            .keys
+            .iter()
+            .max_by_key(|key| self.lead_of(key))
+            .map_or(id, |key| key.id);
         if newest != self.newest {
             self.newest = newest;
             self.newest_since = now;
@@ -383,9 +390,13 @@ impl Keyring {
     /// that have not shown the active one as their newest. The other members will soon use the
     /// active one.
     fn needed(&self) -> Vec<KeyId> {
-        let others = self.advertised.values().map(|(_, advertised)| advertised);
-        let behind = others.filter(|advertised| advertised.newest != self.active);
-        let mut needed: Vec<_> = behind.map(|advertised| advertised.active).collect();
+        let mut needed: Vec<_> = self
+            .advertised
+            .values()
+            .map(|(_, advertised)| advertised)
+            .filter(|advertised| advertised.newest != self.active)
+            .map(|advertised| advertised.active)
+            .collect();
         needed.extend([self.active, self.newest]);
         needed.sort_unstable();
         needed.dedup();
@@ -397,12 +408,14 @@ impl Keyring {
 impl Keyring {
     /// Returns the number of voices with such keys, including this node.
     fn count_key_groups(&self, has: impl Fn(&AdvertisedKeys) -> bool) -> usize {
-        let (active, newest) = (self.active, self.newest);
-        let others = self
+        let active = self.active;
+        let newest = self.newest;
+        let others: BTreeSet<_> = self
             .advertised
             .values()
-            .filter(|(_, advertised)| has(advertised));
-        let others: BTreeSet<_> = others.map(|(key_group, _)| key_group).collect();
+            .filter(|(_, advertised)| has(advertised))
+            .map(|(key_group, _)| key_group)
+            .collect();
         others.len() + usize::from(has(&AdvertisedKeys { active, newest }))
     }
 

@@ -84,7 +84,8 @@ impl KeyringCluster {
                     .record_advertised(reporter(&id(from)), AdvertisedKeys { active, newest });
             }
         }
-        let (now, live) = (self.now, self.rings.len());
+        let now = self.now;
+        let live = self.rings.len();
         for ring in &mut self.rings {
             ring.handle_timeout(now);
             ring.advance(now, live);
@@ -125,7 +126,8 @@ fn key_id_hashes_epoch_and_secret() {
 
 #[test]
 fn new_key_activates_once_all_members_have_it() {
-    let (mut ring, new) = (ring(1, 1), key(2, 2).id());
+    let mut ring = ring(1, 1);
+    let new = key(2, 2).id();
     let old = ring.active();
     assert!(install(&mut ring, 1, &[wire_key(1, 1), wire_key(2, 2)]));
     assert!(
@@ -221,8 +223,10 @@ fn lone_joiner_adopts_cluster_keys() {
 
 #[test]
 fn mutual_joiners_converge_on_one_key() {
-    let (mut one, mut two) = (ring(1, 1), ring(1, 2));
-    let (from_one, from_two) = (one.export(), two.export());
+    let mut one = ring(1, 1);
+    let mut two = ring(1, 2);
+    let from_one = one.export();
+    let from_two = two.export();
     one.adopt(NOW, reporter(&id(2)), &from_two);
     two.adopt(NOW, reporter(&id(1)), &from_one);
     assert!(one.contains(two.active()) && two.contains(one.active()));
@@ -278,7 +282,8 @@ fn byzantine_member_cannot_disrupt_key_rotation() {
         let mut cluster = KeyringCluster::formed(count);
         cluster.byzantine = 1;
         cluster.gossip_round();
-        let (mut junk, mut used) = (0_u64, BTreeSet::new());
+        let mut junk = 0_u64;
+        let mut used = BTreeSet::new();
         for second in 0..200 {
             for _ in 0..100 {
                 for victim in cluster.honest() {
@@ -302,7 +307,8 @@ fn byzantine_member_cannot_disrupt_key_rotation() {
         println!("figure {count} members use {} keys meanwhile", used.len());
         assert!(used.len() > 4, "{count}: {used:?}");
         // From now on, the liar is silent, but stays a member.
-        let (now, fresh) = (cluster.now, key(1, 99));
+        let now = cluster.now;
+        let fresh = key(1, 99);
         let try_rotate = |cluster: &mut KeyringCluster| cluster.rings[0].rotate(now, &fresh);
         let waited = (0..100).find(|_| {
             cluster.gossip_round();
@@ -311,8 +317,9 @@ fn byzantine_member_cannot_disrupt_key_rotation() {
         let rotated = cluster.rings[0].newest();
         let used = (0..100).find(|_| {
             cluster.gossip_round();
-            let mut honest = cluster.rings[cluster.honest()].iter();
-            honest.all(|ring| ring.active() == rotated)
+            cluster.rings[cluster.honest()]
+                .iter()
+                .all(|ring| ring.active() == rotated)
         });
         println!("figure {count} members rotate {waited:?} s and {used:?} s after the attack");
         assert!(waited.is_some() && used.is_some(), "{count}");

@@ -19,7 +19,8 @@ impl ByzantineNode<'_> {
         encode_message(message, &mut body);
         updates.iter().for_each(|update| body.extend(update));
         let (mut context, parts) = self.0.split();
-        let (identities, keys) = (&mut parts.identities, &parts.keys);
+        let identities = &mut parts.identities;
+        let keys = &parts.keys;
         let local = &parts.local;
         parts
             .datagrams
@@ -65,9 +66,10 @@ impl ByzantineNode<'_> {
             accuser: self.0.options.local.id.as_str(),
         });
         for to in self.live() {
-            let update = match to.id() == victim {
-                true => accusation.clone(),
-                false => member.encoded().to_vec(),
+            let update = if to.id() == victim {
+                accusation.clone()
+            } else {
+                member.encoded().to_vec()
             };
             self.send_message(to.id(), &GossipMessage::Gossip, &[update]);
         }
@@ -77,8 +79,11 @@ impl ByzantineNode<'_> {
     pub fn flood_ping_reqs(&mut self) {
         let live = self.live();
         for to in &live {
-            let others = live.iter().filter(|other| other.id() != to.id());
-            let others: Vec<_> = others.map(|other| other.id().as_str()).collect();
+            let others: Vec<_> = live
+                .iter()
+                .filter(|other| other.id() != to.id())
+                .map(|other| other.id().as_str())
+                .collect();
             for (probe, target) in (1..).zip(others.iter().cycle().take(RELAYS_MAX)) {
                 self.send_message(to.id(), &GossipMessage::PingReq { probe, target }, &[]);
             }

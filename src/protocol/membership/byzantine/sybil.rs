@@ -98,8 +98,12 @@ impl ByzantineNode<'_> {
             .swim
             .handle_update(context.now, &UpdateRef::Record(decoded));
         let digest = sybil.signed_identity.hash().digest();
-        let verified = parts.identities.certificates(&context).find(&digest);
-        let verified = verified.cloned().expect("it was verified");
+        let verified = parts
+            .identities
+            .certificates(&context)
+            .find(&digest)
+            .cloned()
+            .expect("it was verified");
         parts.identities.store(&mut context, Some(verified));
         self.0.run_to_quiescence();
     }

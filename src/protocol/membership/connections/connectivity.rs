@@ -516,8 +516,8 @@ fn send_reply(
 
 /// Returns the answers of the members about certificates of `own`.
 fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
-    let replies = replies.into_iter();
     replies
+        .into_iter()
         .map(|(from, reply)| PeerCheckReport {
             from,
             to: own.clone(),
@@ -528,11 +528,14 @@ fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<Peer
 
 /// Returns the result for each pair of members.
 fn matrix(replies: &BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
-    let pairs = replies.keys().flat_map(|from| {
-        let others = replies.keys().filter(move |to| *to != from);
-        others.map(move |to| (from, to))
-    });
-    pairs
+    replies
+        .keys()
+        .flat_map(|from| {
+            replies
+                .keys()
+                .filter(move |to| *to != from)
+                .map(move |to| (from, to))
+        })
         .map(|(from, to)| PeerCheckReport {
             from: from.clone(),
             to: to.clone(),
@@ -594,11 +597,13 @@ mod tests {
     }
 
     fn failures(matrix: &[PeerCheckReport]) -> Vec<(&str, &str, RefusalCode)> {
-        let failed = matrix.iter().filter_map(|one| {
-            let fault = one.fault.as_ref()?;
-            Some((one.from.as_str(), one.to.as_str(), fault.code))
-        });
-        failed.collect()
+        matrix
+            .iter()
+            .filter_map(|one| {
+                let fault = one.fault.as_ref()?;
+                Some((one.from.as_str(), one.to.as_str(), fault.code))
+            })
+            .collect()
     }
 
     /// Member c trusts no other member, so it answers no question. The others know that it refuses

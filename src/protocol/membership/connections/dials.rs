@@ -78,8 +78,12 @@ impl PendingDials {
 
     /// Ends a failed dial for jobs. Returns the member and the jobs.
     pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<PeerJob>)> {
-        let mut dials = self.for_jobs.iter();
-        let id = dials.find(|(_, dial)| dial.link == link)?.0.clone();
+        let id = self
+            .for_jobs
+            .iter()
+            .find(|(_, dial)| dial.link == link)?
+            .0
+            .clone();
         let dial = self.for_jobs.remove(&id).expect("just found");
         Some((id, dial.jobs))
     }
@@ -101,8 +105,10 @@ impl PendingDials {
 
     /// Counts the dials to a member for messages.
     pub(super) fn for_messages_len(&self, id: &MemberId) -> usize {
-        let to = self.for_messages.values();
-        to.filter(|member| *member == id).count()
+        self.for_messages
+            .values()
+            .filter(|member| *member == id)
+            .count()
     }
 
     /// Records that a node with this member's id and another key has answered at its address.

@@ -56,8 +56,10 @@ impl PeerConnections {
         if self.messages_len(id) >= MESSAGE_LINKS_MAX {
             return Err(ConnectError::TooMany);
         }
-        let addr = self.dials.reserve_dial(context, id);
-        let addr = addr.ok_or(ConnectError::AddressNotValidated)?;
+        let addr = self
+            .dials
+            .reserve_dial(context, id)
+            .ok_or(ConnectError::AddressNotValidated)?;
         let link = context.admission.dial_for_messages(context.now, id, addr);
         self.dials.start_for_messages(id, link);
         Ok(link)
@@ -96,10 +98,11 @@ impl PeerConnections {
         id: &MemberId,
         generation: Generation,
     ) {
-        let open = self
+        let links: Vec<_> = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose == LinkUse::Messages && open.generation < generation);
-        let links: Vec<_> = open.map(|(link, _)| link).collect();
+            .filter(|(_, open)| open.purpose == LinkUse::Messages && open.generation < generation)
+            .map(|(link, _)| link)
+            .collect();
         for link in links {
             self.close(context, link, None);
         }

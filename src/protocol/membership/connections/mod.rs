@@ -156,7 +156,8 @@ impl PeerConnections {
 impl PeerConnections {
     /// Adds a connection on which a contact point has accepted this node.
     pub(super) fn open_join(&mut self, link: LinkId, join: JoinProgress) {
-        let (peer, generation) = (join.contact.id.clone(), join.contact.generation);
+        let peer = join.contact.id.clone();
+        let generation = join.contact.generation;
         self.open(link, &peer, generation, LinkUse::Join);
         self.begin(link, ConnectionWork::Join(Box::new(join)));
     }
@@ -179,14 +180,17 @@ impl PeerConnections {
             return None;
         }
         let groups = self.count_by_key_group(swim);
-        let last_used = self.open.iter().filter_map(|(link, open)| {
-            let LinkUse::Member { last_used } = open.purpose else {
-                return None;
-            };
-            let group_size = groups.get(&swim.key_group(open.peer.as_str()));
-            Some((Reverse(group_size), last_used, *link))
-        });
-        last_used.min().map(|(.., link)| link)
+        self.open
+            .iter()
+            .filter_map(|(link, open)| {
+                let LinkUse::Member { last_used } = open.purpose else {
+                    return None;
+                };
+                let group_size = groups.get(&swim.key_group(open.peer.as_str()));
+                Some((Reverse(group_size), last_used, *link))
+            })
+            .min()
+            .map(|(.., link)| link)
     }
 
     /// Counts the connections with members by voice.
@@ -227,10 +231,11 @@ impl PeerConnections {
         id: &MemberId,
         generation: Generation,
     ) {
-        let open = self
+        let links: Vec<_> = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose != LinkUse::Join && open.generation <= generation);
-        let links: Vec<_> = open.map(|(link, _)| link).collect();
+            .filter(|(_, open)| open.purpose != LinkUse::Join && open.generation <= generation)
+            .map(|(link, _)| link)
+            .collect();
         for link in links {
             self.close(context, link, None);
         }
@@ -430,17 +435,20 @@ impl PeerConnections {
     /// Returns the connections with work whose deadline has passed.
     pub(super) fn overdue(&self, now: Timestamp) -> Vec<LinkId> {
         let is_overdue = |work: &ConnectionWork| work.deadline().is_some_and(|at| at <= now);
-        let overdue = self
-            .work
+        self.work
             .iter()
-            .filter(|(_, work)| work.iter().any(is_overdue));
-        overdue.map(|(link, _)| *link).collect()
+            .filter(|(_, work)| work.iter().any(is_overdue))
+            .map(|(link, _)| *link)
+            .collect()
     }
 
     /// Returns the next deadline of all work.
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let work = self.work.values().flatten();
-        work.filter_map(ConnectionWork::deadline).min()
+        self.work
+            .values()
+            .flatten()
+            .filter_map(ConnectionWork::deadline)
+            .min()
     }
 
     /// Returns the running request for this kind of content on a connection.
@@ -477,11 +485,10 @@ impl PeerConnections {
         content: ContentKind,
     ) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let is_match = move |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
-        let requests = self
-            .work
+        self.work
             .iter()
-            .filter(move |(_, work)| work.iter().any(is_match));
-        requests.map(|(link, _)| (*link, &self.open[link].peer))
+            .filter(move |(_, work)| work.iter().any(is_match))
+            .map(|(link, _)| (*link, &self.open[link].peer))
     }
 }
 
@@ -508,8 +515,10 @@ impl PeerConnections {
     /// arrived.
     pub(super) fn received_joins(&self) -> impl Iterator<Item = LinkId> {
         let is_received = |join: &JoinProgress| join.stage == JoinStage::Received;
-        let links = self.work.keys().copied();
-        links.filter(move |link| self.join_on(*link).is_some_and(is_received))
+        self.work
+            .keys()
+            .copied()
+            .filter(move |link| self.join_on(*link).is_some_and(is_received))
     }
 
     fn join_on(&self, link: LinkId) -> Option<&JoinProgress> {

@@ -119,11 +119,11 @@ impl PeerConnections {
             return false;
         };
         let is_sync = |work: &ConnectionWork| matches!(work, ConnectionWork::Sync(_));
-        let syncing = self
+        let mut peers = self
             .work
             .iter()
-            .filter(|(_, work)| work.iter().any(is_sync));
-        let mut peers = syncing.map(|(link, _)| &self.open[link].peer);
+            .filter(|(_, work)| work.iter().any(is_sync))
+            .map(|(link, _)| &self.open[link].peer);
         if peers.any(|peer| *peer == open.peer) {
             return false;
         }

@@ -14,7 +14,8 @@ fn id(text: &str) -> MemberId {
 #[test]
 fn successful_dial_returns_queued_jobs() {
     let mut connections = PeerConnections::default();
-    let (now, a) = (Timestamp::ZERO, id("a"));
+    let now = Timestamp::ZERO;
+    let a = id("a");
     let job = connections
         .dials
         .enqueue(&a, PeerJob::Probe(1))
@@ -40,7 +41,8 @@ fn least_recently_used_connection_is_evicted() {
     let node = node(None);
     let mut connections = PeerConnections::default();
     for n in 0..LINKS_MAX as u64 {
-        let (now, link) = (Timestamp::from_secs(n), LinkId::accepted(n));
+        let now = Timestamp::from_secs(n);
+        let link = LinkId::accepted(n);
         connections.open_member(now, link, &id(&n.to_string()), GENERATION);
         assert_eq!(connections.eviction_candidate(node.swim()), None);
     }

@@ -18,7 +18,8 @@ impl Membership {
     ) -> Result<(), FrameError> {
         let name = frame.name();
         let (mut context, parts) = self.split();
-        let (context, connections) = (&mut context, &mut parts.connections);
+        let context = &mut context;
+        let connections = &mut parts.connections;
         if frame == Frame::Bye {
             connections.close(context, link, None);
             return Ok(());
@@ -57,7 +58,8 @@ impl Membership {
             _ if is_joining => false,
             Frame::Body(body) => match GossipBody::decode(&body) {
                 Ok(body) => {
-                    let (local, from) = (&parts.local, peer.as_str());
+                    let local = &parts.local;
+                    let from = peer.as_str();
                     let result = identities.receive_body(context, local, from, generation, &body);
                     // If the sender is no longer a member, it breaks no rule. It will hear of that.
                     !matches!(result, Err(BodyError::Malformed(_)))

@@ -133,7 +133,8 @@ impl Membership {
     /// Does a job on a connection to a member. If there is no connection, it opens one.
     pub(super) fn with_connection(&mut self, id: &MemberId, job: PeerJob) {
         let (mut context, parts) = self.split();
-        let (context, connections) = (&mut context, &mut parts.connections);
+        let context = &mut context;
+        let connections = &mut parts.connections;
         let Some((link, job)) = connections.with_connection(context, id, job) else {
             return;
         };
@@ -159,7 +160,8 @@ impl Membership {
 impl Membership {
     fn dispatch_admission(&mut self, action: AdmissionAction) {
         let (mut context, parts) = self.split();
-        let (now, context) = (context.now, &mut context);
+        let now = context.now;
+        let context = &mut context;
         match action {
             AdmissionAction::Accept { join, peer, .. } => {
                 let (joining, deps) = parts.for_joining();
@@ -213,7 +215,8 @@ impl Membership {
                 outcome,
                 fields: claims,
             } => {
-                let (local, connections) = (&parts.local, &mut parts.connections);
+                let local = &parts.local;
+                let connections = &mut parts.connections;
                 parts.identities.handle_verified(
                     context,
                     local,
@@ -224,9 +227,10 @@ impl Membership {
                 );
             }
             AdmissionAction::AuthorizeJoin { join, peer, record } => {
-                let verdict = match parts.joining.is_dry_run() {
-                    true => JoinVerdict::Postpone(RefusalCode::Busy, DRY_RUN_RETRY_DELAY),
-                    false => authorize_joiner(context, &parts.identities, &peer, &record),
+                let verdict = if parts.joining.is_dry_run() {
+                    JoinVerdict::Postpone(RefusalCode::Busy, DRY_RUN_RETRY_DELAY)
+                } else {
+                    authorize_joiner(context, &parts.identities, &peer, &record)
                 };
                 context.admission.handle_join_verdict(now, join, verdict);
             }
@@ -287,7 +291,8 @@ impl Membership {
     /// Starts to use a connection between members, first for the jobs that have waited for it.
     fn handle_authenticated(&mut self, link: LinkId, peer: &PeerInfo) {
         let (mut context, parts) = self.split();
-        let (now, id) = (context.now, &peer.id);
+        let now = context.now;
+        let id = &peer.id;
         record_address_validated(&mut context, link, peer);
         let connections = &mut parts.connections;
         let jobs = connections.open_member(now, link, id, peer.generation);
@@ -364,7 +369,8 @@ impl Membership {
                 }
             }
             SwimAction::Send { to, body } => {
-                let (identities, keys) = (&mut parts.identities, &parts.keys);
+                let identities = &mut parts.identities;
+                let keys = &parts.keys;
                 let datagrams = &mut parts.datagrams;
                 let unsent = datagrams.send(context, &parts.local, identities, keys, &to, body);
                 if let Some(body) = unsent {
@@ -425,9 +431,10 @@ impl Parts {
                         // address.
                         let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
                             && !self.connections.dials.is_address_reused(&peer);
-                        let outcome = match is_up {
-                            true => FallbackOutcome::Refused,
-                            false => FallbackOutcome::Failed,
+                        let outcome = if is_up {
+                            FallbackOutcome::Refused
+                        } else {
+                            FallbackOutcome::Failed
                         };
                         context.swim.handle_fallback(context.now, probe, outcome);
                     }
@@ -506,7 +513,8 @@ impl Parts {
         peer: PeerInfo,
         purpose: LinkPurpose,
     ) {
-        let (now, identities) = (context.now, &self.identities);
+        let now = context.now;
+        let identities = &self.identities;
         let connections = &mut self.connections;
         let joining = &mut self.joining;
         if purpose == LinkPurpose::Join
@@ -539,7 +547,8 @@ impl Parts {
     fn handle_event(&mut self, context: &mut MembershipContext<'_>, event: Event, has_ended: bool) {
         match &event {
             Event::MemberJoined(record) | Event::MemberUpdated(record) => {
-                let (id, generation) = (&record.id, record.generation);
+                let id = &record.id;
+                let generation = record.generation;
                 if is_validated(context, id) {
                     self.joining.handle_found(record);
                 }

@@ -162,9 +162,10 @@ impl<'a> MemberCertificates<'a> {
         let claims = verified.claims();
         if claims.id == self.options.local.id {
             let own = self.options.certificate;
-            return match own.is_some_and(|own| own.leaf == claims.leaf) {
-                true => IdAvailability::Granted,
-                false => IdAvailability::Refused,
+            return if own.is_some_and(|own| own.leaf == claims.leaf) {
+                IdAvailability::Granted
+            } else {
+                IdAvailability::Refused
             };
         }
         let id = claims.id.as_str();
@@ -177,9 +178,10 @@ impl<'a> MemberCertificates<'a> {
             // certificate has confirmed this key pair, so the new one may have the id too.
             let is_renewal = current.claims().gossip_key == claims.gossip_key
                 && current.claims().serial < claims.serial;
-            return match current.hash() == verified.hash() || is_renewal {
-                true => IdAvailability::Granted,
-                false => IdAvailability::Refused,
+            return if current.hash() == verified.hash() || is_renewal {
+                IdAvailability::Granted
+            } else {
+                IdAvailability::Refused
             };
         }
         if current.key() == verified.key() || verified.is_id_bound() {

@@ -396,19 +396,20 @@ impl Identities {
         if is_own && record.generation == local.generation() {
             let is_current = *record.encoded == **context.swim.local().encoded();
             let key = local.key_pair().map(crypto::GossipKeyPair::public);
-            return match is_current || key.is_some_and(|key| self.is_signed(context, &key, record))
-            {
-                true => RecordVerdict::Authentic(None),
-                false => RecordVerdict::Forged,
+            return if is_current || key.is_some_and(|key| self.is_signed(context, &key, record)) {
+                RecordVerdict::Authentic(None)
+            } else {
+                RecordVerdict::Forged
             };
         }
         let certificates = self.certificates(context);
         // If this node stops trusting a member, it keeps the introduction, because the id stays
         // reserved for the key.
-        let known = certificates
+        let Some(verified) = certificates
             .find(&digest)
-            .filter(|_| self.rejected.get(&digest).is_none());
-        let Some(verified) = known.cloned() else {
+            .filter(|_| self.rejected.get(&digest).is_none())
+            .cloned()
+        else {
             return self.verify_without_trusted_identity(context, digest, record);
         };
         let claims = verified.claims();
@@ -421,9 +422,10 @@ impl Identities {
         if context.swim.member(record.id).is_none() && certificates.exceeds_sybil_limit(&verified) {
             return RecordVerdict::SybilLimited;
         }
-        match self.is_signed(context, &claims.gossip_key, record) {
-            true => RecordVerdict::Authentic(Some(verified)),
-            false => RecordVerdict::Forged,
+        if self.is_signed(context, &claims.gossip_key, record) {
+            RecordVerdict::Authentic(Some(verified))
+        } else {
+            RecordVerdict::Forged
         }
     }
 
@@ -439,9 +441,10 @@ impl Identities {
         };
         let is_match = claims.id.as_str() == record.id && claims.generation == record.generation;
         let key = claims.gossip_key;
-        match is_match && self.is_signed(context, &key, record) {
-            true => RecordVerdict::Untrusted,
-            false => RecordVerdict::Forged,
+        if is_match && self.is_signed(context, &key, record) {
+            RecordVerdict::Untrusted
+        } else {
+            RecordVerdict::Forged
         }
     }
 
@@ -522,8 +525,11 @@ impl Identities {
             _ => Some(self.verified.find(digest)?.signed().clone()),
         };
         let mut seen = BTreeSet::new();
-        let digests = digests.iter().filter(|digest| seen.insert(**digest));
-        let found = digests.filter_map(find).collect();
+        let found = digests
+            .iter()
+            .filter(|digest| seen.insert(**digest))
+            .filter_map(find)
+            .collect();
         let frame = |entries, last| Frame::Identities { entries, last };
         for frame in paginate(found, SignedIdentity::encoded_len, frame) {
             context.send(link, frame);

@@ -50,9 +50,10 @@ impl Identities {
                 let is_valid = secret
                     .zip(mac)
                     .is_some_and(|((_, secret), mac)| secret.verify_ack_mac(target, probe, &mac));
-                match is_valid {
-                    true => (message, None),
-                    false => (GossipMessage::Gossip, None),
+                if is_valid {
+                    (message, None)
+                } else {
+                    (GossipMessage::Gossip, None)
                 }
             }
             _ => (message, None),

@@ -360,7 +360,8 @@ mod tests {
     fn repeated_record_requests_identity_once() {
         let mut records = PendingRecords::default();
         let mut connections = PeerConnections::default();
-        let (link, digest) = (LinkId::dialed(0), IdentityDigest([1; 16]));
+        let link = LinkId::dialed(0);
+        let digest = IdentityDigest([1; 16]);
         let from = MemberId::new("3").unwrap();
         connections.open_member(NOW, link, &from, Generation::new(1));
         let mut node = node(None);
@@ -375,8 +376,10 @@ mod tests {
             assert_eq!(records.idle().count(), 0, "it is asked for");
             connections.finish_request(link, ContentKind::Identities);
         }
-        let sent = context.outbox.iter();
-        let sent = sent.filter(|output| matches!(output, Output::Send(..)));
+        let sent = context
+            .outbox
+            .iter()
+            .filter(|output| matches!(output, Output::Send(..)));
         assert_eq!(sent.count(), 1);
     }
 }

@@ -167,17 +167,21 @@ impl CertRenewal {
         if let Some(verdicts) = verdicts.filter(|_| self.is_polling) {
             self.is_polling = false;
             let percent = context.rng.random_range(75..=125);
-            let delay = match self.is_outdated {
-                true => RECHECK_DELAY.min(offer.retry_interval),
-                false => offer.retry_interval,
+            let delay = if self.is_outdated {
+                RECHECK_DELAY.min(offer.retry_interval)
+            } else {
+                offer.retry_interval
             };
             self.next_poll_at = context.now + delay * percent / 100;
             pending.rounds += 1;
             let is_refused = verdicts.values().any(ChainVerdict::is_refusal);
             let count_groups = |predicate: fn(&ChainVerdict) -> bool| {
-                let matching = verdicts.iter().filter(|(_, verdict)| predicate(verdict));
-                let count_groups = matching.map(|(id, _)| context.swim.key_group(id.as_str()));
-                count_groups.collect::<BTreeSet<_>>().len()
+                verdicts
+                    .iter()
+                    .filter(|(_, verdict)| predicate(verdict))
+                    .map(|(id, _)| context.swim.key_group(id.as_str()))
+                    .collect::<BTreeSet<_>>()
+                    .len()
             };
             pending.allowed_by = count_groups(ChainVerdict::allows);
             let rejecting = count_groups(|verdict| matches!(verdict, ChainVerdict::Rejected(_)));
@@ -193,9 +197,10 @@ impl CertRenewal {
                 true => offer.due,
                 false => offer.latest,
             };
-            self.good_rounds = match pending.allowed_by > 0 && pending.rejected_by.is_empty() {
-                true => self.good_rounds + 1,
-                false => 0,
+            self.good_rounds = if pending.allowed_by > 0 && pending.rejected_by.is_empty() {
+                self.good_rounds + 1
+            } else {
+                0
             };
             if self.good_rounds > 0 {
                 self.next_poll_at = context.now;
@@ -220,9 +225,10 @@ impl CertRenewal {
     /// Returns when the members are asked again, or the certificate is presented in any case.
     pub(in crate::membership) fn next_timeout(&self, wall_clock: WallClock) -> Option<Timestamp> {
         let latest = wall_clock.to_node_time(self.pending()?.latest);
-        Some(match self.is_polling {
-            true => latest,
-            false => latest.min(self.next_poll_at),
+        Some(if self.is_polling {
+            latest
+        } else {
+            latest.min(self.next_poll_at)
         })
     }
 

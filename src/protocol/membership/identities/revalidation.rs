@@ -35,9 +35,10 @@ impl Identities {
         {
             self.verified.insert(Arc::clone(renewed));
         }
-        match outcome.is_ok() || self.rejected.get(&digest).is_some() {
-            true => self.release(context, local, connections, &digest),
-            false => drop(self.pending.release(&digest)),
+        if outcome.is_ok() || self.rejected.get(&digest).is_some() {
+            self.release(context, local, connections, &digest)
+        } else {
+            drop(self.pending.release(&digest))
         }
     }
 
@@ -65,9 +66,9 @@ impl Identities {
         }
         self.rejected.insert(digest, code, claims);
         let member = context.swim.member(id.as_str());
-        let matching = member.filter(|member| member.record().identity == Some(digest));
-        let Some((addr, generation)) =
-            matching.map(|member| (member.record().addr, member.record().generation))
+        let Some((addr, generation)) = member
+            .filter(|member| member.record().identity == Some(digest))
+            .map(|member| (member.record().addr, member.record().generation))
         else {
             return;
         };
@@ -119,7 +120,8 @@ impl Identities {
         connections: &mut PeerConnections,
     ) {
         while let Some(expired) = self.verified.next_expired(context.now) {
-            let (digest, claims) = (expired.hash().digest(), expired.claims().clone());
+            let digest = expired.hash().digest();
+            let claims = expired.claims().clone();
             self.reject(
                 context,
                 connections,

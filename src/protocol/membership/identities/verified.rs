@@ -143,10 +143,9 @@ impl VerifiedIdentities {
 
     /// Returns when the next certificate expires, or all must be verified again.
     pub(super) fn next_timeout(&self, options: &MembershipOptions) -> Option<Timestamp> {
-        let expiry = self.by_expiry.first();
-        let expiry =
-            expiry.map(|(at, _)| self.wall_clock.to_node_time(*at) + Duration::from_millis(1));
-        expiry
+        self.by_expiry
+            .first()
+            .map(|(at, _)| self.wall_clock.to_node_time(*at) + Duration::from_millis(1))
             .into_iter()
             .chain(self.next_reverification(options))
             .min()

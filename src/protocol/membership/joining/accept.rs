@@ -116,8 +116,9 @@ impl JoinCoordinator {
         connections
             .joins()
             .for_each(|join| join.is_only_source = false);
-        let origin = peer.origin;
-        let origin = origin.unwrap_or_else(|| self.cluster.origin_for_join(context.now, None));
+        let origin = peer
+            .origin
+            .unwrap_or_else(|| self.cluster.origin_for_join(context.now, None));
         let contact = context.options.local.advertised;
         self.cluster.observe_cluster(context, origin, Some(contact));
         // Its signature was checked when it asked to join.

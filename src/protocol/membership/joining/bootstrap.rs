@@ -262,8 +262,10 @@ impl Bootstrap {
             .collect();
         let is_busy = |(_, outcome)| matches!(outcome, ContactOutcome::Busy(_));
         let is_busy = self.outcomes().any(is_busy);
-        let mut codes = refusals.iter().map(|(_, code, ..)| *code);
-        let is_tls_mismatch = codes.all(|code| code == RefusalCode::SecurityMismatch);
+        let is_tls_mismatch = refusals
+            .iter()
+            .map(|(_, code, ..)| *code)
+            .all(|code| code == RefusalCode::SecurityMismatch);
         if self.ready_on_tls_mismatch && !refusals.is_empty() && is_tls_mismatch && !is_busy {
             return BootstrapResult::TlsModeMismatch;
         }

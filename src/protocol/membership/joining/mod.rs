@@ -440,7 +440,8 @@ impl JoinCoordinator {
 
     /// Tells contact points that this node has joined, if all records from their pages are checked.
     pub(super) fn finish(&mut self, context: &mut MembershipContext<'_>, deps: JoinDeps<'_>) {
-        let (connections, identities) = (deps.connections, deps.identities);
+        let connections = deps.connections;
+        let identities = deps.identities;
         let received = connections.received_joins();
         let verified = received.filter(|link| !identities.pending.has_from(*link));
         for link in verified.collect::<Vec<_>>() {
@@ -452,7 +453,8 @@ impl JoinCoordinator {
                 Ok(()) => {
                     join.stage = JoinStage::Done;
                     let ring = std::mem::take(&mut join.ring);
-                    let (origin, contact) = (join.origin, join.contact.addr);
+                    let origin = join.origin;
+                    let contact = join.contact.addr;
                     self.cluster.observe_cluster(context, origin, Some(contact));
                     context.admission.finish_join(context.now, join.id, ring);
                 }
@@ -474,13 +476,12 @@ impl JoinCoordinator {
         let Some(join) = connections.finish_join(link) else {
             return;
         };
-        let mut entries = match join.is_only_source {
-            true => {
-                // The contact point knows its own view, and spreads it itself.
-                context.swim.drop_old_updates(context.now);
-                context.swim.view().own_page()
-            }
-            false => context.swim.view().all_entries(),
+        let mut entries = if join.is_only_source {
+            // The contact point knows its own view, and spreads it itself.
+            context.swim.drop_old_updates(context.now);
+            context.swim.view().own_page()
+        } else {
+            context.swim.view().all_entries()
         };
         entries.extend(join.corrections.into_entries());
         entries.extend(tombstone(context, &join.contact.id));

@@ -176,7 +176,8 @@ impl OriginTracker {
 /// Returns whether these lineages belong to two clusters, and not to the first members of a new
 /// one.
 fn are_distinct_clusters(now: Timestamp, one: ClusterOrigin, other: ClusterOrigin) -> bool {
-    let (older, newer) = (one.min(other).formed_at(), one.max(other).formed_at());
+    let older = one.min(other).formed_at();
+    let newer = one.max(other).formed_at();
     let age = now.saturating_since(newer) + newer.saturating_since(now);
     let formed_together =
         newer.saturating_since(older) < SAME_ORIGIN_TOLERANCE && age < FORMATION_WINDOW;

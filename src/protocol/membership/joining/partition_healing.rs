@@ -93,10 +93,11 @@ impl ResolvedContact {
                 .get(&addr)
                 .is_some_and(|backoff| backoff.until > context.now)
         };
-        let free = addrs.filter(|(addr, _)| {
-            *addr != own && !context.is_member_address(*addr) && !is_backing_off(*addr)
-        });
-        free.min_by_key(|(_, tried_at)| *tried_at)
+        addrs
+            .filter(|(addr, _)| {
+                *addr != own && !context.is_member_address(*addr) && !is_backing_off(*addr)
+            })
+            .min_by_key(|(_, tried_at)| *tried_at)
     }
 }
 
@@ -124,12 +125,11 @@ impl PartitionHealer {
     }
 
     pub(super) fn next_timeout(&self) -> Timestamp {
-        let early = self
-            .address_book
+        self.address_book
             .deaths
             .iter()
-            .filter_map(DeadMember::next_early);
-        early.fold(self.next_at, Timestamp::min)
+            .filter_map(DeadMember::next_early)
+            .fold(self.next_at, Timestamp::min)
     }
 
     /// Takes the addresses of a contact point. There are none if it could not be resolved. If it
@@ -180,10 +180,11 @@ impl PartitionHealer {
         &mut self,
         context: &MembershipContext<'_>,
     ) -> Option<ContactPoint> {
-        let contacts = self.contacts.iter_mut();
-        let free =
-            contacts.filter_map(|entry| Some((entry.1.next(context, &self.backoffs)?.1, entry)));
-        let (_, (point, resolved)) = free.min_by_key(|(tried_at, _)| *tried_at)?;
+        let (_, (point, resolved)) = self
+            .contacts
+            .iter_mut()
+            .filter_map(|entry| Some((entry.1.next(context, &self.backoffs)?.1, entry)))
+            .min_by_key(|(tried_at, _)| *tried_at)?;
         resolved.is_due = true;
         Some(point.clone())
     }
@@ -197,8 +198,9 @@ impl PartitionHealer {
                 .get(addr)
                 .is_some_and(|backoff| backoff.until > now)
         };
-        let deaths = deaths.filter(|death| !is_backing_off(&death.addr));
-        let death = deaths.max_by_key(|death| death.overdue(now))?;
+        let death = deaths
+            .filter(|death| !is_backing_off(&death.addr))
+            .max_by_key(|death| death.overdue(now))?;
         let chosen = (death.addr, death.member.clone());
         self.record_attempt(now, chosen.0);
         Some(chosen)
@@ -208,13 +210,16 @@ impl PartitionHealer {
     /// addresses.
     pub(super) fn choose_early(&mut self, now: Timestamp) -> Vec<(SocketAddr, LostMember)> {
         let is_due = |death: &&mut DeadMember| death.next_early().is_some_and(|at| at <= now);
-        let due = self.address_book.deaths.iter_mut().filter(is_due);
-        due.map(|death| {
-            death.tried_at = now;
-            death.skip_early(now);
-            (death.addr, death.member.clone())
-        })
-        .collect()
+        self.address_book
+            .deaths
+            .iter_mut()
+            .filter(is_due)
+            .map(|death| {
+                death.tried_at = now;
+                death.skip_early(now);
+                (death.addr, death.member.clone())
+            })
+            .collect()
     }
 
     /// Sets a pause for an address, at most for `max`, because it has refused this node
@@ -247,11 +252,16 @@ impl PartitionHealer {
     }
 
     fn record_attempt(&mut self, now: Timestamp, addr: SocketAddr) {
-        let contacts = self.contacts.values_mut();
-        let contacts = contacts.flat_map(|resolved| &mut resolved.addrs);
-        let contacts = contacts.map(|(addr, tried_at)| (*addr, tried_at));
-        let deaths = self.address_book.deaths.iter_mut();
-        let deaths = deaths.map(|death| (death.addr, &mut death.tried_at));
+        let contacts = self
+            .contacts
+            .values_mut()
+            .flat_map(|resolved| &mut resolved.addrs)
+            .map(|(addr, tried_at)| (*addr, tried_at));
+        let deaths = self
+            .address_book
+            .deaths
+            .iter_mut()
+            .map(|death| (death.addr, &mut death.tried_at));
         for (_, tried_at) in contacts.chain(deaths).filter(|(other, _)| *other == addr) {
             *tried_at = now;
         }
@@ -397,8 +407,12 @@ mod tests {
     }
 
     fn ports(healer: &PartitionHealer) -> Vec<u16> {
-        let deaths = healer.address_book.deaths.iter();
-        deaths.map(|death| death.addr.port()).collect()
+        healer
+            .address_book
+            .deaths
+            .iter()
+            .map(|death| death.addr.port())
+            .collect()
     }
 
     #[test]
@@ -462,14 +476,15 @@ mod tests {
     #[test]
     fn about_three_members_redial_dead_member_early() {
         let mut rng = Pcg64::seed_from_u64(7);
-        let dialers = (0..1_000).filter(|_| {
-            let mut healer = PartitionHealer::new(NOW);
-            healer
-                .address_book
-                .insert(NOW, lost_member(1), addr(1), 100, &mut rng);
-            healer.next_timeout() < NOW + HEAL_INTERVAL
-        });
-        let dialers = dialers.count();
+        let dialers = (0..1_000)
+            .filter(|_| {
+                let mut healer = PartitionHealer::new(NOW);
+                healer
+                    .address_book
+                    .insert(NOW, lost_member(1), addr(1), 100, &mut rng);
+                healer.next_timeout() < NOW + HEAL_INTERVAL
+            })
+            .count();
         assert!((20..=40).contains(&dialers), "{dialers} of 1,000");
     }
 }

@@ -109,7 +109,8 @@ impl JoinCoordinator {
         if self.reused_addresses.remove(&record.addr).is_some() {
             return;
         }
-        let (now, live) = (context.now, context.swim.view().live_len());
+        let now = context.now;
+        let live = context.swim.view().live_len();
         let lost = lost_member(context, identities, record);
         let book = self.healer.address_book();
         book.insert(now, lost, record.addr, live, context.rng);
@@ -231,8 +232,10 @@ impl JoinCoordinator {
             return true;
         }
         let dead = self.healer.address_book().remove_addr(addr);
-        let live = context.live().find(|held| held.record().addr == addr);
-        let live = live.map(|held| held.id().clone());
+        let live = context
+            .live()
+            .find(|held| held.record().addr == addr)
+            .map(|held| held.id().clone());
         if let Some(member) = &live {
             self.reused_addresses.insert(addr, member.clone());
         }

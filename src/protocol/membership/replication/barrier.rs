@@ -88,22 +88,26 @@ impl PropagationBarrier {
     /// Returns the members to ask. These are all other live members, each with its generation,
     /// because a process forgets the news when it restarts.
     pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
-        let others = live(membership).skip(1);
-        others.map(|member| (member.id().clone(), member.record().generation))
+        live(membership)
+            .skip(1)
+            .map(|member| (member.id().clone(), member.record().generation))
     }
 }
 
 /// Returns the live members, beginning with this node.
 fn live(membership: &Membership) -> impl Iterator<Item = &Member> {
-    let others = membership.swim.members();
-    let others = others.filter(|member| member.state().is_live());
+    let others = membership
+        .swim
+        .members()
+        .filter(|member| member.state().is_live());
     std::iter::once(membership.swim.local()).chain(others)
 }
 
 /// Returns a member with this id. It can be this node.
 fn find_member<'a>(membership: &'a Membership, id: &MemberId) -> Option<&'a Member> {
-    let local = Some(membership.local()).filter(|local| local.id() == id);
-    local.or_else(|| membership.swim.member(id.as_str()))
+    Some(membership.local())
+        .filter(|local| local.id() == id)
+        .or_else(|| membership.swim.member(id.as_str()))
 }
 
 fn has_update(membership: &Membership, from: &MemberId, request: &[u8]) -> bool {

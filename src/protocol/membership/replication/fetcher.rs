@@ -121,11 +121,12 @@ impl ContentFetcher {
             return Vec::new();
         }
         let requested: BTreeSet<_> = connections.requests(self.kind).map(|it| it.0).collect();
-        let vias = self
+        let links: BTreeSet<_> = self
             .idle
             .iter()
-            .filter_map(|digest| self.wanted[digest].via);
-        let links: BTreeSet<_> = vias.filter(|link| !requested.contains(link)).collect();
+            .filter_map(|digest| self.wanted[digest].via)
+            .filter(|link| !requested.contains(link))
+            .collect();
         links.into_iter().collect()
     }
 
@@ -144,11 +145,14 @@ impl ContentFetcher {
             return None;
         }
         let is_free = |peer: &MemberId| !self.dialing.contains(peer) && !requested.contains(&peer);
-        let idle = self.idle.iter().map(|digest| &self.wanted[digest]);
-        let mut peers = idle
+        let peer = self
+            .idle
+            .iter()
+            .map(|digest| &self.wanted[digest])
             .filter(|wanted| wanted.via.is_none())
-            .map(|wanted| &wanted.peer);
-        let peer = peers.find(|peer| is_free(peer)).cloned()?;
+            .map(|wanted| &wanted.peer)
+            .find(|peer| is_free(peer))
+            .cloned()?;
         self.dialing.insert(peer.clone());
         Some(peer)
     }
@@ -286,8 +290,8 @@ mod tests {
             .map(|(link, member)| {
                 connections.open_member(NOW, link, &id(member), Generation::new(1));
                 link
-            });
-        let links = links.collect();
+            })
+            .collect();
         (connections, links)
     }
 

@@ -85,8 +85,12 @@ impl KeyManager {
     /// Returns the ids of the gossip keys in ascending order. Without TLS, there are none.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
-        let keys = self.keyring.key_ids().filter(|_| self.is_tls);
-        let mut ids: Vec<_> = keys.map(|id| id.0).collect();
+        let mut ids: Vec<_> = self
+            .keyring
+            .key_ids()
+            .filter(|_| self.is_tls)
+            .map(|id| id.0)
+            .collect();
         ids.sort_unstable();
         ids
     }
@@ -195,9 +199,12 @@ impl KeyManager {
         let own = &context.options.local.id;
         // This counts voices, because the holder of one certificate could invent any number of
         // members with lower ids.
-        let before = context.live().filter(|member| member.id() < own);
-        let before = before.map(|member| context.swim.key_group(member.id().as_str()));
-        let before = before.collect::<BTreeSet<_>>().len();
+        let before = context
+            .live()
+            .filter(|member| member.id() < own)
+            .map(|member| context.swim.key_group(member.id().as_str()))
+            .collect::<BTreeSet<_>>()
+            .len();
         let before = u32::try_from(before).unwrap_or(u32::MAX);
         let delay = (context.options.params.sync_interval * 3).saturating_mul(before);
         let due = context.options.key_rotation.unwrap_or_default() + delay;
@@ -249,17 +256,19 @@ impl KeyManager {
 
     /// Returns the keys for a member or a joining node. Call this only if the other node gets them.
     pub(in crate::membership) fn export(&mut self) -> WireKeyring {
-        match self.is_tls {
-            true => self.keyring.export(),
-            false => WireKeyring::default(),
+        if self.is_tls {
+            self.keyring.export()
+        } else {
+            WireKeyring::default()
         }
     }
 
     /// Returns the keys for a contact point. There are none if no other node has them.
     pub(in crate::membership) fn export_if_shared(&mut self) -> WireKeyring {
-        match self.keyring.is_shared() {
-            true => self.export(),
-            false => WireKeyring::default(),
+        if self.keyring.is_shared() {
+            self.export()
+        } else {
+            WireKeyring::default()
         }
     }
 
@@ -409,7 +418,8 @@ impl KeyManager {
         let Some(member) = member.filter(|member| member.state().is_live()) else {
             return;
         };
-        let (now, id) = (context.now, member.id().clone());
+        let now = context.now;
+        let id = member.id().clone();
         self.requested_at
             .retain(|_, at| now.saturating_since(*at) < UNKNOWN_KEY_INTERVAL);
         if !self.requested_at.contains_key(&id) {

@@ -409,11 +409,13 @@ impl MetadataStore {
         digests: &[MetadataDigest],
     ) {
         let mut seen = BTreeSet::new();
-        let digests = digests.iter().filter(|digest| seen.insert(**digest));
-        let contents = digests.filter_map(|digest| {
-            let content = self.by_digest.get(digest)?.content.as_ref()?;
-            Some(content.sealed.clone())
-        });
+        let contents = digests
+            .iter()
+            .filter(|digest| seen.insert(**digest))
+            .filter_map(|digest| {
+                let content = self.by_digest.get(digest)?.content.as_ref()?;
+                Some(content.sealed.clone())
+            });
         const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
         let frame = |entries, last| Frame::Metadata { entries, last };
         for frame in paginate(contents.collect(), SaltedMetadata::encoded_len, frame) {

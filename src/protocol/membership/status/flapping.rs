@@ -120,7 +120,8 @@ impl FlapDamper {
             }
             let member = context.swim.member(id.as_str());
             if let Some(member) = member.filter(|_| was_flapping) {
-                let (record, has_udp) = (member.record().clone(), !member.is_udp_unreachable());
+                let record = member.record().clone();
+                let has_udp = !member.is_udp_unreachable();
                 context.report(Event::MemberSteady(record));
                 if !has_udp {
                     context.report(Event::UdpUnreachable(id.clone()));
@@ -148,7 +149,8 @@ impl FlapDamper {
         has_ended: bool,
     ) {
         self.handle_timeout(context);
-        let (now, generation) = (context.now, record.generation);
+        let now = context.now;
+        let generation = record.generation;
         let previous = self.entries.get(&record.id);
         let is_repeated =
             previous.is_some_and(|previous| previous.generation == generation) && !has_ended;
@@ -269,11 +271,14 @@ mod tests {
                     .flap_damper
                     .handle_event(&mut context, event, has_ended);
             }
-            let events = node.outbox.drain(..).filter_map(|output| match output {
-                Output::Event(event) => Some(event.name()),
-                _ => None,
-            });
-            let events: Vec<_> = events.collect();
+            let events: Vec<_> = node
+                .outbox
+                .drain(..)
+                .filter_map(|output| match output {
+                    Output::Event(event) => Some(event.name()),
+                    _ => None,
+                })
+                .collect();
             assert_eq!(events, *expected, "at {second} s of {rows:?}");
             is_flapping = events
                 .last()

@@ -79,9 +79,10 @@ impl LiveView {
     #[must_use]
     pub fn new(membership: &Membership) -> Self {
         let none = Arc::default();
-        let live = membership.members();
-        let live = live.filter_map(|member| LiveMember::new(membership, member, &none));
-        let mut members: Vec<_> = live.collect();
+        let mut members: Vec<_> = membership
+            .members()
+            .filter_map(|member| LiveMember::new(membership, member, &none))
+            .collect();
         members.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         Self { members }
     }
@@ -272,8 +273,10 @@ mod tests {
     }
 
     fn ids<'a>(members: impl IntoIterator<Item = &'a LiveMember>) -> Vec<&'a str> {
-        let ids = members.into_iter().map(|member| member.id.as_str());
-        ids.collect()
+        members
+            .into_iter()
+            .map(|member| member.id.as_str())
+            .collect()
     }
 
     /// Programs in other languages must get the same results. The rows come from such a program in

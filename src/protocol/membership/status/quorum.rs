@@ -181,7 +181,8 @@ impl QuorumTracker {
     ) -> Option<(u64, Vec<MemberId>)> {
         self.next_at.take_if(|at| *at <= now)?;
         self.next_at = Some(now + PROBE_INTERVAL);
-        let (seq, sent_at) = (self.next_seq, now);
+        let seq = self.next_seq;
+        let sent_at = now;
         self.next_seq -= 1;
         if self.probes.len() == PROBES_MAX {
             self.probes.pop_front();
@@ -200,8 +201,7 @@ impl QuorumTracker {
         key_group: Option<KeyGroup>,
         seq: u64,
     ) {
-        let mut probes = self.probes.iter();
-        let probe = probes.find(|probe| probe.seq == seq);
+        let probe = self.probes.iter().find(|probe| probe.seq == seq);
         let voter = self.voters.iter_mut().find(|voter| voter.id == *from);
         let (Some(QuorumProbe { sent_at, .. }), Some(voter)) = (probe.copied(), voter) else {
             return;
@@ -224,8 +224,7 @@ impl QuorumTracker {
 
     /// Returns the time of the newest question that each voice has answered, in descending order.
     fn ack_times(&self) -> Vec<Timestamp> {
-        let acks = self.voters.iter().filter_map(|voter| voter.ack);
-        let mut acks: Vec<_> = acks.collect();
+        let mut acks: Vec<_> = self.voters.iter().filter_map(|voter| voter.ack).collect();
         acks.sort_by_key(|ack| Reverse(ack.sent_at));
         let mut groups = BTreeSet::new();
         acks.retain(|ack| groups.insert(ack.key_group));
@@ -242,8 +241,7 @@ impl QuorumTracker {
             return QuorumStatus::Majority;
         }
         let since = self.quorum_at.unwrap_or(Timestamp::ZERO);
-        let unanswered = self.probes.iter();
-        let unanswered = unanswered.filter(|probe| probe.sent_at >= since);
+        let unanswered = self.probes.iter().filter(|probe| probe.sent_at >= since);
         match unanswered.count() {
             PROBES_MAX => QuorumStatus::Minority,
             _ => QuorumStatus::Unsure,
@@ -425,7 +423,8 @@ mod tests {
     #[test]
     fn quorum_counts_only_voters_with_distinct_keys() {
         let ids = ids(6);
-        let (shared_key, honest) = (Some(KeyGroup::Key([7; 32])), key_group(3));
+        let shared_key = Some(KeyGroup::Key([7; 32]));
+        let honest = key_group(3);
         // The voter, its voice, and the difference between the current question and the answered
         // one.
         type Ack = (usize, Option<KeyGroup>, u64);

@@ -66,11 +66,13 @@ fn accept_dial(
     };
     node.handle_link(now, link, LinkChange::Opened(opened));
     let sent = outputs(node);
-    let hello = sent.iter().find_map(|output| match output {
-        Output::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
-        _ => None,
-    });
-    let hello = hello.expect("the dialer speaks first");
+    let hello = sent
+        .iter()
+        .find_map(|output| match output {
+            Output::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
+            _ => None,
+        })
+        .expect("the dialer speaks first");
     let ours = Hello::decode(hello).unwrap();
     assert_eq!((ours.purpose, ours.origin), (LinkPurpose::Join, Some(OURS)));
     let theirs = Hello {
@@ -95,11 +97,13 @@ fn has_join_request(outputs: &[Output]) -> bool {
 }
 
 fn events(outputs: Vec<Output>) -> Vec<Event> {
-    let events = outputs.into_iter().filter_map(|output| match output {
-        Output::Event(event) => Some(event),
-        _ => None,
-    });
-    events.collect()
+    outputs
+        .into_iter()
+        .filter_map(|output| match output {
+            Output::Event(event) => Some(event),
+            _ => None,
+        })
+        .collect()
 }
 
 #[test]

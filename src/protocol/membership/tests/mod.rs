@@ -440,9 +440,11 @@ fn joiner_reports_and_honors_retry_delay() {
     let mut node = node(None);
     node.join(NOW, &[addr(3).into()]);
     outputs(&mut node);
-    let (code, after) = (RefusalCode::IdNotFreeYet, Duration::from_secs(17));
+    let code = RefusalCode::IdNotFreeYet;
+    let after = Duration::from_secs(17);
     let (mut context, parts) = node.split();
-    let (joining, local) = (&mut parts.joining, &mut parts.local);
+    let joining = &mut parts.joining;
+    let local = &mut parts.local;
     let busy = JoinOutcome::Busy { code, after };
     joining.handle_join_ended(&mut context, local, addr(3), None, busy);
     node.run_to_quiescence();
@@ -477,7 +479,8 @@ fn leaving_contact_is_reported_only_before_joining() {
             is_permanent: false,
         };
         let (mut context, parts) = node.split();
-        let (joining, local) = (&mut parts.joining, &mut parts.local);
+        let joining = &mut parts.joining;
+        let local = &mut parts.local;
         joining.handle_join_ended(&mut context, local, addr(3), None, refused);
         let reported = outputs(&mut node);
         let is_event = |output: &Output| matches!(output, Output::Event(Event::JoinRefused { .. }));

@@ -169,9 +169,10 @@ impl InvariantChecker {
                 let by = context.hosts.find(by.as_str());
                 // A node's own suspicion may come back to it from another member, or an attacker
                 // may forge it. It then counts as the suspicion of another.
-                let cause = match by == Some(node) && !self.has_external_cause() {
-                    true => ChangeCause::ProbeFailed,
-                    false => ChangeCause::Accused(by),
+                let cause = if by == Some(node) && !self.has_external_cause() {
+                    ChangeCause::ProbeFailed
+                } else {
+                    ChangeCause::Accused(by)
                 };
                 self.record_change(context, node, record, (Suspect, cause));
             }
@@ -181,9 +182,10 @@ impl InvariantChecker {
             Event::Refused {
                 peer, code, by_us, ..
             } => {
-                let kind = match by_us {
-                    true => RefusalKind::ByNode,
-                    false => RefusalKind::ByPeer,
+                let kind = if *by_us {
+                    RefusalKind::ByNode
+                } else {
+                    RefusalKind::ByPeer
                 };
                 context.record_refusal(node, *peer, (*code, None), kind);
             }
@@ -365,10 +367,11 @@ impl InvariantChecker {
         let checked = datagrams::datagrams_go_to_members_only(hosts, &self.views, node, recipients);
         self.record_result(context, node, checked);
         let now = hosts[node].time(context.now);
-        let (live, live_max) = (self.views.live(node), self.views.live_max(node));
+        let live = self.views.live(node);
+        let live_max = self.views.live_max(node);
         let history = self.history_mut(node);
-        let probed = step_checks::new_probe_target(process, history);
-        let probed = probed.and_then(|id| hosts.find(id.as_str()));
+        let probed =
+            step_checks::new_probe_target(process, history).and_then(|id| hosts.find(id.as_str()));
         let params = &hosts[node].options().params;
         let pause = params.probe_timeout;
         // A member that did not answer a roll call is probed out of turn.

@@ -58,7 +58,8 @@ impl NodeHistory {
     /// all questions that it must ask before it declares a member dead.
     pub(super) fn end_step(&mut self, process: &SimProcess, has_probed: bool, now: Timestamp) {
         let membership = &process.membership;
-        let (swim, version) = (membership.swim(), membership.local().version());
+        let swim = membership.swim();
+        let version = membership.local().version();
         let stats = swim.stats();
         self.contested = stats.contested;
         self.probes_started = stats.probes_started;
@@ -94,7 +95,8 @@ impl RecentPings {
     /// Counts the pings to a member, backwards from now. Only pings that are at least `spacing` apart
     /// count.
     pub(super) fn count_spaced(&self, to: NodeId, now: Timestamp, spacing: Duration) -> u32 {
-        let (mut count, mut next) = (0, now);
+        let mut count = 0;
+        let mut next = now;
         for (at, _) in self.0.iter().rev().filter(|(_, other)| *other == to) {
             if *at + spacing <= next {
                 (count, next) = (count + 1, *at);
@@ -151,7 +153,8 @@ impl ProbeOrderTracker {
         member: NodeId,
         group_size: impl FnOnce() -> usize,
     ) -> Option<u32> {
-        let (count, rounds) = (self.count, 4 * self.live_max + 8);
+        let count = self.count;
+        let rounds = 4 * self.live_max + 8;
         let waited = count - *self.last(member).get_or_insert(count);
         let is_late = waited > rounds && waited as usize > rounds as usize * group_size();
         is_late.then_some(waited)

@@ -118,7 +118,8 @@ fn views_converge(
 /// Checks that a node knows the latest metadata of another running node in its group.
 fn metadata_converges(observer: &Membership, owner: &Membership) -> Result<(), InvariantFailure> {
     let id = owner.local().id();
-    let (published, seen) = (owner.metadata(id), observer.metadata(id));
+    let published = owner.metadata(id);
+    let seen = observer.metadata(id);
     let shown = |metadata: Option<&MemberMetadata>| match metadata {
         Some(metadata) => format!("version {}, {:?}", metadata.version, metadata.entries),
         None => "none".to_owned(),

@@ -21,8 +21,10 @@ pub(super) fn new_probe_target<'a>(
     let swim = process.membership.swim();
     let has_begun = swim.stats().probes_started != history.probes_started;
     let is_validated = |id: &&MemberId| swim.member(id.as_str()).is_some_and(Member::is_validated);
-    let target = swim.prober().last_target().filter(|_| has_begun);
-    target.filter(is_validated)
+    swim.prober()
+        .last_target()
+        .filter(|_| has_begun)
+        .filter(is_validated)
 }
 
 /// Checks that only live members are probed, and that no member is probed over and over while
@@ -111,14 +113,12 @@ pub(super) fn retransmits_are_bounded(
     process: &SimProcess,
     live_max: usize,
 ) -> Result<(), InvariantFailure> {
-    let (most, max) = (
-        process
-            .membership
-            .swim()
-            .queue()
-            .highest_transmission_count(),
-        transmissions_max(live_max + 1),
-    );
+    let most = process
+        .membership
+        .swim()
+        .queue()
+        .highest_transmission_count();
+    let max = transmissions_max(live_max + 1);
     // An update that still waits must have been sent fewer times than the maximum.
     Invariant::RetransmitsAreBounded.require(most < max, || {
         let expected = format!("up to {max} transmissions");
@@ -134,10 +134,8 @@ pub(super) fn local_health_scales_probe_interval(
     (has_probed, now): (bool, Timestamp),
     params: &SwimConfig,
 ) -> Result<(), InvariantFailure> {
-    let (invariant, score_max) = (
-        Invariant::LocalHealthScalesProbeInterval,
-        params.awareness_max,
-    );
+    let invariant = Invariant::LocalHealthScalesProbeInterval;
+    let score_max = params.awareness_max;
     let awareness = process.membership.swim().prober().awareness();
     invariant.require(awareness <= score_max, || {
         let expected = format!("a score up to {score_max}");

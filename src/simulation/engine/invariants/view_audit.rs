@@ -55,8 +55,9 @@ fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
             return Err(invariant.failure(actual, reported).about(subject));
         }
         live += usize::from(version.state.is_live());
-        let reported = subject.and_then(|subject| views.get(node, subject));
-        let reported = reported.map(|actual| actual.version);
+        let reported = subject
+            .and_then(|subject| views.get(node, subject))
+            .map(|actual| actual.version);
         // The application receives no newer record of a dead member, and no late report that it has
         // left.
         let is_reported = reported.is_some_and(|reported| match version.state {
@@ -102,7 +103,8 @@ fn tombstones_expire(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
 /// Checks that no member waits for its probe for longer than two rounds, after the node has reached
 /// it once. Members that share one voice take turns.
 fn members_are_probed_round_robin(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
-    let (hosts, turns) = (audit.hosts, &mut audit.history.probe_order);
+    let hosts = audit.hosts;
+    let turns = &mut audit.history.probe_order;
     let swim = audit.process.membership.swim();
     let is_probed = |member: &Member| member.state().is_live() && member.is_validated();
     for other in hosts.nodes().filter(|other| *other != audit.node) {

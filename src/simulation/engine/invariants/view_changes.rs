@@ -115,9 +115,10 @@ fn revival_requires_newer_version(change: &ViewChange<'_>) -> Result<(), Invaria
     let is_dropped = change.history.forgotten.contains(&change.subject);
     let is_forgotten =
         (is_dropped || previous.since + ttl <= change.local_time) && change.has_external_cause;
-    match is_forgotten {
-        true => Ok(()),
-        false => require_newer_version(change, &previous, Invariant::RevivalRequiresNewerVersion),
+    if is_forgotten {
+        Ok(())
+    } else {
+        require_newer_version(change, &previous, Invariant::RevivalRequiresNewerVersion)
     }
 }
 
@@ -184,7 +185,8 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
     let params = &change.hosts[change.observer].options().params;
     let check = params.probe_timeout * FINAL_CHECK_PINGS;
     let lasted = change.local_time.saturating_since(previous.since);
-    let (floor, ceiling) = (params.suspicion_floor, params.failure_timeout + check);
+    let floor = params.suspicion_floor;
+    let ceiling = params.failure_timeout + check;
     let is_refused = change.history.refused.contains(&change.subject);
     // If a node is late, its deadlines and pings are late by the same time.
     let is_late = change.history.late_at >= previous.since;

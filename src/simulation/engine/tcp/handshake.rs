@@ -24,13 +24,15 @@ impl TcpStack {
     ) -> Option<TcpEvent> {
         let dialer = EndpointId::dialer(end.connection);
         let (listener, dialer) = self.connections.nodes(dialer)?;
-        let (dialer_tls, listener_tls) = (net.hosts[dialer].is_tls(), net.hosts[listener].is_tls());
+        let dialer_tls = net.hosts[dialer].is_tls();
+        let listener_tls = net.hosts[listener].is_tls();
         match step {
             SYN_ACK => {
                 self.send_step(net, end.other(), CLIENT_HELLO);
-                match dialer_tls {
-                    true => None,
-                    false => self.open_end(net, end),
+                if dialer_tls {
+                    None
+                } else {
+                    self.open_end(net, end)
                 }
             }
             CLIENT_HELLO if listener_tls && dialer_tls => {
@@ -100,9 +102,10 @@ impl TcpStack {
     /// Verifies the dialer's certificate, if the listener has asked for one.
     fn handle_finished(&mut self, net: &mut NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
         let (dialer, listener) = self.connections.nodes(end)?;
-        let result = match net.hosts[listener].requests_client_certificate() {
-            true => self.verify_peer(net, end, PeerRole::Client),
-            false => Ok(()),
+        let result = if net.hosts[listener].requests_client_certificate() {
+            self.verify_peer(net, end, PeerRole::Client)
+        } else {
+            Ok(())
         };
         let Err(code) = result else {
             return self.open_end(net, end);

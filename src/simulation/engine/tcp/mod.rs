@@ -168,7 +168,8 @@ impl TcpStack {
         segment: TcpSegment,
     ) -> Option<(NodeId, NodeInput)> {
         let end = self.connections.end_mut(to)?;
-        let (node, is_abandoned) = (end.node, end.is_abandoned);
+        let node = end.node;
+        let is_abandoned = end.is_abandoned;
         let is_reachable = net.hosts[node].is_reachable;
         match segment {
             TcpSegment::Handshake(SYN, _) if !is_reachable => end.abandon(),
@@ -188,8 +189,11 @@ impl TcpStack {
 
     /// Returns both ends of each connection of a node, in the order of dialling.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
-        let ends = self.connections.ends_of(node).into_iter();
-        ends.flat_map(|end| [end, end.other()]).collect()
+        self.connections
+            .ends_of(node)
+            .into_iter()
+            .flat_map(|end| [end, end.other()])
+            .collect()
     }
 
     /// Returns the nodes at both ends, first the one at the other end, or `None` if this end is
@@ -261,7 +265,8 @@ impl TcpStack {
         since: Timestamp,
     ) -> Option<(NodeId, NodeInput)> {
         let sender = self.connections.end(to.other())?;
-        let (node, is_opening) = (sender.node, sender.state == TcpState::Opening);
+        let node = sender.node;
+        let is_opening = sender.state == TcpState::Opening;
         let end = self.connections.end_mut(to)?;
         if end.unacknowledged_since != Some(since) {
             return None;
@@ -294,7 +299,8 @@ impl TcpStack {
     /// Sends a segment to this end.
     pub(crate) fn send(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
         if let Some((from, _)) = self.connections.nodes(to) {
-            let (kind, len) = (segment.kind(), segment.len());
+            let kind = segment.kind();
+            let len = segment.len();
             net.fabric.count_sent(from, kind, len);
             self.transmit(net, to, segment);
         }
@@ -311,12 +317,14 @@ impl TcpStack {
         };
         // Later segments stay behind segments that wait.
         let may_leave = end.waiting.is_empty() && is_path_open(net, from, recipient);
-        let at = match may_leave {
-            true => arrival(net, (from, recipient), &segment, stream_timeout),
-            false => None,
+        let at = if may_leave {
+            arrival(net, (from, recipient), &segment, stream_timeout)
+        } else {
+            None
         };
         let is_acked = at.is_some() && !net.fabric.is_stalled(recipient, from);
-        let (now, at) = (net.queue.now(), at.map(|at| end.schedule_arrival(at)));
+        let now = net.queue.now();
+        let at = at.map(|at| end.schedule_arrival(at));
         net.transcript.record_sent(SentPacket {
             at: now,
             from,
@@ -375,7 +383,8 @@ impl TcpStack {
         from: NodeId,
         resume: ResumeMode,
     ) {
-        let (now, longest) = (net.queue.now(), self.stream_timeout);
+        let now = net.queue.now();
+        let longest = self.stream_timeout;
         let Some(end) = self.connections.end_mut(to) else {
             return;
         };
@@ -450,7 +459,8 @@ fn arrival(
         TcpSegment::Frame(_, bytes) if net.hosts[from].is_tls() => records_len(bytes.len()),
         _ => 0,
     };
-    let (now, len) = (net.queue.now(), segment.len() + records);
+    let now = net.queue.now();
+    let len = segment.len() + records;
     let timeouts = (retransmit, stream_timeout);
     net.fabric.send_segment(now, (from, to), len, timeouts)
 }
@@ -462,7 +472,8 @@ fn link_security(
     side: Side,
     exporter: [u8; 32],
 ) -> LinkSecurity {
-    let (node, peer) = (&net.hosts[node], &net.hosts[peer]);
+    let node = &net.hosts[node];
+    let peer = &net.hosts[peer];
     if !node.is_tls() {
         return LinkSecurity::Plain;
     }

@@ -52,8 +52,9 @@ impl<'c> ExpectationEvaluator<'c> {
     pub(crate) fn new(case: &'c ScenarioCase) -> Self {
         let mut expect = case.scenario.expect.clone();
         let mut rng = SimRng::new(case.seed, "expectations");
-        let selections = expect.selectors_mut().into_iter();
-        let selections = selections
+        let selections = expect
+            .selectors_mut()
+            .into_iter()
             .map(|(_, set)| (set.to_string(), case.node_table.select(set, &mut rng)))
             .collect();
         Self {
@@ -86,10 +87,10 @@ impl<'c> ExpectationEvaluator<'c> {
             FaultAction::RemoveRule(_) => false,
             FaultAction::AddRule(_, rule) => {
                 let nodes = self.case.node_table.all();
-                let mut pairs = nodes
+                nodes
                     .iter()
-                    .flat_map(|from| nodes.iter().map(move |to| (from, to)));
-                pairs.any(|(from, to)| from != to && rule.links.contains(*from, *to))
+                    .flat_map(|from| nodes.iter().map(move |to| (from, to)))
+                    .any(|(from, to)| from != to && rule.links.contains(*from, *to))
             }
             _ => changed_trace,
         };
@@ -148,7 +149,9 @@ impl<'c> ExpectationEvaluator<'c> {
     }
 
     fn contradicts(&self, predicate: &EventPredicate, at: Duration, change: &StateChange) -> bool {
-        let (observer, subject, state) = (change.observer, change.subject, change.to.state);
+        let observer = change.observer;
+        let subject = change.subject;
+        let state = change.to.state;
         match predicate {
             EventPredicate::Never(seen) => {
                 seen.state.matches(Some(state))
@@ -180,8 +183,13 @@ impl<'c> ExpectationEvaluator<'c> {
             };
             let (from, until) = self.window(expectation);
             if now >= from && !self.sent.contains_key(&index) {
-                let nodes = self.case.node_table.all().into_iter();
-                let sent = nodes.map(|node| (node, runner.sent(node))).collect();
+                let sent = self
+                    .case
+                    .node_table
+                    .all()
+                    .into_iter()
+                    .map(|node| (node, runner.sent(node)))
+                    .collect();
                 self.sent.insert(index, (now, sent));
             } else if now >= until.min(duration)
                 && let Some((since, sent)) = self.sent.get_mut(&index)
@@ -206,7 +214,8 @@ impl<'c> ExpectationEvaluator<'c> {
     ) -> Result<(), ScenarioFailure> {
         let ScenarioCase { scenario, plan, .. } = self.case;
         for (index, expectation) in scenario.expect.eventually.iter().enumerate() {
-            let (of, within) = (expectation.when.of.as_ref(), expectation.when.within.0);
+            let of = expectation.when.of.as_ref();
+            let within = expectation.when.within.0;
             let since = of.map_or(Duration::ZERO, |moment| plan.time_of(moment));
             if self.satisfied[index] || now < since {
                 continue;
@@ -242,7 +251,8 @@ impl<'c> ExpectationEvaluator<'c> {
     /// never judged. Such parts are mistakes.
     pub(crate) fn check_ineffective_parts(&self) -> Result<(), ScenarioFailure> {
         let ScenarioCase { scenario, plan, .. } = self.case;
-        let (expect, duration) = (&scenario.expect, scenario.duration.0);
+        let expect = &scenario.expect;
+        let duration = scenario.duration.0;
         let is_idle = |(index, entry): (usize, &TimelineEntry)| {
             let mut fault = entry.what.clone();
             let is_drawn = fault.selectors_mut().iter().any(|set| set.is_random());
@@ -259,14 +269,15 @@ impl<'c> ExpectationEvaluator<'c> {
                 ..self.failure("timeline", index, duration, (None, message))
             });
         }
-        let windows = expect
+        let always = expect
             .always
             .iter()
-            .map(|expectation| self.window(expectation));
-        let always = windows.map(|(from, until)| from < until.min(duration));
-        let finally = expect.finally.iter();
-        let finally =
-            finally.map(|expectation| plan.last_change() + expectation.when.after.0 <= duration);
+            .map(|expectation| self.window(expectation))
+            .map(|(from, until)| from < until.min(duration));
+        let finally = expect
+            .finally
+            .iter()
+            .map(|expectation| plan.last_change() + expectation.when.after.0 <= duration);
         for (list, evaluated) in [
             ("always", always.collect()),
             ("eventually", self.satisfied.clone()),
@@ -306,9 +317,10 @@ impl<'c> ExpectationEvaluator<'c> {
                 self.find_counterexample(who, by.as_ref(), runner, |observer, subject| {
                     let known = runner.metadata(observer, subject, key);
                     let is_known = known.as_deref() == expected;
-                    let known = known.as_deref().map(String::from_utf8_lossy);
-                    let known = known.as_deref().unwrap_or("nothing");
-                    let (observer, subject) = (node_number(observer), node_number(subject));
+                    let text = known.as_deref().map(String::from_utf8_lossy);
+                    let known = text.as_deref().unwrap_or("nothing");
+                    let observer = node_number(observer);
+                    let subject = node_number(subject);
                     (!is_known).then(|| format!("to n{observer} n{subject} has {key}: {known}"))
                 })
             }
@@ -344,7 +356,8 @@ impl<'c> ExpectationEvaluator<'c> {
             StatePredicate::Unstable(who) => {
                 self.find_counterexample(who, None, runner, |observer, subject| {
                     let is_marked = runner.is_flapping(observer, subject);
-                    let (observer, subject) = (node_number(observer), node_number(subject));
+                    let observer = node_number(observer);
+                    let subject = node_number(subject);
                     (!is_marked)
                         .then(|| format!("n{observer} does not mark n{subject} as unstable"))
                 })
@@ -382,9 +395,13 @@ impl<'c> ExpectationEvaluator<'c> {
     /// Looks for a node that has other gossip keys than the first one, or uses the key of another
     /// epoch.
     fn find_key_mismatch(&self, epoch: u32, runner: &dyn Runner) -> Option<Counterexample> {
-        let nodes = self.case.node_table.all().into_iter();
-        let key_states = nodes.filter_map(|node| Some((node, runner.gossip_keys(node)?)));
-        let key_states: Vec<_> = key_states.collect();
+        let key_states: Vec<_> = self
+            .case
+            .node_table
+            .all()
+            .into_iter()
+            .filter_map(|node| Some((node, runner.gossip_keys(node)?)))
+            .collect();
         let Some((first, common)) = key_states.first() else {
             return Some((None, "no running node has gossip keys".to_owned()));
         };
@@ -392,7 +409,9 @@ impl<'c> ExpectationEvaluator<'c> {
         let is_other =
             |keys: &GossipKeyState| keys.active_epoch != u64::from(epoch) || keys.ids != common.ids;
         let (node, keys) = key_states.find(|(_, keys)| is_other(keys))?;
-        let (number, first, active) = (node_number(*node), node_number(*first), keys.active_epoch);
+        let number = node_number(*node);
+        let first = node_number(*first);
+        let active = keys.active_epoch;
         let message =
             format!("n{number} uses the gossip key of epoch {active}, or has others than n{first}");
         Some((Some(*node), message))
@@ -408,8 +427,9 @@ impl<'c> ExpectationEvaluator<'c> {
             ExpectedViews::Components => components(&running, runner),
             ExpectedViews::Truth => vec![running],
         };
-        let mut components = components.iter();
-        components.find_map(|component| find_wrong_view_among(component, runner))
+        components
+            .iter()
+            .find_map(|component| find_wrong_view_among(component, runner))
     }
 
     fn selects(&self, set: &NodeSelector, node: NodeId) -> bool {
@@ -463,7 +483,8 @@ impl TrafficLimit {
 /// Looks for a node whose live members are not exactly these nodes.
 fn find_wrong_view_among(nodes: &[NodeId], runner: &dyn Runner) -> Option<Counterexample> {
     for observer in nodes {
-        let (live, expected) = (runner.live_members(*observer), nodes.len());
+        let live = runner.live_members(*observer);
+        let expected = nodes.len();
         if live != expected {
             let number = node_number(*observer);
             let message =
@@ -478,7 +499,8 @@ fn find_wrong_view_among(nodes: &[NodeId], runner: &dyn Runner) -> Option<Counte
                 return Some((Some(*observer), describe_state(*observer, *subject, state)));
             }
             if !runner.knows_current_generation(*observer, *subject) {
-                let (knows, known) = (node_number(*observer), node_number(*subject));
+                let knows = node_number(*observer);
+                let known = node_number(*subject);
                 let message = format!("n{knows} knows n{known} as it was before a restart");
                 return Some((Some(*observer), message));
             }

@@ -45,10 +45,11 @@ pub(crate) fn expand_fault(
             protocol,
             effect,
         });
-        let actions = (rule..)
+        (rule..)
             .zip(rules)
-            .map(|(number, rule)| FaultAction::AddRule(number, rule));
-        actions.map(|action| (Duration::ZERO, action)).collect()
+            .map(|(number, rule)| FaultAction::AddRule(number, rule))
+            .map(|action| (Duration::ZERO, action))
+            .collect()
     };
     match fault {
         FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
@@ -113,11 +114,12 @@ pub(crate) fn expand_fault(
             )
         }
         FaultSpec::Pause(_) => now(FaultAction::Pause(nodes)),
-        FaultSpec::Readdress(_) => {
-            let pairs = sets[0].iter().zip(&sets[1]);
-            let actions = pairs.map(|(node, to)| FaultAction::Readdress(*node, *to));
-            actions.map(|action| (Duration::ZERO, action)).collect()
-        }
+        FaultSpec::Readdress(_) => sets[0]
+            .iter()
+            .zip(&sets[1])
+            .map(|(node, to)| FaultAction::Readdress(*node, *to))
+            .map(|action| (Duration::ZERO, action))
+            .collect(),
         FaultSpec::Reject(CutSpec { protocol, .. }) => add_rules(
             LinkSet::Between(set(0), set(1)),
             *protocol,
@@ -125,10 +127,12 @@ pub(crate) fn expand_fault(
         ),
         FaultSpec::Reset(_) => now(FaultAction::Reset(nodes)),
         FaultSpec::Restart(RestartSpec { down, config, .. }) => {
-            let configure = config.iter().cloned();
-            let configure = configure.map(|config| FaultAction::Configure(nodes.clone(), config));
-            let back = configure.chain([FaultAction::Start(nodes.clone())]);
-            let back = back.map(|action| (down.0, action));
+            let back = config
+                .iter()
+                .cloned()
+                .map(|config| FaultAction::Configure(nodes.clone(), config))
+                .chain([FaultAction::Start(nodes.clone())])
+                .map(|action| (down.0, action));
             now(FaultAction::Crash(nodes.clone()))
                 .into_iter()
                 .chain(back)
@@ -186,13 +190,18 @@ fn ring(nodes: &[NodeId]) -> NodeGroups {
 
 /// Gives each node its certificate, one after the other.
 fn certificate_actions(nodes: Vec<NodeId>, change: &CertificateChange) -> DelayedActions {
-    let numbered = nodes.into_iter().zip(0..);
-    let each = numbered.map(|(node, number)| {
-        let action =
-            FaultAction::SetCertificate(vec![node], change.certificate.clone(), change.in_place);
-        (change.every.0 * number, action)
-    });
-    each.collect()
+    nodes
+        .into_iter()
+        .zip(0..)
+        .map(|(node, number)| {
+            let action = FaultAction::SetCertificate(
+                vec![node],
+                change.certificate.clone(),
+                change.in_place,
+            );
+            (change.every.0 * number, action)
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -164,13 +164,14 @@ impl RunPlan {
             _ => sets.concat(),
         };
         let lasts = part.when.lasts.map(|lasts| lasts.0);
-        let ends_after = match part.what.is_one_shot() {
-            true => actions
+        let ends_after = if part.what.is_one_shot() {
+            actions
                 .iter()
                 .map(|(after, _)| *after)
                 .max()
-                .or(Some(Duration::ZERO)),
-            false => lasts,
+                .or(Some(Duration::ZERO))
+        } else {
+            lasts
         };
         let undo = |(_, action): &(Duration, FaultAction)| Some((lasts?, undo_action(action)?));
         let undo_actions: Vec<_> = actions.iter().filter_map(undo).collect();
@@ -233,7 +234,8 @@ fn split_entry(
             let nodes = node_table.select(nodes, rng);
             let restart = |(node, number): (&NodeId, u32)| {
                 let nodes = NodeSelector::from_nodes(&[*node]);
-                let (down, config) = (*down, None);
+                let down = *down;
+                let config = None;
                 let fault = FaultSpec::Restart(RestartSpec {
                     nodes,
                     down,
@@ -263,8 +265,9 @@ fn fault_span(
     let written = serde_json::to_value(fault).expect("a scenario has text keys");
     let key = written.as_object().and_then(|fault| fault.keys().next());
     let name = key.map_or("fault", String::as_str);
-    let named = nodes.iter().take(NAMES_MAX);
-    let names: Vec<_> = named
+    let names: Vec<_> = nodes
+        .iter()
+        .take(NAMES_MAX)
         .map(|node| format!("n{}", node_number(*node)))
         .collect();
     let more = match nodes.len().saturating_sub(NAMES_MAX) {
@@ -307,10 +310,12 @@ pub(crate) fn start_each(
     if start.every.0.is_zero() && start.jitter.0.is_zero() {
         return vec![(start.at.0, FaultAction::Start(nodes.to_vec()))];
     }
-    let numbered = nodes.iter().zip(0..);
-    let each = numbered.map(|(node, number)| {
-        let at = start.at.0 + start.every.0 * number + rng.up_to(start.jitter.0);
-        (at, FaultAction::Start(vec![*node]))
-    });
-    each.collect()
+    nodes
+        .iter()
+        .zip(0..)
+        .map(|(node, number)| {
+            let at = start.at.0 + start.every.0 * number + rng.up_to(start.jitter.0);
+            (at, FaultAction::Start(vec![*node]))
+        })
+        .collect()
 }

@@ -105,7 +105,8 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
             .as_ref()
             .is_some_and(|(id, _)| !ids.contains(&id))
         {
-            let (edge, offset) = (None, plan.time_of(moment));
+            let edge = None;
+            let offset = plan.time_of(moment);
             *moment = TimeRef { edge, offset };
         }
     }
@@ -117,12 +118,18 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     };
     let expected = scenario.expect.selectors_mut().into_iter();
     freeze(expected.map(|(_, set)| set).collect(), "expectations");
-    let links = scenario.network.links.iter_mut();
-    let ends = links.flat_map(|link| [&mut link.from, &mut link.to]);
+    let ends = scenario
+        .network
+        .links
+        .iter_mut()
+        .flat_map(|link| [&mut link.from, &mut link.to]);
     freeze(ends.flatten().collect(), "links");
-    let groups = scenario.nodes.groups.iter_mut();
-    let contacts = groups.map(|group| &mut group.contacts);
-    let contacts = contacts.chain([&mut scenario.nodes.contacts]);
+    let contacts = scenario
+        .nodes
+        .groups
+        .iter_mut()
+        .map(|group| &mut group.contacts)
+        .chain([&mut scenario.nodes.contacts]);
     freeze(contacts.flatten().collect(), "contact points");
     scenario
 }
@@ -204,9 +211,10 @@ impl Shrinker<'_> {
             let mut start = 0;
             while start < count {
                 let part = start..count.min(start + size);
-                match self.try_change(|scenario, _| drop(scenario, part.clone())) {
-                    true => count -= part.len(),
-                    false => start += size,
+                if self.try_change(|scenario, _| drop(scenario, part.clone())) {
+                    count -= part.len();
+                } else {
+                    start += size;
                 }
             }
             size = if size == 1 { 0 } else { size.div_ceil(2) };
@@ -237,14 +245,19 @@ impl Scenario {
             *count -= group.end.min(end).saturating_sub(group.start.max(first));
         }
         self.nodes.groups.retain(|group| group.count > 0);
-        let groups = self.nodes.groups.iter_mut();
-        let contacts = groups.map(|group| &mut group.contacts);
+        let contacts = self
+            .nodes
+            .groups
+            .iter_mut()
+            .map(|group| &mut group.contacts);
         for contacts in contacts.chain([&mut self.nodes.contacts]) {
             contacts.take_if(|contacts| !contacts.renumber(&moved));
         }
         self.network.links.retain_mut(|link| {
-            let mut ends = [&mut link.from, &mut link.to].into_iter().flatten();
-            ends.all(|set| set.renumber(&moved))
+            [&mut link.from, &mut link.to]
+                .into_iter()
+                .flatten()
+                .all(|set| set.renumber(&moved))
         });
         self.timeline.retain_mut(|entry| match &mut entry.what {
             FaultSpec::Partition(sets) => {

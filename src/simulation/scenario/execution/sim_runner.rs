@@ -123,8 +123,9 @@ const RECOVERY: RecoveryOptions = RecoveryOptions {
 fn add_nodes(network: &mut Network, authorities: &mut CaRegistry, case: &ScenarioCase) {
     let mut contacts = case.members().map(|(_, contacts)| contacts);
     for (nodes, spec) in case.node_table.groups() {
-        let config = spec.settings(None, &case.file);
-        let config = config.expect("the scenario was checked");
+        let config = spec
+            .settings(None, &case.file)
+            .expect("the scenario was checked");
         for (node, contacts) in nodes.into_iter().zip(contacts.by_ref()) {
             let contacts = contacts.into_iter().map(|contact| address(contact).into());
             let trust = trust(authorities, spec, (node, &config));
@@ -189,7 +190,8 @@ fn set_links(network: &mut Network, case: &ScenarioCase) {
             Some(selector) => case.node_table.select(selector, &mut rng),
             None => case.node_table.all(),
         };
-        let (from, to) = (select(&change.from), select(&change.to));
+        let from = select(&change.from);
+        let to = select(&change.to);
         let link = change.apply_to(spec.default.apply_to(LinkConfig::LAN));
         let pairs = from
             .iter()
@@ -207,8 +209,9 @@ impl SimRunner {
     /// Gives new settings to a stopped node. It keeps its certificate.
     fn configure(&mut self, node: NodeId, overrides: &ConfigOverrides) {
         let spec = &self.node_table[node];
-        let config = spec.settings(Some(overrides), &self.file);
-        let config = config.expect("the scenario was checked");
+        let config = spec
+            .settings(Some(overrides), &self.file)
+            .expect("the scenario was checked");
         let trust = trust(&mut self.cas, spec, (node, &config));
         let options = options(config, node, trust.as_ref());
         self.network.configure(node, options, trust);
@@ -224,9 +227,10 @@ impl SimRunner {
                 continue;
             }
             let trust = self.cas.trust(node, spec);
-            match in_place {
-                true => self.network.renew_certificate(node, trust, spec.overlap.0),
-                false => self.network.set_trust(node, trust),
+            if in_place {
+                self.network.renew_certificate(node, trust, spec.overlap.0)
+            } else {
+                self.network.set_trust(node, trust)
             }
         }
     }

@@ -160,7 +160,8 @@ impl CaRegistry {
     }
 
     fn authority(&mut self, name: &str) -> &mut CertificateAuthority {
-        let (seed, start) = (self.seed, self.start);
+        let seed = self.seed;
+        let start = self.start;
         self.by_name.entry(name.to_owned()).or_insert_with(|| {
             let validity = CertValidity::lasting(start - DAY * 30, DAY * 36_500);
             CertificateAuthority::new(seed, name, validity)

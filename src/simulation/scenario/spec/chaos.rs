@@ -44,7 +44,9 @@ impl ChaosSpec {
         node_table: &NodeTable,
         rng: &mut SimRng,
     ) -> Vec<TimelineEntry> {
-        let (nodes, until, gap_max) = (node_table.all(), self.until.0, self.mean_gap.0 * 2);
+        let nodes = node_table.all();
+        let until = self.until.0;
+        let gap_max = self.mean_gap.0 * 2;
         let mut entries: Vec<TimelineEntry> = Vec::new();
         let mut at = start + rng.up_to(gap_max);
         while at + FAULT_DURATION_MIN < until {

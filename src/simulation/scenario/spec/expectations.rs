@@ -235,11 +235,14 @@ impl Expectations {
     /// Returns every moment in the expectations, with the line of its expectation.
     pub(crate) fn time_refs_mut(&mut self) -> Vec<(u64, &mut TimeRef)> {
         let always = self.always.iter_mut().flat_map(|expectation| {
-            let moments = [&mut expectation.when.from, &mut expectation.when.until].into_iter();
-            moments.flatten().map(|moment| (expectation.line, moment))
+            [&mut expectation.when.from, &mut expectation.when.until]
+                .into_iter()
+                .flatten()
+                .map(|moment| (expectation.line, moment))
         });
-        let eventually = self.eventually.iter_mut();
-        let eventually = eventually
+        let eventually = self
+            .eventually
+            .iter_mut()
             .filter_map(|expectation| Some((expectation.line, expectation.when.of.as_mut()?)));
         always.chain(eventually).collect()
     }

@@ -247,8 +247,10 @@ impl FaultSpec {
                 .collect();
             return groups;
         }
-        let sets = self.selectors_mut().into_iter();
-        sets.map(|set| set.resolve(node_table, rng)).collect()
+        self.selectors_mut()
+            .into_iter()
+            .map(|set| set.resolve(node_table, rng))
+            .collect()
     }
 
     /// Returns every set of nodes in this fault, in the order in which they are drawn.

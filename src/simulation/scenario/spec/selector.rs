@@ -323,8 +323,9 @@ impl NodeTable {
         taken: &[NodeId],
         rng: &mut SimRng,
     ) -> Vec<NodeId> {
-        let terms = set.0.iter();
-        let mut nodes: Vec<_> = terms
+        let mut nodes: Vec<_> = set
+            .0
+            .iter()
             .flat_map(|term| self.select_term(term, taken, rng))
             .collect();
         nodes.sort_unstable();
@@ -336,10 +337,11 @@ impl NodeTable {
         let count = self.len();
         match term {
             SelectorTerm::All => self.all(),
-            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
-                let members = self.members().filter(|(_, member)| member.is_in(term));
-                members.map(|(node, _)| node).collect()
-            }
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => self
+                .members()
+                .filter(|(_, member)| member.is_in(term))
+                .map(|(node, _)| node)
+                .collect(),
             SelectorTerm::Majority => self.sample(count / 2 + 1, rng),
             SelectorTerm::Minority => self.sample(count.saturating_sub(1) / 2, rng),
             SelectorTerm::Node(number) => vec![NodeId(number - 1)],

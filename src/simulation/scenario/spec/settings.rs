@@ -25,8 +25,12 @@ impl ConfigOverrides {
     /// Returns an error for a name that is not a setting. A configuration file may have settings of
     /// other programs, but a scenario has no use for them.
     pub(crate) fn find_error(&self) -> Option<CheckError> {
-        let mut names = self.0.value.as_object()?.keys();
-        let name = names.find(|name| !name.starts_with("zeebe"))?;
+        let name = self
+            .0
+            .value
+            .as_object()?
+            .keys()
+            .find(|name| !name.starts_with("zeebe"))?;
         let message =
             format!("{name} is no setting; settings begin with zeebe.broker or zeebe.gateway");
         Some((self.0.referenced.line(), message))
@@ -82,9 +86,10 @@ impl NodeSpec {
             ("PRIVATEKEYPATH", "node.key"),
             ("ENABLED", "true"),
         ];
-        let variables = variables.iter().take(if self.tls { 3 } else { 2 });
-        let environment =
-            variables.map(|(name, value)| (format!("{section}_{name}"), (*value).to_owned()));
+        let environment = variables
+            .iter()
+            .take(if self.tls { 3 } else { 2 })
+            .map(|(name, value)| (format!("{section}_{name}"), (*value).to_owned()));
         let trees: Vec<YamlNode> = self
             .config
             .iter()

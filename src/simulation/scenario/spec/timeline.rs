@@ -120,8 +120,10 @@ impl TimelineEntry {
             None => 1,
         };
         let every = self.when.every.unwrap_or_default().0;
-        let starts = (0..times).map(|number| first.saturating_add(every * number));
-        starts.take_while(|at| *at <= last).collect()
+        (0..times)
+            .map(|number| first.saturating_add(every * number))
+            .take_while(|at| *at <= last)
+            .collect()
     }
 
     /// Returns the last time at which it can begin in a run of `duration`.

@@ -100,8 +100,9 @@ impl TryFrom<String> for BitRate {
             ("kbit", 1_000),
             ("bit", 1),
         ];
-        let rate = with_unit(&text, &units).map(Self);
-        rate.ok_or_else(|| format!("{text} is not a bandwidth such as 500kbit or 10mbit"))
+        with_unit(&text, &units)
+            .map(Self)
+            .ok_or_else(|| format!("{text} is not a bandwidth such as 500kbit or 10mbit"))
     }
 }
 

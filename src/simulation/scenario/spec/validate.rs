@@ -24,8 +24,9 @@ pub(crate) type CheckError = (u64, String);
 /// Checks everything but the settings. Returns the nodes.
 pub(crate) fn check(scenario: &Scenario, text: &str, file: &Path) -> Result<NodeTable, CheckError> {
     let line_of = |key: &str| {
-        let mut lines = (1..).zip(text.lines());
-        let line = lines.find(|(_, line)| line.starts_with(key));
+        let line = (1..)
+            .zip(text.lines())
+            .find(|(_, line)| line.starts_with(key));
         line.map_or(1, |(number, _)| number)
     };
     if let Some((key, message)) = scenario.find_error(file) {
@@ -81,10 +82,15 @@ fn check_selectors(
         expect,
         ..
     } = &mut scenario.clone();
-    let contacts = spec.groups.iter_mut().map(|group| &mut group.contacts);
-    let contacts = contacts.chain([&mut spec.contacts]).flatten();
-    let links = between.links.iter_mut();
-    let links = links
+    let contacts = spec
+        .groups
+        .iter_mut()
+        .map(|group| &mut group.contacts)
+        .chain([&mut spec.contacts])
+        .flatten();
+    let links = between
+        .links
+        .iter_mut()
         .flat_map(|link| [&mut link.from, &mut link.to])
         .flatten();
     let faults = timeline.iter_mut().flat_map(|entry| {
@@ -95,8 +101,10 @@ fn check_selectors(
             .into_iter()
             .map(move |set| (line, set))
     });
-    let sets = contacts.map(|set| (nodes, set));
-    let sets = sets.chain(links.map(|set| (network, set))).chain(faults);
+    let sets = contacts
+        .map(|set| (nodes, set))
+        .chain(links.map(|set| (network, set)))
+        .chain(faults);
     for (line, set) in sets.chain(expect.selectors_mut()) {
         node_table
             .validate(set)
@@ -114,9 +122,12 @@ fn check_time_refs(scenario: &Scenario) -> Result<(), CheckError> {
         None => Ok(()),
     };
     for entry in &scenario.timeline {
-        let after = entry.when.after.iter();
-        let mut checked = after.map(|moment| check(moment, &ids));
-        checked.try_for_each(|known| known.map_err(|message| (entry.line, message)))?;
+        entry
+            .when
+            .after
+            .iter()
+            .map(|moment| check(moment, &ids))
+            .try_for_each(|known| known.map_err(|message| (entry.line, message)))?;
         let id = entry.when.id.as_deref();
         if let Some(id) = id.filter(|id| ids.contains(id)) {
             return Err((entry.line, format!("another entry has the id {id}")));
@@ -130,16 +141,18 @@ fn check_time_refs(scenario: &Scenario) -> Result<(), CheckError> {
 }
 
 fn require_known(word: &str, words: &[&str]) -> Result<(), String> {
-    match words.contains(&word) {
-        true => Ok(()),
-        false => Err(format!("{word} is not known here{}", suggest(word, words))),
+    if words.contains(&word) {
+        Ok(())
+    } else {
+        Err(format!("{word} is not known here{}", suggest(word, words)))
     }
 }
 
 impl Scenario {
     /// Returns a mistake in the scenario as a whole, and the key to which it belongs.
     fn find_error(&self, file: &Path) -> Option<(&'static str, String)> {
-        let (nodes, expect) = (&self.nodes, &self.expect);
+        let nodes = &self.nodes;
+        let expect = &self.expect;
         let counts = nodes
             .groups
             .iter()

@@ -87,8 +87,11 @@ fn flapping_link_events_are_damped() {
                 for (about, events) in take_events_by_member(&mut network, *node) {
                     let what = format!("{off}/{on}, seed {seed}: {node:?} of {about}: {events:?}");
                     for name in FLAP_EVENTS {
-                        let times = events.iter().filter(|(_, events)| *events == name);
-                        let times: Vec<_> = times.map(|(at, _)| *at).collect();
+                        let times: Vec<_> = events
+                            .iter()
+                            .filter(|(_, events)| *events == name)
+                            .map(|(at, _)| *at)
+                            .collect();
                         // After a death that was reported, the return is reported as soon as it
                         // happens.
                         let apart = match name {

@@ -51,8 +51,9 @@ impl ImpostorFixture {
     /// Gives a member the impostor's introduction, as if the member had met the impostor.
     fn verify_impostor_identity(&mut self, member: NodeId) -> SignedIdentity {
         self.network.run_for(Duration::from_millis(100)).unwrap();
-        let identity = signed_identity_of(self.membership(self.impostor)).unwrap();
-        let identity = identity.clone();
+        let identity = signed_identity_of(self.membership(self.impostor))
+            .unwrap()
+            .clone();
         verify(&mut self.network, member, identity.clone());
         identity
     }
@@ -61,7 +62,8 @@ impl ImpostorFixture {
     fn give_impostor_member_record(&mut self) {
         let member = self.membership(self.members[0]);
         let identity = signed_identity_of(member).unwrap().clone();
-        let (id, record) = (member.local().id().clone(), member.local().encoded());
+        let id = member.local().id().clone();
+        let record = member.local().encoded();
         let entry = PageEntry {
             record: record.to_vec(),
             accusation: None,
@@ -212,10 +214,12 @@ fn graceful_restart_keeps_id_from_impostor() {
         let member = nodes[3];
         network.leave(member);
         network.run_for(Duration::from_secs(2)).unwrap();
-        let (at, wait) = ((member, addr), Duration::from_secs(15));
+        let at = (member, addr);
+        let wait = Duration::from_secs(15);
         assert!(!is_admitted(&mut network, at, authority.trust(3, 1), wait));
         network.crash(member);
-        let (at, soon) = ((member, member_addr()), Duration::from_secs(1));
+        let at = (member, member_addr());
+        let soon = Duration::from_secs(1);
         assert!(is_admitted(&mut network, at, authority.trust(3, 0), soon));
     }
 }
@@ -233,7 +237,8 @@ fn identity_rule_readmits_only_owner_with_new_key() {
     ] {
         end(&mut network, nodes[3]);
         network.run_for(Duration::from_secs(2)).unwrap();
-        let (soon, long) = (Duration::from_secs(1), Duration::from_secs(30));
+        let soon = Duration::from_secs(1);
+        let long = Duration::from_secs(30);
         let other = authority.bound_trust(2, serial);
         assert!(!is_admitted(&mut network, member, other, long));
         network.crash(nodes[3]);

@@ -15,8 +15,10 @@ const SLOW_MAX: usize = 1;
 fn is_converged(network: &Network, nodes: &[NodeId]) -> bool {
     use phalanx_gossip::member::MemberState::Alive;
     nodes.iter().all(|observer| {
-        let mut others = nodes.iter().filter(|node| *node != observer);
-        others.all(|node| network.state_seen_by(*observer, *node) == Some(Alive))
+        nodes
+            .iter()
+            .filter(|node| *node != observer)
+            .all(|node| network.state_seen_by(*observer, *node) == Some(Alive))
     })
 }
 

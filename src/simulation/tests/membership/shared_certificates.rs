@@ -34,7 +34,8 @@ fn detection_time(certificates: &[u32], silent: usize, runs: u64) -> Duration {
 fn detection_time_is_bounded_with_shared_certificates() {
     let groups: Vec<_> = (0..30).map(|node| node / 10).collect();
     let alone = |others: usize| [vec![0; others], vec![1]].concat();
-    let (second, four) = (Duration::from_secs(1), Duration::from_secs(4));
+    let second = Duration::from_secs(1);
+    let four = Duration::from_secs(4);
     for (name, certificates, silent, runs, later) in [
         ("one of three brokers", alone(3), 1, 7, second),
         (

@@ -94,7 +94,8 @@ impl TestCa {
         let key = key(seed);
         let certificate = params.signed_by(&key, &self.0).unwrap();
         let listed: String = listed.iter().map(|one| one.0.pem()).collect();
-        let (chain, key) = (certificate.pem() + &listed, key.serialize_pem());
+        let chain = certificate.pem() + &listed;
+        let key = key.serialize_pem();
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
@@ -150,8 +151,9 @@ pub(super) fn cluster(
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 0..count, trust, change);
     network.start_all();
-    let formed = network.run_until(secs(10), STEP, Network::views_are_complete);
-    let formed = formed.unwrap();
+    let formed = network
+        .run_until(secs(10), STEP, Network::views_are_complete)
+        .unwrap();
     assert!(formed.is_some(), "seed {seed}: {}", network.transcript());
     (network, nodes)
 }

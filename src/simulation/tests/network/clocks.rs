@@ -25,7 +25,8 @@ fn probe_timers_follow_monotonic_clock() {
         (ClockChange::Drift(-500_000), 50),
         (ClockChange::Freeze, 0),
     ] {
-        let (seen, expected) = (probes(change), baseline * percent / 100);
+        let seen = probes(change);
+        let expected = baseline * percent / 100;
         assert!(
             seen.abs_diff(expected) <= 1 + baseline / 50,
             "{change}: {seen}"

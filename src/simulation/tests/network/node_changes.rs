@@ -188,16 +188,18 @@ fn graceful_close_is_not_protocol_violation() {
 fn clusters(names: &[&str]) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(options(IDEAL_LINK), 1);
     let numbers = 0..u32::try_from(names.len()).unwrap();
-    let contacts = numbers
+    let contacts: Vec<_> = numbers
         .clone()
-        .map(|number| plain_options(number).local.advertised.into());
-    let contacts: Vec<_> = contacts.collect();
-    let nodes = numbers.zip(names).map(|(number, name)| {
-        let mut options = plain_options(number);
-        options.cluster = (*name).to_owned();
-        network.add_node(options, None, contacts.clone())
-    });
-    let nodes = nodes.collect();
+        .map(|number| plain_options(number).local.advertised.into())
+        .collect();
+    let nodes = numbers
+        .zip(names)
+        .map(|(number, name)| {
+            let mut options = plain_options(number);
+            options.cluster = (*name).to_owned();
+            network.add_node(options, None, contacts.clone())
+        })
+        .collect();
     (network, nodes)
 }
 

@@ -20,8 +20,9 @@ fn outcomes(
         len,
     };
     let now = network.now();
-    let sent = (0..count).map(|_| network.world.fabric.send(now, &packet));
-    sent.collect()
+    (0..count)
+        .map(|_| network.world.fabric.send(now, &packet))
+        .collect()
 }
 
 /// Returns a link that has this effect by itself, if links can have it.
@@ -147,8 +148,11 @@ fn hold_rule_delivers_datagrams_when_removed() {
     let start = network.now();
     let received = |network: &Network| -> u64 {
         let stats = network.membership(nodes[0]).unwrap().stats().datagrams;
-        let by_kind = stats.received_by_kind.iter();
-        by_kind.map(|traffic| traffic.datagrams).sum()
+        stats
+            .received_by_kind
+            .iter()
+            .map(|traffic| traffic.datagrams)
+            .sum()
     };
     network.run_for(secs(1)).unwrap();
     let before = received(&network);
@@ -156,8 +160,7 @@ fn hold_rule_delivers_datagrams_when_removed() {
     assert_eq!(received(&network), before);
     let waits = network.transcript().entries().iter().filter(
         |entry| matches!(entry, TranscriptEntry::Sent(SentPacket { at, outcome: PacketOutcome::Held, .. }) if *at >= start),
-    );
-    let waits = waits.count();
+    ).count();
     assert!(waits >= 2, "{waits}");
     network.remove_rule(hold);
     network.run_for(TEN_MS).unwrap();

@@ -12,7 +12,8 @@ type PrepareNetwork = fn(&mut Network, [NodeId; 2]);
 
 /// Checks the port of `to`. Returns the answer, and the time that it took in milliseconds.
 fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
-    let (now, addr) = (network.now(), network.world.hosts[to].addr());
+    let now = network.now();
+    let addr = network.world.hosts[to].addr();
     let (_, mut net) = network.world.tcp();
     PortCheckSyn::begin(&mut net, from, 7, addr);
     while let Some((at, event)) = network.world.queue.pop(Timestamp::MAX) {
@@ -97,8 +98,8 @@ fn port_check_reports_open_refused_or_silent() {
         None,
         FaultEffect::Lose(LossModel::percent(50)),
     ));
-    let results = (0..400).map(|_| check(&mut network, nodes));
-    let silent = results
+    let silent = (0..400)
+        .map(|_| check(&mut network, nodes))
         .filter(|result| *result == (NoResponse, 1_000))
         .count();
     assert!((260..340).contains(&silent), "{silent} of 400");

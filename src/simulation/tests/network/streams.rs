@@ -47,7 +47,8 @@ fn open(network: &mut Network, dialer: EndpointId) -> [bool; 2] {
 /// Returns when each sent segment arrives, in milliseconds from now. The length identifies the
 /// segment.
 fn arrivals(network: &mut Network) -> Vec<(u128, usize)> {
-    let (now, mut arrivals) = (network.now(), Vec::new());
+    let now = network.now();
+    let mut arrivals = Vec::new();
     while let Some((at, event)) = network.world.queue.pop(Timestamp::MAX) {
         if let ScheduledEvent::Segment(_, segment) = event {
             let after = at.saturating_since(now);

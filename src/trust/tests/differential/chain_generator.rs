@@ -151,10 +151,7 @@ impl CertSpec {
 
     /// Draws the contents of a certificate. In most cases, it is valid.
     fn random(rng: &mut impl Rng, is_leaf: bool) -> Self {
-        let mut spec = match is_leaf {
-            true => Self::leaf(),
-            false => Self::ca(),
-        };
+        let mut spec = if is_leaf { Self::leaf() } else { Self::ca() };
         // Returns true for one of `n` certificates.
         let mut rarely = |n: u32| rng.random_range(0..n) == 0;
         let changes = [
@@ -200,10 +197,7 @@ impl CertSpec {
 
     /// Returns the same contents, each time with one unusual property less.
     fn simpler(&self, is_leaf: bool) -> Vec<Self> {
-        let plain = match is_leaf {
-            true => Self::leaf(),
-            false => Self::ca(),
-        };
+        let plain = if is_leaf { Self::leaf() } else { Self::ca() };
         let resets: [fn(&mut Self, &Self); 9] = [
             |spec, plain| spec.is_version_1 = plain.is_version_1,
             |spec, plain| spec.ca = plain.ca,
@@ -260,7 +254,8 @@ impl ChainSpec {
         };
         let spec = |position| CertSpec::random(rng, position + 1 == len);
         let certificates = (0..len).map(spec).collect();
-        let (listed, sent) = (rng.random_bool(0.3), rng.random_bool(0.4));
+        let listed = rng.random_bool(0.3);
+        let sent = rng.random_bool(0.4);
         Self {
             certificates,
             listed: if listed {
@@ -355,9 +350,10 @@ impl ChainSpec {
             version: if spec.is_version_1 { 1 } else { 3 },
             not_before,
             not_after,
-            extensions: match spec.is_version_1 {
-                true => Vec::new(),
-                false => spec.extensions(),
+            extensions: if spec.is_version_1 {
+                Vec::new()
+            } else {
+                spec.extensions()
             },
             inner_algorithm,
             outer_algorithm,

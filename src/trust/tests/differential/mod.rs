@@ -91,7 +91,8 @@ fn explanation(
     keys: &ChainKeys,
 ) -> Option<Vec<&'static WebpkiDifference>> {
     let of_direction = |difference: &&WebpkiDifference| difference.direction == direction;
-    let (mut fixed, mut used) = (plan.clone(), Vec::new());
+    let mut fixed = plan.clone();
+    let mut used = Vec::new();
     for difference in DIFFERENCES.iter().filter(of_direction) {
         let before = fixed.clone();
         (difference.fix)(&mut fixed);
@@ -139,14 +140,19 @@ fn is_accepted_by_webpki(built: &BuiltChain, role: PeerRole) -> bool {
     let Ok(leaf) = EndEntityCert::try_from(&built.sent[0]) else {
         return false;
     };
-    let anchors = built.listed.iter().map(anchor_from_trusted_cert);
-    let anchors: Vec<_> = anchors.flatten().collect();
+    let anchors: Vec<_> = built
+        .listed
+        .iter()
+        .map(anchor_from_trusted_cert)
+        .flatten()
+        .collect();
     let usage = match role {
         PeerRole::Client => KeyUsage::client_auth(),
         PeerRole::Server => KeyUsage::server_auth(),
     };
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(NOW.as_secs()));
-    let (algorithms, others) = (signature::algorithms().all, &built.sent[1..]);
+    let algorithms = signature::algorithms().all;
+    let others = &built.sent[1..];
     leaf.verify_for_usage(algorithms, &anchors, others, now, usage, None, None)
         .is_ok()
 }

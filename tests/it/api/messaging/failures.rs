@@ -117,7 +117,8 @@ async fn maximum_timeout_does_not_overflow() {
         let _echo = two.messenger().handle("echo", echo);
         assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
         let messenger = one.messenger();
-        let (to, timeout) = (id("2"), Duration::MAX);
+        let to = id("2");
+        let timeout = Duration::MAX;
         let sent = messenger.send_with_timeout(timeout, &to, "echo", "x");
         with_timeout(sent).await.unwrap();
         let opened = messenger.open_stream_with_timeout(timeout, &to, "echo");
@@ -130,7 +131,8 @@ async fn maximum_timeout_does_not_overflow() {
 async fn handler_can_be_added_replaced_and_removed() {
     for fixture in NodeFixture::all() {
         let (one, two) = fixture.pair().await;
-        let (messenger, to) = (one.messenger(), id("2"));
+        let messenger = one.messenger();
+        let to = id("2");
         let call = async || with_timeout(messenger.request(&to, "late", "x")).await;
         assert_eq!(call().await, Err(MessageError::NoHandler));
         let first = two.messenger().handle("late", echo);
@@ -181,7 +183,8 @@ async fn handler_is_cancelled_when_caller_gives_up() {
         let _never = two
             .messenger()
             .handle("never", move |_| handled.clone().never());
-        let (messenger, to) = (one.messenger(), id("2"));
+        let messenger = one.messenger();
+        let to = id("2");
         // After this request there is a connection, so the next request is sent at once.
         let nobody = send_request(&one, "2", "nobody", "").await;
         assert_eq!(nobody, Err(MessageError::NoHandler));
@@ -211,7 +214,8 @@ async fn aborted_node_fails_pending_requests() {
             .messenger()
             .handle("never", move |_| handled.clone().never());
         let [here, there] = [(&one, "2"), (&two, "2")].map(|(node, to)| {
-            let (messenger, to) = (node.messenger(), id(to));
+            let messenger = node.messenger();
+            let to = id(to);
             tokio::spawn(async move { messenger.request(&to, "never", "x").await })
         });
         until(|| counters.started() == 2).await;
@@ -287,7 +291,8 @@ impl Inbox for NullInbox {
 /// Returns a stranger that trusts the cluster's CA, but has a self-signed certificate.
 pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
     let generated = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
-    let (chain, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let chain = generated.cert.pem();
+    let key = generated.signing_key.serialize_pem();
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),

@@ -109,9 +109,10 @@ impl NodeFixture {
             .member_id(name)
             .bind("127.0.0.1:0")
             .transport(self.transport);
-        match self.is_tls() {
-            true => builder.tls(self.files(name)),
-            false => builder,
+        if self.is_tls() {
+            builder.tls(self.files(name))
+        } else {
+            builder
         }
     }
 

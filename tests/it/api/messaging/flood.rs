@@ -53,7 +53,9 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
     let mut flood = JoinSet::new();
     let count = Arc::new(AtomicUsize::new(0));
     for number in 0..CONCURRENCY {
-        let (connector, target, count) = (connector(&fixture), one.addr(), Arc::clone(&count));
+        let connector = connector(&fixture);
+        let target = one.addr();
+        let count = Arc::clone(&count);
         flood.spawn(async move {
             loop {
                 // The listener closes connections above its limit. The test expects that.
@@ -65,8 +67,10 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
     }
     until(|| count.load(Ordering::Relaxed) >= HANDSHAKES).await;
     until(|| {
-        let mut pairs = nodes.into_iter().zip(probed);
-        pairs.all(|(node, before)| probes(node) >= before + PROBES)
+        nodes
+            .into_iter()
+            .zip(probed)
+            .all(|(node, before)| probes(node) >= before + PROBES)
     })
     .await;
     assert_eq!(send_request(&two, "1", "echo", "y").await.unwrap(), "y");
@@ -95,8 +99,9 @@ async fn members_sharing_one_key_share_memory_budget() {
         for number in 0..12 {
             let builder = fixture
                 .builder("shared")
-                .member_id(format!("sender-{number}"));
-            let builder = builder.messaging(options).contact_point(receiver.addr());
+                .member_id(format!("sender-{number}"))
+                .messaging(options)
+                .contact_point(receiver.addr());
             senders.push(builder.start().await.unwrap());
         }
         wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
@@ -117,7 +122,8 @@ async fn members_sharing_one_key_share_memory_budget() {
         let mut requests = JoinSet::new();
         for sender in &senders {
             for subject in SUBJECTS {
-                let (messenger, payload) = (sender.messenger().clone(), payload.clone());
+                let messenger = sender.messenger().clone();
+                let payload = payload.clone();
                 requests.spawn(async move {
                     messenger.request(&id("receiver"), subject, payload).await
                 });
@@ -174,8 +180,11 @@ fn connector(fixture: &NodeFixture) -> TlsConnector {
 
 /// Returns the peers of all connections. A new connection has another port than the one before.
 fn links(nodes: &[&Node]) -> Vec<(SocketAddr, bool)> {
-    let all = nodes.iter().flat_map(|node| node.connections());
-    let mut all: Vec<_> = all.map(|it| (it.peer, it.has_messages)).collect();
+    let mut all: Vec<_> = nodes
+        .iter()
+        .flat_map(|node| node.connections())
+        .map(|it| (it.peer, it.has_messages))
+        .collect();
     all.sort_unstable();
     all
 }

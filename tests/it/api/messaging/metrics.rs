@@ -65,7 +65,8 @@ async fn messaging_metrics_track_calls_and_bytes() {
             });
         let payload = vec![7; 10_000];
         let call = tokio::spawn({
-            let (one, payload) = (one.clone(), payload.clone());
+            let one = one.clone();
+            let payload = payload.clone();
             async move { send_request(&one, "2", "echo", payload).await }
         });
         until(admin_addr, &calls, |value| value == 1.0).await;
@@ -95,9 +96,10 @@ async fn messaging_metrics_track_calls_and_bytes() {
 
 async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
     let metrics = with_timeout(example::scrape(admin_addr)).await.unwrap();
-    let mut lines = metrics.lines();
-    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    let value = value.unwrap_or_else(|| panic!("no {name} in {metrics}"));
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+        .unwrap_or_else(|| panic!("no {name} in {metrics}"));
     value.parse().unwrap()
 }
 

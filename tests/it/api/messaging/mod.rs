@@ -50,8 +50,8 @@ async fn messages_flow_regardless_of_dial_direction() {
         }
         // Both ends use one connection for each pair.
         assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
-        let connections = one.connections();
-        let connections = connections.iter().filter(|it| it.has_messages);
+        let all_connections = one.connections();
+        let connections = all_connections.iter().filter(|it| it.has_messages);
         assert!(connections.clone().count() == 2);
         assert!(
             connections
@@ -106,11 +106,16 @@ async fn requests_succeed_when_peers_dial_simultaneously() {
     for fixture in NodeFixture::all() {
         let (one, two) = fixture.pair().await;
         let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
-        let (here, there) = (one.messenger(), two.messenger());
-        let (to, back) = (id("2"), id("1"));
+        let here = one.messenger();
+        let there = two.messenger();
+        let to = id("2");
+        let back = id("1");
         let mut requests = JoinSet::new();
         for _ in 0..20 {
-            let (here, there, to, back) = (here.clone(), there.clone(), to.clone(), back.clone());
+            let here = here.clone();
+            let there = there.clone();
+            let to = to.clone();
+            let back = back.clone();
             requests.spawn(async move { here.request(&to, "echo", "x").await });
             requests.spawn(async move { there.request(&back, "echo", "x").await });
         }
@@ -131,10 +136,13 @@ async fn request_burst_respects_handler_concurrency_limit() {
             ..MessagingConfig::default()
         };
         let (one, two) = fixture.pair_with(options).await;
-        let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-        let (count, peak_in_handler) = (Arc::clone(&running), Arc::clone(&peak));
+        let running = Arc::new(AtomicUsize::new(0));
+        let peak = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&running);
+        let peak_in_handler = Arc::clone(&peak);
         let _slow = two.messenger().handle("slow", move |request: Request| {
-            let (running, peak) = (Arc::clone(&count), Arc::clone(&peak_in_handler));
+            let running = Arc::clone(&count);
+            let peak = Arc::clone(&peak_in_handler);
             async move {
                 peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 tokio::time::sleep(Duration::from_millis(1)).await;
@@ -174,9 +182,11 @@ async fn full_queue_applies_backpressure_without_loss() {
     let (one, two) = fixture.pair_with(options).await;
     let gate = Arc::new(Mutex::new(()));
     let handled = Arc::new(AtomicUsize::new(0));
-    let (entry, count) = (Arc::clone(&gate), Arc::clone(&handled));
+    let entry = Arc::clone(&gate);
+    let count = Arc::clone(&handled);
     let _slow = two.messenger().handle("slow", move |_| {
-        let (entry, count) = (Arc::clone(&entry), Arc::clone(&count));
+        let entry = Arc::clone(&entry);
+        let count = Arc::clone(&count);
         async move {
             let _open = entry.lock().await;
             count.fetch_add(1, Ordering::SeqCst);
@@ -187,7 +197,8 @@ async fn full_queue_applies_backpressure_without_loss() {
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let mut sends = JoinSet::new();
     for _ in 0..10 {
-        let (messenger, acknowledged) = (one.messenger(), Arc::clone(&acknowledged));
+        let messenger = one.messenger();
+        let acknowledged = Arc::clone(&acknowledged);
         sends.spawn(async move {
             messenger.send(&id("2"), "slow", "x").await.unwrap();
             acknowledged.fetch_add(1, Ordering::SeqCst);
@@ -224,7 +235,8 @@ async fn peers_may_use_different_compression() {
         let reply = send_request(&one, "2", "echo", long.clone()).await.unwrap();
         assert_eq!(reply, long);
         // The limit applies to the length before compression.
-        let (len, max) = ((4 << 20) + 1, 4 << 20);
+        let len = (4 << 20) + 1;
+        let max = 4 << 20;
         let refused = send_request(&one, "2", "echo", vec![0; len]).await;
         assert_eq!(refused, Err(MessageError::TooLarge { len, max }));
         let _grow = two

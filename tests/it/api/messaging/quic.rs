@@ -23,9 +23,11 @@ use phalanx_node::AdminHandle;
 
 /// Returns the transports of a node's connections for messages.
 fn message_transports(node: &Node) -> Vec<Transport> {
-    let connections = node.connections().into_iter();
-    let messages = connections.filter(|connection| connection.has_messages);
-    messages.map(|connection| connection.transport).collect()
+    node.connections()
+        .into_iter()
+        .filter(|connection| connection.has_messages)
+        .map(|connection| connection.transport)
+        .collect()
 }
 
 #[tokio::test]

@@ -78,17 +78,22 @@ async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
         .map(|node| node.messenger().handle("echo", echo));
     let stop = Arc::new(AtomicBool::new(false));
     let replies = Arc::new(AtomicUsize::new(0));
-    let callers = nodes.iter().zip(["2", "3", "1"]).map(|(node, next)| {
-        let (messenger, next) = (node.messenger(), id(next));
-        let (stop, replies) = (Arc::clone(&stop), Arc::clone(&replies));
-        tokio::spawn(async move {
-            while !stop.load(Ordering::SeqCst) {
-                assert_eq!(messenger.request(&next, "echo", "x").await.unwrap(), "x");
-                replies.fetch_add(1, Ordering::SeqCst);
-            }
+    let callers: Vec<_> = nodes
+        .iter()
+        .zip(["2", "3", "1"])
+        .map(|(node, next)| {
+            let messenger = node.messenger();
+            let next = id(next);
+            let stop = Arc::clone(&stop);
+            let replies = Arc::clone(&replies);
+            tokio::spawn(async move {
+                while !stop.load(Ordering::SeqCst) {
+                    assert_eq!(messenger.request(&next, "echo", "x").await.unwrap(), "x");
+                    replies.fetch_add(1, Ordering::SeqCst);
+                }
+            })
         })
-    });
-    let callers: Vec<_> = callers.collect();
+        .collect();
     let until_300_more_replies = async || {
         let so_far = replies.load(Ordering::SeqCst);
         until(|| replies.load(Ordering::SeqCst) > so_far + 300).await;
@@ -141,8 +146,11 @@ async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
 /// Returns the introduction of each member, as each node knows it. Each certificate has its own
 /// introduction.
 fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IdentityDigest>> {
-    let members = nodes.iter().flat_map(|node| node.members().to_vec());
-    members.map(|member| member.record().identity).collect()
+    nodes
+        .iter()
+        .flat_map(|node| node.members().to_vec())
+        .map(|member| member.record().identity)
+        .collect()
 }
 
 #[tokio::test]

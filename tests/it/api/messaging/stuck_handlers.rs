@@ -32,7 +32,8 @@ async fn stuck_handler_does_not_block_other_subjects() {
         for _ in 0..2_000 {
             let messenger = one.messenger();
             requests.spawn(async move {
-                let (to, payload) = (id("2"), vec![0; 20_000]);
+                let to = id("2");
+                let payload = vec![0; 20_000];
                 let reply = messenger.request_with_timeout(Duration::MAX, &to, "stuck", payload);
                 assert_eq!(reply.await.unwrap().len(), 20_000);
             });
@@ -69,7 +70,8 @@ async fn timed_out_requests_leave_handler_queue() {
             let messenger = one.messenger();
             requests.spawn(async move {
                 let soon = Duration::from_millis(300);
-                let (to, payload) = (id("2"), vec![0; 50_000]);
+                let to = id("2");
+                let payload = vec![0; 50_000];
                 let reply = messenger.request_with_timeout(soon, &to, "never", payload);
                 assert!(matches!(reply.await, Err(MessageError::TimedOut { .. })));
             });

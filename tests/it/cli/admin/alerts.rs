@@ -63,10 +63,8 @@ fn alerts_and_panels_use_existing_metrics() {
 
 #[test]
 fn alert_rules_pass_promtool_tests() {
-    let (alerts, tests) = (
-        read("prometheus/alerts.yml"),
-        read("prometheus/alerts_test.yml"),
-    );
+    let alerts = read("prometheus/alerts.yml");
+    let tests = read("prometheus/alerts_test.yml");
     let names: Vec<_> = alerts
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
@@ -128,11 +126,12 @@ fn scrape() -> String {
 /// Returns the queries of the dashboard's panels.
 fn panels() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(&read("grafana/phalanx.json")).unwrap();
-    let panels = dashboard["panels"].as_array().unwrap().iter();
-    let targets = panels
+    dashboard["panels"]
+        .as_array()
+        .unwrap()
+        .iter()
         .filter_map(|panel| panel["targets"].as_array())
-        .flatten();
-    targets
+        .flatten()
         .map(|target| target["expr"].as_str().unwrap().to_owned())
         .collect()
 }

@@ -177,9 +177,9 @@ fn assert_accessible(page: &BrowserPage) {
 }
 
 fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
-    let requested =
+    let resources =
         page.run("return performance.getEntriesByType('resource').map(({ name }) => name)");
-    let requested: Vec<_> = requested
+    let requested: Vec<_> = resources
         .as_array()
         .unwrap()
         .iter()
@@ -254,9 +254,10 @@ fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
     let script = format!(
         "return [...document.querySelectorAll('#matrix td.{kind}')].map((cell) => cell.getAttribute('aria-label'))"
     );
-    let found = page.run(&script);
-    let found = found.as_array().unwrap().iter();
-    found
+    page.run(&script)
+        .as_array()
+        .unwrap()
+        .iter()
         .map(|label| label.as_str().unwrap().to_owned())
         .collect()
 }

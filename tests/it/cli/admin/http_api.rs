@@ -185,8 +185,10 @@ fn event_stream_resumes_from_last_event_id() {
         is_open.then_some(()).ok_or(metrics)
     });
     brokers[1].signal("TERM");
-    let mut events = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-    let left = events.find(|event| event["kind"] == "MemberLeft").unwrap();
+    let left = lines
+        .map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap())
+        .find(|event| event["kind"] == "MemberLeft")
+        .unwrap();
     follow.kill().unwrap();
     follow.wait().unwrap();
     assert_eq!(left["member"], "1");
@@ -326,9 +328,13 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     for (path, operations) in document["paths"].as_object().unwrap() {
         let (head, _) = request_with(port, "OPTIONS", path, &bearer).unwrap();
         let head = head.to_lowercase();
-        let allowed = head.lines().find_map(|line| line.strip_prefix("allow: "));
-        let allowed = allowed.unwrap_or_else(|| panic!("{path}: {head}"));
-        let allowed: BTreeSet<&str> = allowed.split(',').filter(|it| *it != "head").collect();
+        let allowed: BTreeSet<&str> = head
+            .lines()
+            .find_map(|line| line.strip_prefix("allow: "))
+            .unwrap_or_else(|| panic!("{path}: {head}"))
+            .split(',')
+            .filter(|it| *it != "head")
+            .collect();
         let described = operations.as_object().unwrap().keys();
         assert!(described.eq(allowed), "{path}: {head}");
     }
@@ -374,10 +380,13 @@ fn admin_load_does_not_delay_probes() {
     };
     let is_undisturbed = |_| {
         let before = failed();
-        let windows = (0..7).map(|_| (mean_round_trip(port, 4), round_trip_under_load(port, 4)));
-        let (mut quiet, mut busy): (Vec<f64>, Vec<f64>) = windows.unzip();
-        let (quiet, busy) = (median(&mut quiet), median(&mut busy));
-        let (ratio, after) = (busy / quiet, failed());
+        let (mut quiet, mut busy): (Vec<f64>, Vec<f64>) = (0..7)
+            .map(|_| (mean_round_trip(port, 4), round_trip_under_load(port, 4)))
+            .unzip();
+        let quiet = median(&mut quiet);
+        let busy = median(&mut busy);
+        let ratio = busy / quiet;
+        let after = failed();
         println!(
             "round trips: {:.3} ms with nobody else asking, {:.3} ms among a hundred clients: {ratio:.2} times; suspicions and failures: {before:?}, {after:?}",
             quiet * 1e3,
@@ -421,7 +430,8 @@ fn median(values: &mut [f64]) -> f64 {
 /// Returns the average time of the next `count` answers to a broker's probes, in seconds.
 fn mean_round_trip(port: u16, count: u32) -> f64 {
     let read = |part| metric(port, &format!("phalanx_probe_round_trip_seconds_{part}"));
-    let (count_before, sum_before) = (read("count"), read("sum"));
+    let count_before = read("count");
+    let sum_before = read("sum");
     wait_until("probes are answered", TIMEOUT, || {
         let acked = read("count") - count_before;
         let is_enough = acked >= f64::from(count);
@@ -432,8 +442,10 @@ fn mean_round_trip(port: u16, count: u32) -> f64 {
 
 fn metric(port: u16, name: &str) -> f64 {
     let (_, metrics) = request(port, "GET", "/metrics").unwrap();
-    let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));
-    let found = lines.find(|(metric, _)| *metric == name);
+    let found = metrics
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .find(|(metric, _)| *metric == name);
     found
         .unwrap_or_else(|| panic!("no {name} in {metrics}"))
         .1
@@ -497,8 +509,10 @@ impl EventStreamClient {
 /// Creates a CA, and a certificate for `localhost`. Returns the files of the CA, of the certificate
 /// and of its key.
 pub(crate) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, PathBuf) {
-    let files = DevCertificates::new(now()).unwrap();
-    let files = files.write_node(directory, name).unwrap();
+    let files = DevCertificates::new(now())
+        .unwrap()
+        .write_node(directory, name)
+        .unwrap();
     let chain = std::fs::read(&files.certificate_chain).unwrap();
     let chain = certificates_from_pem(&chain).unwrap();
     let ca = directory.join(format!("{name}-ca.pem"));

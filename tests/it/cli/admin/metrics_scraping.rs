@@ -191,10 +191,8 @@ fn rejected_scraper_is_logged_with_remedy() {
     for _ in 0..3 {
         assert_eq!(server.status("/metrics", false), "000");
     }
-    let (chain, key) = (
-        server.fixture.directory().join("management.pem"),
-        server.fixture.directory().join("management.key"),
-    );
+    let chain = server.fixture.directory().join("management.pem");
+    let key = server.fixture.directory().join("management.key");
     let foreign = TlsAdminBroker {
         scraper: (chain, key),
         ..server
@@ -203,10 +201,10 @@ fn rejected_scraper_is_logged_with_remedy() {
     assert!(request(foreign.fixture.admin_port(0), "GET", "/metrics").is_err());
     wait_until("the log has each cause", TIMEOUT, || {
         let log = foreign.broker.process.stderr();
-        let lines = log
+        let lines: Vec<_> = log
             .lines()
-            .filter(|line| line.contains("the management port refuses a request"));
-        let lines: Vec<_> = lines.collect();
+            .filter(|line| line.contains("the management port refuses a request"))
+            .collect();
         let count = |what: &str| lines.iter().filter(|line| line.contains(what)).count();
         // Of three attempts, the third one is only counted.
         let counts = [
@@ -214,9 +212,10 @@ fn rejected_scraper_is_logged_with_remedy() {
             count("its certificate"),
             count("plain HTTP"),
         ];
-        match counts == [2, 1, 1] && lines.iter().all(|line| line.contains("remedy=")) {
-            true => Ok(()),
-            false => Err(format!("{counts:?}: {lines:#?}")),
+        if counts == [2, 1, 1] && lines.iter().all(|line| line.contains("remedy=")) {
+            Ok(())
+        } else {
+            Err(format!("{counts:?}: {lines:#?}"))
         }
     });
 }
@@ -228,7 +227,8 @@ fn prometheus_scrapes_with_documented_config() {
         return;
     }
     let server = TlsAdminBroker::start("want");
-    let (directory, port) = (server.fixture.directory(), *free_ports(1).start());
+    let directory = server.fixture.directory();
+    let port = *free_ports(1).start();
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/deploy/prometheus");
     let install = |from: &Path, name: &str| fs::copy(from, directory.join(name)).unwrap();
     install(&deploy.join("alerts.yml"), "alerts.yml");
@@ -237,11 +237,11 @@ fn prometheus_scrapes_with_documented_config() {
     install(&server.scraper.1, "scraper.key");
     let snippet = fs::read_to_string(deploy.join("prometheus.yml")).unwrap();
     let target = format!("localhost:{}", server.fixture.admin_port(0));
-    let lines = snippet
+    let adapted = snippet
         .replace("/etc/prometheus", &directory.display().to_string())
         .replace("15s", "1s")
         .replace("node-0.example.org:9600", &target);
-    let lines = lines.lines().filter(|line| !line.contains("example.org"));
+    let lines = adapted.lines().filter(|line| !line.contains("example.org"));
     let config = directory.join("prometheus.yml");
     fs::write(&config, lines.collect::<Vec<_>>().join("\n")).unwrap();
     let checked = Command::new("promtool")
@@ -264,9 +264,10 @@ fn prometheus_scrapes_with_documented_config() {
     wait_until("it has scraped the node", TIMEOUT, || {
         let query = "/api/v1/query?query=phalanx_ready%7Bjob%3D%22phalanx%22%7D";
         let (_, body) = request(port, "GET", query)?;
-        match body.contains("\"1\"") {
-            true => Ok(()),
-            false => Err(body),
+        if body.contains("\"1\"") {
+            Ok(())
+        } else {
+            Err(body)
         }
     });
 }
@@ -295,8 +296,10 @@ fn certificate_list_shows_matching_identity_rules() {
         }
     });
     let rules = |of: &Value| -> Vec<String> {
-        let rules = of["rules"].as_array().unwrap().iter();
-        rules
+        of["rules"]
+            .as_array()
+            .unwrap()
+            .iter()
             .map(|rule| rule.as_str().unwrap().to_owned())
             .collect()
     };

@@ -55,8 +55,9 @@ fn failures(found: &[Value]) -> Vec<(&str, &str, &str)> {
         assert_eq!(is_ok, one["code"].is_null(), "{one}");
         assert_eq!(is_ok, one["mend"].is_null(), "{one}");
     }
-    let failed = found.iter().filter(|one| one["ok"] == false);
-    failed
+    found
+        .iter()
+        .filter(|one| one["ok"] == false)
         .map(|one| {
             let part = |name: &str| one[name].as_str().unwrap();
             (part("from"), part("to"), part("code"))

@@ -106,8 +106,8 @@ fn doctor_predicts_join_refusals() {
     let fixture = BrokerFixture::new(4);
     let certificates = fixture.certificates();
     let cluster = pair(&fixture, &certificates);
-    let untrusted = DevCertificates::new(now()).unwrap();
-    let untrusted = untrusted
+    let untrusted = DevCertificates::new(now())
+        .unwrap()
         .write_node(fixture.directory(), "stranger")
         .unwrap();
     let with = |security: &BrokerSecurity| fixture.variables(2, security, &[0]);

@@ -52,8 +52,9 @@ fn local_check_reports_join_and_leave_times() {
 
 /// Returns the paths of the logs in this text.
 fn logs(text: &str) -> impl Iterator<Item = &Path> {
-    let words = text.split_whitespace();
-    words.filter(|word| word.ends_with(".log")).map(Path::new)
+    text.split_whitespace()
+        .filter(|word| word.ends_with(".log"))
+        .map(Path::new)
 }
 
 /// Returns the two numbers of `formed in 0.1 s after the last start, left in 0.2 s`.

@@ -11,8 +11,11 @@ use crate::support::wait_until;
 /// Asks broker 0. Returns the exit code, standard output and standard error.
 fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Option<i32>, String, String) {
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
-    let output = phalanx(&[]).args(args).args(["--admin", &admin]).output();
-    let output = output.unwrap();
+    let output = phalanx(&[])
+        .args(args)
+        .args(["--admin", &admin])
+        .output()
+        .unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (
         output.status.code(),
@@ -38,8 +41,9 @@ fn metadata_set_by_cli_reaches_other_members() {
             .as_array()
             .unwrap()
             .iter()
-            .find(|one| one["member"] == "0");
-        let one = one.cloned().unwrap_or_default();
+            .find(|one| one["member"] == "0")
+            .cloned()
+            .unwrap_or_default();
         match one["version"].as_u64() {
             Some(2) => Ok(one),
             _ => Err(all.to_string()),

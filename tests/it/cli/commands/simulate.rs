@@ -68,7 +68,8 @@ fn simulate_output_is_independent_of_thread_count() {
         let arguments: Vec<_> = files.iter().map(String::as_str).chain(options).collect();
         simulate(dir.path(), &arguments)
     };
-    let (one, three) = (run("1"), run("3"));
+    let one = run("1");
+    let three = run("3");
     assert_eq!(
         (one.code, &one.stdout),
         (0, &three.stdout),

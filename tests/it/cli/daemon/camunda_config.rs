@@ -244,8 +244,12 @@ fn expect_tls_cluster(
     fixture: &BrokerFixture,
     start: impl FnMut((usize, BrokerSecurity)) -> BrokerProcess,
 ) {
-    let certificates = fixture.certificates().into_iter().enumerate();
-    let brokers: Vec<BrokerProcess> = certificates.map(start).collect();
+    let brokers: Vec<BrokerProcess> = fixture
+        .certificates()
+        .into_iter()
+        .enumerate()
+        .map(start)
+        .collect();
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
         let log = broker.process.stderr();

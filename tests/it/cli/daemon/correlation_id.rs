@@ -112,17 +112,16 @@ fn trusting(
 /// the connection.
 fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
     let found = wait_until(&format!("both say {code}"), TIMEOUT, || {
-        let (member_side, joiner_side) = (
-            correlation_ids(member, code),
-            correlation_ids(&joiner, code),
-        );
+        let member_side = correlation_ids(member, code);
+        let joiner_side = correlation_ids(&joiner, code);
         let common: BTreeSet<_> = member_side.intersection(&joiner_side).cloned().collect();
-        match common.is_empty() {
-            true => Err(format!(
+        if common.is_empty() {
+            Err(format!(
                 "{member_side:?}, {joiner_side:?}\n{}",
                 joiner.process.stderr()
-            )),
-            false => Ok(common),
+            ))
+        } else {
+            Ok(common)
         }
     });
     for name in &found {
@@ -157,10 +156,13 @@ fn lines(broker: &BrokerProcess) -> Vec<Value> {
 fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
     wait_until("refusals and events say so", TIMEOUT, || {
         let joiner_side = correlation_ids(joiner, code);
-        let refusals = member.get("/refusals")?;
-        let mut refusals = refusals.as_array().unwrap().iter();
-        let listed = refusals.find(|refusal| refusal["code"] == code);
-        let listed = listed.and_then(|refusal| refusal["last_correlation"].as_str());
+        let response = member.get("/refusals")?;
+        let listed = response
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|refusal| refusal["code"] == code)
+            .and_then(|refusal| refusal["last_correlation"].as_str());
         let events = member.get("/events/recent")?;
         let has_event = events["events"].as_array().unwrap().iter().any(|event| {
             event["code"] == code
@@ -169,11 +171,12 @@ fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
                     .is_some_and(|name| joiner_side.contains(name))
         });
         let is_listed = listed.is_some_and(|name| joiner_side.contains(name));
-        match is_listed && has_event {
-            true => Ok(()),
-            false => Err(format!(
+        if is_listed && has_event {
+            Ok(())
+        } else {
+            Err(format!(
                 "listed: {listed:?}, told: {has_event}, there: {joiner_side:?}"
-            )),
+            ))
         }
     });
 }
@@ -195,8 +198,9 @@ fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet
     };
     let ((member_side, contact), (joiner_side, role)) =
         wait_until("both log within spans", TIMEOUT, || {
-            let both = within(member).zip(within(joiner));
-            both.ok_or_else(|| format!("{found:?}\n{}", joiner.process.stderr()))
+            within(member)
+                .zip(within(joiner))
+                .ok_or_else(|| format!("{found:?}\n{}", joiner.process.stderr()))
         });
     assert_eq!((&contact, &role), (&"contact".into(), &"joiner".into()));
     assert_eq!(

@@ -14,7 +14,8 @@ fn repeatedly_paused_broker_is_reported_as_flapping() {
         BrokerSecurity::Plain,
         BrokerSecurity::Plain,
     ]);
-    let (others, paused) = ([&brokers[0], &brokers[1]], &brokers[2]);
+    let others = [&brokers[0], &brokers[1]];
+    let paused = &brokers[2];
 
     paused.process.stop();
     wait_for_view(&others, &all_but(0..3, 2, "dead"));
@@ -32,9 +33,13 @@ fn repeatedly_paused_broker_is_reported_as_flapping() {
 
 fn assert_one_flapping_event(broker: &BrokerProcess) {
     let recent = broker.get("/events/recent").unwrap();
-    let events = recent["events"].as_array().unwrap().iter();
-    let kinds = events.filter(|event| event["member"] == "2");
-    let kinds: Vec<_> = kinds.map(|event| event["kind"].as_str().unwrap()).collect();
+    let kinds: Vec<_> = recent["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|event| event["member"] == "2")
+        .map(|event| event["kind"].as_str().unwrap())
+        .collect();
     let ends = |kind: &&str| !["MemberSuspected", "MemberRefuted"].contains(kind);
     let kinds: Vec<_> = kinds.into_iter().filter(ends).collect();
     let expected = [

@@ -76,8 +76,11 @@ fn connection_flood_logging_is_rate_limited() {
     wait_until("all is counted", TIMEOUT, || {
         let refusals: Value = serde_json::from_str(&get("/refusals")?).unwrap();
         let count = |code: &str| {
-            let mut all = refusals.as_array().unwrap().iter();
-            let found = all.find(|one| one["code"] == code);
+            let found = refusals
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|one| one["code"] == code);
             found.map_or(0, |one| one["count"].as_u64().unwrap())
         };
         let all = ["SecurityMismatch", "HandshakeFailed", "ProtocolViolation"];

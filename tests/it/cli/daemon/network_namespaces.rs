@@ -127,9 +127,10 @@ impl NamespaceNetwork {
         wait_until(&format!("node {number} sees {states:?}"), TIMEOUT, || {
             let output = self.phalanx(number, &args, &[]).output().unwrap();
             let text = [output.stdout, output.stderr].concat();
-            match output.status.success() {
-                true => Ok(()),
-                false => Err(String::from_utf8_lossy(&text).into_owned()),
+            if output.status.success() {
+                Ok(())
+            } else {
+                Err(String::from_utf8_lossy(&text).into_owned())
             }
         });
     }
@@ -167,9 +168,10 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
     // The program may have ended early. Its status shows the reason.
     let _ = child.stdin.take().unwrap().write_all(text.as_bytes());
     let output = child.wait_with_output().unwrap();
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 
@@ -209,8 +211,9 @@ fn ipv4_bind_on_ipv6_only_host_warns() {
     let node = ChildProcess::spawn("node", &mut node, fixture.directory());
     wait_until("it warns", TIMEOUT, || {
         let log = node.stderr();
-        let mut warnings = log.lines().filter(|line| line.contains("WARN"));
-        let is_reported = warnings
+        let is_reported = log
+            .lines()
+            .filter(|line| line.contains("WARN"))
             .any(|line| line.contains("only IPv6 addresses") && line.contains("Set host to"));
         is_reported.then_some(()).ok_or(log)
     });
@@ -308,8 +311,9 @@ fn requests_during_real_outage_match_simulation() {
 async fn request_across_outages() {
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3 {
-        let node = testing::node(id).membership(SwimConfig::lan());
-        let node = node.contact_points(nodes.iter().map(Node::addr));
+        let node = testing::node(id)
+            .membership(SwimConfig::lan())
+            .contact_points(nodes.iter().map(Node::addr));
         nodes.push(node.start().await.unwrap());
     }
     testing::wait_converged(&nodes).await;

@@ -65,8 +65,9 @@ fn duplicate_cannot_take_id_of_paused_member() {
     let all: Vec<&BrokerProcess> = brokers.iter().collect();
     wait_for_view(&all, &alive(0..3));
     let mut variables = fixture.variables(3, &security[2], &[0]);
-    let id = variables.iter_mut();
-    let mut id = id.filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
+    let mut id = variables
+        .iter_mut()
+        .filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
     id.next().expect("it is always set").1 = "2".to_owned();
 
     brokers[2].signal("STOP");

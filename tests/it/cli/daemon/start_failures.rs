@@ -79,8 +79,9 @@ fn startup_errors_name_setting_and_remedy() {
             panic!("{row}");
         };
         let variable = setting.to_uppercase().replace('.', "_");
-        let value = value.replace("TCP_PORT", &tcp_port);
-        let value = value.replace("UDP_PORT", &udp_port.to_string());
+        let value = value
+            .replace("TCP_PORT", &tcp_port)
+            .replace("UDP_PORT", &udp_port.to_string());
         let security = match setting.contains(".security.") {
             _ if value == "old.pem" => &old,
             true => &valid,

@@ -35,9 +35,10 @@ fn broker_reloads_certificates_on_request() {
     brokers[0].signal("HUP");
     wait_until("the log says so", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        match log.contains("the certificate files are loaded") && log.contains("second-0") {
-            true => Ok(()),
-            false => Err(log),
+        if log.contains("the certificate files are loaded") && log.contains("second-0") {
+            Ok(())
+        } else {
+            Err(log)
         }
     });
 
@@ -155,8 +156,11 @@ fn reload_applies_changed_tls_settings() {
     );
     let effective = |name: &str| {
         let settings = brokers[0].get("/config").unwrap();
-        let mut settings = settings.as_array().unwrap().iter();
-        let found = settings.find(|setting| setting["key"] == key(name));
+        let found = settings
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|setting| setting["key"] == key(name));
         found.unwrap()["value"].clone()
     };
     assert_eq!(effective("network.security.clientAuth"), "required");
@@ -174,9 +178,10 @@ fn reload_applies_changed_tls_settings() {
     brokers[0].signal("HUP");
     wait_until("the log names the fault", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        match log.contains("perhaps") && log.contains("SIGHUP") {
-            true => Ok(()),
-            false => Err(log),
+        if log.contains("perhaps") && log.contains("SIGHUP") {
+            Ok(())
+        } else {
+            Err(log)
         }
     });
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
@@ -224,9 +229,10 @@ fn reload_logs_each_failure_and_recovery() {
             fs::write(&files.chain, chain).unwrap();
             wait_until("the log says so", TIMEOUT, || {
                 let log = broker.process.stderr();
-                match log.matches(text).count() == times {
-                    true => Ok(()),
-                    false => Err(log),
+                if log.matches(text).count() == times {
+                    Ok(())
+                } else {
+                    Err(log)
                 }
             });
         }

@@ -104,9 +104,10 @@ fn wait_for_rotation(brokers: &[BrokerProcess]) {
             let seen = broker.get("/certificates")?;
             let is_complete = seen["next"].is_null() && seen["former"] == Value::Array(Vec::new());
             let is_shown = broker.process.stderr().contains("is_renewed=true");
-            match is_complete && is_shown {
-                true => Ok(()),
-                false => Err(format!("by {}: {seen}", broker.id)),
+            if is_complete && is_shown {
+                Ok(())
+            } else {
+                Err(format!("by {}: {seen}", broker.id))
             }
         })
     });
@@ -126,7 +127,8 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
 /// One Secret has either only the new certificate, or the certificate and a new CA.
 #[test]
 fn simultaneous_certificate_rotation_loses_no_member() {
-    let (old, new) = (new_ca("old", None), new_ca("new", None));
+    let old = new_ca("old", None);
+    let new = new_ca("new", None);
     for (next, with_ca) in [(&old, false), (&new, true)] {
         let fixture = BrokerFixture::new(3);
         let secret = MountedSecret { fixture: &fixture };
@@ -156,9 +158,10 @@ fn rotation_to_new_intermediate_ca_succeeds() {
         secret.replace(&[id], &two, true);
         wait_until("the files are read", TIMEOUT, || {
             let log = broker.process.stderr();
-            match log.contains("the node trusts new certificates") {
-                true => Ok(()),
-                false => Err(log),
+            if log.contains("the node trusts new certificates") {
+                Ok(())
+            } else {
+                Err(log)
             }
         });
     }
@@ -170,7 +173,8 @@ fn rotation_to_new_intermediate_ca_succeeds() {
 /// next certificates, so it does not give up.
 #[test]
 fn broker_restarted_during_ca_rotation_rejoins() {
-    let (old, new) = (new_ca("old", None), new_ca("new", None));
+    let old = new_ca("old", None);
+    let new = new_ca("new", None);
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &old, true);
@@ -179,9 +183,10 @@ fn broker_restarted_during_ca_rotation_rejoins() {
     wait_until("they wait for the last one", TIMEOUT, || {
         brokers[..2].iter().try_for_each(|broker| {
             let seen = broker.get("/certificates")?;
-            match seen["next"]["doubted_by"][0]["member"] == "2" {
-                true => Ok(()),
-                false => Err(seen.to_string()),
+            if seen["next"]["doubted_by"][0]["member"] == "2" {
+                Ok(())
+            } else {
+                Err(seen.to_string())
             }
         })
     });
@@ -190,9 +195,10 @@ fn broker_restarted_during_ca_rotation_rejoins() {
     brokers[1] = secret.start(1);
     wait_until("it says why it is not in", TIMEOUT, || {
         let log = brokers[1].process.stderr();
-        match log.contains("code=CertificateOutdated") {
-            true => Ok(()),
-            false => Err(log),
+        if log.contains("code=CertificateOutdated") {
+            Ok(())
+        } else {
+            Err(log)
         }
     });
     secret.replace(&[2], &new, true);
@@ -203,7 +209,8 @@ fn broker_restarted_during_ca_rotation_rejoins() {
 /// excluded as soon as an operator ends the trust.
 #[test]
 fn reload_without_overlap_distrusts_old_ca() {
-    let (leaked, new) = (new_ca("leaked", None), new_ca("new", None));
+    let leaked = new_ca("leaked", None);
+    let new = new_ca("new", None);
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &leaked, true);
@@ -213,9 +220,10 @@ fn reload_without_overlap_distrusts_old_ca() {
     for broker in &brokers[..2] {
         wait_until("it waits for the stranger", TIMEOUT, || {
             let seen = broker.get("/certificates")?;
-            match seen["next"]["doubted_by"][0]["member"] == "2" {
-                true => Ok(()),
-                false => Err(seen.to_string()),
+            if seen["next"]["doubted_by"][0]["member"] == "2" {
+                Ok(())
+            } else {
+                Err(seen.to_string())
             }
         });
         assert_eq!(broker.states().unwrap(), with_intruder);

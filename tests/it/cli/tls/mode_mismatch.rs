@@ -15,9 +15,10 @@ fn tls_mode_mismatch_exits_with_4() {
     for outsider_has_tls in [false, true] {
         let fixture = BrokerFixture::new(3);
         let tls = fixture.certificates();
-        let (inside, outside) = match outsider_has_tls {
-            true => (vec![BrokerSecurity::Plain; 2], &tls[2]),
-            false => (tls[..2].to_vec(), &BrokerSecurity::Plain),
+        let (inside, outside) = if outsider_has_tls {
+            (vec![BrokerSecurity::Plain; 2], &tls[2])
+        } else {
+            (tls[..2].to_vec(), &BrokerSecurity::Plain)
         };
         let cluster = [fixture.start(0, &inside[0]), fixture.start(1, &inside[1])];
         let all: Vec<&BrokerProcess> = cluster.iter().collect();
@@ -66,10 +67,10 @@ fn retrying_joiner_logs_remedy_once() {
     let outside = fixture.start_with_env(1, &variables);
     let lines = || {
         let log = outside.process.stderr();
-        let lines = log
-            .lines()
-            .filter(|line| line.contains("does not let this node in"));
-        lines.map(str::to_owned).collect::<Vec<_>>()
+        log.lines()
+            .filter(|line| line.contains("does not let this node in"))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
     wait_until("it has tried again", TIMEOUT, || {
         (lines().len() > 1)

@@ -43,9 +43,10 @@ fn until_refused(brokers: &[BrokerProcess]) {
         wait_until("the certificate is refused", TIMEOUT, || {
             let mut states = broker.states()?;
             states.retain(|_, state| state == "alive");
-            match states == alive(0..2) {
-                true => Ok(()),
-                false => Err(format!("{}: {states:?}", broker.id)),
+            if states == alive(0..2) {
+                Ok(())
+            } else {
+                Err(format!("{}: {states:?}", broker.id))
             }
         });
     }
@@ -60,8 +61,9 @@ fn revoked_certificate_stays_refused_after_restart() {
     let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
     let ca = DevCertificates::new(now()).unwrap();
     let issue = |name: &str| {
-        let files = ca.write_node(&fixture.directory().join(name), name);
-        let files = files.unwrap();
+        let files = ca
+            .write_node(&fixture.directory().join(name), name)
+            .unwrap();
         NodeCertFiles {
             chain: files.certificate_chain,
             key: files.private_key,
@@ -123,9 +125,10 @@ fn revoked_certificate_stays_refused_after_restart() {
     drop(open);
     wait_until("the log says so", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        match log.contains("keeping the old certificates") {
-            true => Ok(()),
-            false => Err(log),
+        if log.contains("keeping the old certificates") {
+            Ok(())
+        } else {
+            Err(log)
         }
     });
     until_refused(&brokers);

@@ -52,9 +52,10 @@ fn address(id: usize) -> IpAddr {
 
 fn is_ready(fixture: &BrokerFixture, id: usize) -> Result<(), String> {
     let (head, _) = request(fixture.admin_port(id), "GET", "/ready")?;
-    match head.starts_with("HTTP/1.0 204") {
-        true => Ok(()),
-        false => Err(head),
+    if head.starts_with("HTTP/1.0 204") {
+        Ok(())
+    } else {
+        Err(head)
     }
 }
 

@@ -35,7 +35,8 @@ fn secrets_never_appear_in_output_or_traffic() {
     }
     let fixture = BrokerFixture::new(4);
     let files: Vec<NodeCertFiles> = fixture.certificates().into_iter().map(files).collect();
-    let (store, encrypted) = (key_store(&files[0]), encrypted_key(&files[1]));
+    let store = key_store(&files[0]);
+    let encrypted = encrypted_key(&files[1]);
     let key_sources: [Vec<(String, String)>; 3] = [
         vec![
             (name("KEYSTORE_FILEPATH"), text(&store)),
@@ -253,7 +254,8 @@ fn openssl(command: &[&str], options: &[(&str, &str)]) {
 /// section 3).
 fn private_scalar(path: &Path) -> Vec<u8> {
     let key = PrivateKeyDer::from_pem_file(path).unwrap();
-    let (der, before) = (key.secret_der(), [0x02, 0x01, 0x01, 0x04, 0x20]);
+    let der = key.secret_der();
+    let before = [0x02, 0x01, 0x01, 0x04, 0x20];
     let at = der.windows(before.len()).position(|bytes| bytes == before);
     let secret = at.expect("an EC private key") + before.len();
     der[secret..secret + 32].to_vec()
@@ -262,8 +264,8 @@ fn private_scalar(path: &Path) -> Vec<u8> {
 /// Returns the base64 lines of a key that are long enough to be unique.
 fn lines_of_key(path: &Path) -> Vec<String> {
     let text = read(path);
-    let lines = text
-        .lines()
-        .filter(|line| !line.starts_with("-----") && line.len() > 20);
-    lines.map(str::to_owned).collect()
+    text.lines()
+        .filter(|line| !line.starts_with("-----") && line.len() > 20)
+        .map(str::to_owned)
+        .collect()
 }

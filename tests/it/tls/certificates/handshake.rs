@@ -52,20 +52,18 @@ impl CertPresenter {
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
         let key = provider().key_provider.load_private_key(key).unwrap();
         let resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
-        let server = ServerConfig::builder_with_provider(provider())
+        let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
-            .unwrap();
-        let mut server = server
+            .unwrap()
             .with_no_client_auth()
             .with_cert_resolver(resolver.clone());
         server.alpn_protocols = vec![ALPN.to_vec()];
-        let client = ClientConfig::builder_with_provider(provider())
+        let mut client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
-            .unwrap();
-        let client = client
+            .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert));
-        let mut client = client.with_client_cert_resolver(resolver);
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServerCert))
+            .with_client_cert_resolver(resolver);
         client.alpn_protocols = vec![ALPN.to_vec()];
         Self::Files {
             server: Arc::new(server),

@@ -59,7 +59,8 @@ async fn certificate_corpus_matches_expected_results() {
 #[tokio::test]
 async fn tls_session_resumption_is_disabled() {
     let (verifier, peer) = two_nodes_of_one_ca();
-    let (client, server) = (verifier.client_config(&[]).0, peer.server_config().0);
+    let client = verifier.client_config(&[]).0;
+    let server = peer.server_config().0;
     for _ in 0..3 {
         let (near, far) = tokio::io::duplex(64 * 1024);
         let name = std::net::IpAddr::from([127, 0, 0, 1]).into();
@@ -67,7 +68,8 @@ async fn tls_session_resumption_is_disabled() {
             TlsConnector::from(client.clone()).connect(name, near),
             TlsAcceptor::from(server.clone()).accept(far)
         );
-        let (dialed, accepted) = (dialed.unwrap(), accepted.unwrap());
+        let dialed = dialed.unwrap();
+        let accepted = accepted.unwrap();
         let kinds = [
             dialed.get_ref().1.handshake_kind(),
             accepted.get_ref().1.handshake_kind(),
@@ -182,12 +184,13 @@ fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), Stri
     if code.is_some_and(|code| vague.contains(&code)) {
         return Err(format!("refused with no code of its own: {code:?}"));
     }
-    match code == outcome.received {
-        true => Ok(()),
-        false => Err(format!(
+    if code == outcome.received {
+        Ok(())
+    } else {
+        Err(format!(
             "refused with {code:?}, told {:?}",
             outcome.received
-        )),
+        ))
     }
 }
 

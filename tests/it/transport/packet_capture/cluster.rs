@@ -43,9 +43,11 @@ async fn quic_cluster_sends_no_plaintext_payloads() {
     assert!(!contains(&file, METADATA) && !contains(&file, SECRET.as_bytes()));
     let mut prefixes = stream_prefixes(&capture).into_iter();
     assert!(prefixes.all(|head| head.starts_with(&TLS_HANDSHAKE)));
-    let datagrams = capture.datagrams.iter().map(|captured| &captured.payload);
-    let (gossip, quic): (Vec<_>, Vec<_>) =
-        datagrams.partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
+    let (gossip, quic): (Vec<_>, Vec<_>) = capture
+        .datagrams
+        .iter()
+        .map(|captured| &captured.payload)
+        .partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
     // Each of three pairs has made a handshake. Its datagrams must have at least this length (RFC
     // 9000).
     let long = quic.iter().filter(|payload| payload.len() >= 1_200);
@@ -106,8 +108,12 @@ pub(super) fn assert_plain(capture: &PacketCapture) {
 
 /// Returns the first bytes of each stream. Streams without bytes are left out.
 fn stream_prefixes(capture: &PacketCapture) -> Vec<&[u8]> {
-    let heads = capture.streams.iter().map(|stream| &stream.head[..]);
-    heads.filter(|head| !head.is_empty()).collect()
+    capture
+        .streams
+        .iter()
+        .map(|stream| &stream.head[..])
+        .filter(|head| !head.is_empty())
+        .collect()
 }
 
 /// Runs three nodes in this process, and captures their traffic from before the first start until
@@ -146,8 +152,10 @@ async fn capture_of_nodes(
     }
     exchange_messages(&nodes).await;
     for node in &nodes {
-        let connections = node.connections().into_iter();
-        let mut message_connections = connections.filter(|connection| connection.has_messages);
+        let mut message_connections = node
+            .connections()
+            .into_iter()
+            .filter(|connection| connection.has_messages);
         assert!(message_connections.all(|connection| connection.transport == transport));
         node.leave(TIMEOUT).await;
     }

@@ -18,10 +18,8 @@ fn tcpdump_captures_datagrams_and_stream_prefixes() {
         return;
     };
     let address = (Ipv4Addr::LOCALHOST, *ports.start());
-    let (tcp, udp) = (
-        TcpListener::bind(address).unwrap(),
-        UdpSocket::bind(address).unwrap(),
-    );
+    let tcp = TcpListener::bind(address).unwrap();
+    let udp = UdpSocket::bind(address).unwrap();
     let sender = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for number in 0..200_u8 {
         sender.send_to(&[number; 1_400], address).unwrap();
@@ -34,7 +32,8 @@ fn tcpdump_captures_datagrams_and_stream_prefixes() {
     dialer.read_exact(&mut [0; 6]).unwrap();
 
     let capture = tcpdump.finish();
-    let (sender, udp) = (sender.local_addr().unwrap(), udp.local_addr().unwrap());
+    let sender = sender.local_addr().unwrap();
+    let udp = udp.local_addr().unwrap();
     assert_eq!(capture.datagrams.len(), 200);
     for (datagram, number) in capture.datagrams.iter().zip(0_u8..) {
         assert_eq!((datagram.source, datagram.target), (sender, udp));
@@ -45,7 +44,8 @@ fn tcpdump_captures_datagrams_and_stream_prefixes() {
         .iter()
         .map(|stream| (stream.source, stream.target, &stream.head[..]))
         .collect();
-    let (client, server) = (dialer.local_addr().unwrap(), tcp.local_addr().unwrap());
+    let client = dialer.local_addr().unwrap();
+    let server = tcp.local_addr().unwrap();
     assert_eq!(
         heads,
         [

@@ -94,8 +94,11 @@ impl PacketCapture {
             return;
         }
         // The same ports may have been used before.
-        let mut streams = self.streams.iter_mut().rev();
-        let stream = streams.find(|it| (it.source, it.target) == (source, target));
+        let stream = self
+            .streams
+            .iter_mut()
+            .rev()
+            .find(|it| (it.source, it.target) == (source, target));
         if let Some(CapturedStream {
             first_seq, head, ..
         }) = stream

@@ -162,7 +162,8 @@ async fn largest_calls_complete_within_shared_budget() {
     let mut calls = JoinSet::new();
     for (member, listener) in &members {
         for end in [member, member, listener] {
-            let (channel, payload) = (end.channel.clone(), payload.clone());
+            let channel = end.channel.clone();
+            let payload = payload.clone();
             calls.spawn(async move {
                 // This is shorter than a heartbeat, so a missed wake fails the test.
                 let reply = channel.request("echo", payload.clone(), Duration::from_secs(1));
@@ -341,7 +342,8 @@ async fn timed_out_calls_free_budget() {
     let mut members: Vec<_> = (0..12).map(|_| honest(&budget)).collect();
     let mut calls = JoinSet::new();
     for (member, _) in &members {
-        let (channel, payload) = (member.channel.clone(), payload.clone());
+        let channel = member.channel.clone();
+        let payload = payload.clone();
         calls.spawn(async move { channel.request("keep", payload, TEST_TIMEOUT).await });
     }
     assert!(calls.join_all().await.iter().all(Result::is_err));

@@ -448,7 +448,8 @@ async fn bulk_stream_barely_delays_request_on_slow_link() {
     // In one direction, it carries 1 KiB in 2 ms. In the other direction, it carries everything at
     // once.
     tokio::spawn(async move {
-        let (mut from, mut to) = ([0; 1024], [0; 1024]);
+        let mut from = [0; 1024];
+        let mut to = [0; 1024];
         loop {
             tokio::select! {
                 len = out.read(&mut from) => {

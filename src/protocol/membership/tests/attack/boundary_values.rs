@@ -43,8 +43,10 @@ impl BoundaryValues {
     pub(super) fn new(cluster: &AttackCluster, seed: u64, round: usize) -> Self {
         let victim = &cluster.nodes[VICTIM];
         let attacker = &cluster.nodes[ATTACKER];
-        let members = victim.members().take(100);
-        let members = members.map(|it| (it.record().clone(), it.encoded().to_vec()));
+        let members = victim
+            .members()
+            .take(100)
+            .map(|it| (it.record().clone(), it.encoded().to_vec()));
         let in_view = victim.member(attacker.local().id());
         Self {
             rng: Pcg64::seed_from_u64(seed),

@@ -126,8 +126,10 @@ impl AttackCluster {
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
-            let links = self.nodes[VICTIM].connections().members();
-            let links = links.filter(|(_, peer)| **peer == attacker);
+            let links = self.nodes[VICTIM]
+                .connections()
+                .members()
+                .filter(|(_, peer)| **peer == attacker);
             if let Some((link, _)) = links.min() {
                 return link;
             }
@@ -167,9 +169,14 @@ impl AttackCluster {
         let end = self.now + duration;
         for _ in 0..100_000 {
             self.run();
-            let wakeups = self.nodes.iter().enumerate();
-            let wakeups = wakeups.filter_map(|(n, node)| Some((node.wakeup?.at, n)));
-            let Some((at, n)) = wakeups.min().filter(|(at, _)| *at <= end) else {
+            let Some((at, n)) = self
+                .nodes
+                .iter()
+                .enumerate()
+                .filter_map(|(n, node)| Some((node.wakeup?.at, n)))
+                .min()
+                .filter(|(at, _)| *at <= end)
+            else {
                 self.now = end;
                 return;
             };
@@ -363,8 +370,11 @@ impl AttackCluster {
         &self,
         signed_identity: SignedIdentity,
     ) -> Result<VerifiedIdentitySignature, RefusalCode> {
-        let chain = signed_identity.chain.into_iter();
-        let chain: Vec<_> = chain.map(CertificateDer::from).collect();
+        let chain: Vec<_> = signed_identity
+            .chain
+            .into_iter()
+            .map(CertificateDer::from)
+            .collect();
         let signature = IdentitySignature {
             scheme: signed_identity.scheme,
             bytes: signed_identity.signature,

@@ -37,9 +37,10 @@ pub(super) fn examples() -> Vec<Frame> {
         let header: [u8; FRAME_HEADER_LEN] = [m0, m1, FRAME_VERSION, kind, 0, 0, 0, 0];
         let header = FrameHeader::decode(&header).unwrap();
         // Zeros are valid for all fields except chains, which have at least one certificate.
-        let zeros = (0..64).map(|len| vec![0; len]);
-        let mut payloads = zeros.chain([vec![0, 1, 0], vec![0, 1, 0, 0, 0]]);
-        let frame = payloads.find_map(|payload| Frame::decode(header, &payload).ok());
+        let frame = (0..64)
+            .map(|len| vec![0; len])
+            .chain([vec![0, 1, 0], vec![0, 1, 0, 0, 0]])
+            .find_map(|payload| Frame::decode(header, &payload).ok());
         let is_unknown = |error| format!("{error}").contains("frame kind");
         assert!(frame.is_some() || Frame::decode(header, &[]).is_err_and(is_unknown));
         frame

@@ -181,7 +181,8 @@ fn detection_time(
         .run_for(Duration::from_millis(5_000 + seed * 370))
         .unwrap();
     network.interfere(attack.interference);
-    let (victim, attacker) = (*nodes.last().unwrap(), nodes[ATTACKER]);
+    let victim = *nodes.last().unwrap();
+    let attacker = nodes[ATTACKER];
     let round = |network: &mut Network, number: u32| {
         let act = |core: &mut Membership, now| {
             (attack.round)(
@@ -201,10 +202,10 @@ fn detection_time(
     lose(&mut network, victim);
     let lost_at = network.now();
     let is_known = |network: &Network| {
-        let mut honest = nodes
+        nodes
             .iter()
-            .filter(|node| !is_attacker(**node) && **node != victim);
-        honest.all(|node| network.state_seen_by(*node, victim) == Some(MemberState::Dead))
+            .filter(|node| !is_attacker(**node) && **node != victim)
+            .all(|node| network.state_seen_by(*node, victim) == Some(MemberState::Dead))
     };
     for number in 0..600 {
         if continues {
@@ -223,11 +224,12 @@ fn byzantine_member_barely_delays_silent_host_detection() {
     let measure = |attack: &DetectionAttack, count, continues| {
         // Times differ by a second from seed to seed, and by less in larger clusters.
         let seeds = if count == 4 { 11 } else { 5 };
-        let times = (1..=seeds).map(|seed| {
-            let took = detection_time(attack, Network::vanish, (count, seed), continues);
-            took.as_millis()
-        });
-        let mut times: Vec<_> = times.collect();
+        let mut times: Vec<_> = (1..=seeds)
+            .map(|seed| {
+                let took = detection_time(attack, Network::vanish, (count, seed), continues);
+                took.as_millis()
+            })
+            .collect();
         times.sort_unstable();
         let median = times[times.len() / 2];
         println!(

@@ -35,9 +35,12 @@ impl KeyAttack {
     /// Like `new`, but the honest members may have rules that bind certificates to member ids.
     fn with_rules(count: u32, has_rules: bool) -> Self {
         let authority = TestCa::new(1);
-        let trust = |number| match has_rules && number + 1 < count {
-            true => authority.bound_trust(number, 0),
-            false => authority.trust(number, 0),
+        let trust = |number| {
+            if has_rules && number + 1 < count {
+                authority.bound_trust(number, 0)
+            } else {
+                authority.trust(number, 0)
+            }
         };
         let (network, mut honest) = cluster(count, SEED, trust, |_| {});
         let attacker = honest.pop().unwrap();
@@ -79,8 +82,12 @@ impl KeyAttack {
     /// An operator rotates the keys, while the liar repeats this lie ten times a second. Returns
     /// how long it takes until all honest members use a new key.
     fn rotate(&mut self, mut step: impl FnMut(&mut Self)) -> Duration {
-        let ids = self.honest.iter().map(|node| key_ids(&self.network, *node));
-        let before: Vec<_> = ids.flatten().collect();
+        let before: Vec<_> = self
+            .honest
+            .iter()
+            .map(|node| key_ids(&self.network, *node))
+            .flatten()
+            .collect();
         let rotate = self
             .network
             .command(self.honest[0], Membership::rotate_keys);
@@ -89,8 +96,11 @@ impl KeyAttack {
         for count in 1..=2_000 {
             step(self);
             self.network.run_for(pause).unwrap();
-            let used = self.honest.iter().map(|node| active(&self.network, *node));
-            let used: BTreeSet<_> = used.collect();
+            let used: BTreeSet<_> = self
+                .honest
+                .iter()
+                .map(|node| active(&self.network, *node))
+                .collect();
             if used.len() == 1 && used.iter().all(|key| !before.contains(&key.0)) {
                 return pause * count;
             }
@@ -183,12 +193,14 @@ fn sybils_do_not_block_key_rotation() {
         let mut attack = KeyAttack::with_rules(4, has_rules);
         // The invariants do not know members that do not exist.
         attack.network.world.checker.set_unchecked();
-        let (trust, addr) = (TestCa::new(1).trust(3, 0), ([192, 0, 2, 1], 9).into());
+        let trust = TestCa::new(1).trust(3, 0);
+        let addr = ([192, 0, 2, 1], 9).into();
         let create = |core: &mut Membership, now| {
             let mut attacker = ByzantineNode::new(core, now);
             let id = |number| MemberId::new(&format!("0-nobody-{number}")).unwrap();
-            let sybils = (0..10).map(|number| attacker.create_sybil(&trust, &id(number), addr));
-            sybils.collect::<Vec<_>>()
+            (0..10)
+                .map(|number| attacker.create_sybil(&trust, &id(number), addr))
+                .collect::<Vec<_>>()
         };
         let mut sybils = attack.network.command(attack.attacker, create).unwrap();
         attack.run(1);
@@ -198,11 +210,13 @@ fn sybils_do_not_block_key_rotation() {
                 let speak = |core: &mut Membership, now| {
                     let mut attacker = ByzantineNode::new(core, now);
                     attacker.sync(&id(victim));
-                    let payloads = sybils.iter_mut().map(|sybil| {
-                        attacker.announce(sybil);
-                        attacker.datagram_from(sybil, &id(victim), &GossipMessage::Gossip)
-                    });
-                    payloads.collect::<Vec<_>>()
+                    sybils
+                        .iter_mut()
+                        .map(|sybil| {
+                            attacker.announce(sybil);
+                            attacker.datagram_from(sybil, &id(victim), &GossipMessage::Gossip)
+                        })
+                        .collect::<Vec<_>>()
                 };
                 let payloads = attack.network.command(attack.attacker, speak).unwrap();
                 for payload in payloads {
@@ -279,9 +293,12 @@ fn concurrent_bootstrap_converges_on_one_gossip_key() {
 #[test]
 fn datagram_mac_rejects_tampering_and_spoofing() {
     let mut attack = KeyAttack::new(3);
-    let (victim, other) = (attack.honest[0], attack.honest[1]);
+    let victim = attack.honest[0];
+    let other = attack.honest[1];
     let mut body = Vec::new();
-    let (probe, view, origin) = (1, 2, None);
+    let probe = 1;
+    let view = 2;
+    let origin = None;
     encode_message(
         &GossipMessage::Ping {
             probe,
@@ -296,7 +313,8 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
         };
         attack.network.command(from, seal).unwrap()
     };
-    let (valid, lie) = (seal(other), seal(attack.attacker));
+    let valid = seal(other);
+    let lie = seal(attack.attacker);
     let from = ([127, 0, 0, 1], 9).into();
     for at in 0..valid.len() {
         let mut altered = valid.clone();

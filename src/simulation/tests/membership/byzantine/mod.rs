@@ -228,7 +228,8 @@ fn forged_record_in_sync_page_is_rejected() {
 #[test]
 fn unsolicited_metadata_closes_connection() {
     let mut fixture = ByzantineFixture::new();
-    let (attacker, owner) = (fixture.id(fixture.attacker), fixture.id(fixture.owner));
+    let attacker = fixture.id(fixture.attacker);
+    let owner = fixture.id(fixture.owner);
     let take = |victim: &mut Membership, now| {
         let mut links = victim
             .connections()
@@ -341,8 +342,10 @@ fn lossy_cluster_recovers_from_false_accusations() {
             let known = member(observer).member(own.id());
             known.is_some_and(|known| known.record() == own.record())
         };
-        let mut owners = nodes.iter().map(|owner| member(owner).local());
-        owners.all(|own| nodes.iter().all(|observer| is_known(own, observer)))
+        nodes
+            .iter()
+            .map(|owner| member(owner).local())
+            .all(|own| nodes.iter().all(|observer| is_known(own, observer)))
     };
     let is_back = |network: &Network| network.views_are_complete() && are_records_right(network);
     let back = network.run_until(Duration::from_secs(15), STEP, is_back);
@@ -523,7 +526,8 @@ fn forged_and_replayed_datagrams_change_nothing() {
 /// key.
 fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<u8>> {
     let generation = owner.record().generation;
-    let (probe, view) = (rng.random(), rng.random());
+    let probe = rng.random();
+    let view = rng.random();
     let messages = [
         GossipMessage::Gossip,
         GossipMessage::Ping {

@@ -57,7 +57,8 @@ impl SybilAttack {
         for number in 0..count {
             // Some ids come before all real ids, and some come after them.
             let id = MemberId::new(&format!("{}nobody-{number}", number % 10)).unwrap();
-            let (trust, addr) = (self.trust.clone(), addr(number));
+            let trust = self.trust.clone();
+            let addr = addr(number);
             let create = |attacker: &mut Membership, now| {
                 ByzantineNode::new(attacker, now).create_sybil(&trust, &id, addr)
             };
@@ -115,8 +116,9 @@ impl SybilAttack {
         let honest = self.honest.clone();
         let all_see = |network: &Network| {
             let sees = |one, other| network.state_seen_by(one, other) == Some(MemberState::Alive);
-            let mut others = honest.iter();
-            others.all(|node| sees(*node, joiner) && sees(joiner, *node))
+            honest
+                .iter()
+                .all(|node| sees(*node, joiner) && sees(joiner, *node))
         };
         let seen = self.network.run_until(secs(60), STEP, all_see);
         self.honest.push(joiner);
@@ -231,7 +233,8 @@ fn acking_sybils_do_not_hide_failures() {
         median((1..=runs).map(took).collect())
     };
     let silent = Network::vanish;
-    let (baseline, during) = (detect(silent, 0, 3), detect(silent, SYBILS, 3));
+    let baseline = detect(silent, 0, 3);
+    let during = detect(silent, SYBILS, 3);
     println!("figure a silent host: {baseline:?}, and {during:?} among invented members");
     assert!(during <= baseline * 3 / 2);
     let during = detect(Network::crash, SYBILS, 1);
