@@ -24,7 +24,7 @@ macro_rules! events {
         /// The events of one member follow each other as `MemberJoined (MemberSuspected
         /// MemberRefuted)* (MemberLeft | MemberDied) MemberJoined …`. `MemberUpdated` and the two
         /// events about UDP may stand anywhere between `MemberJoined` and the end. After
-        /// `MemberUnstable`, none of them follows until `MemberSteady`, `MemberLeft` or
+        /// `MemberFlapping`, none of them follows until `MemberStable`, `MemberLeft` or
         /// `MemberDied`. So do not count members by events. Ask the node for its live members.
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
@@ -61,14 +61,6 @@ events! {
     Alone,
     /// A member's certificate has expired. The member gets no connection until it has a new one.
     CertificateExpired(MemberRecord),
-    /// Either this node or a contact point has TLS, but not both. They are in separate clusters
-    /// until all nodes have the same setting.
-    ClusterDivided {
-        /// The address of the contact point.
-        addr: SocketAddr,
-        /// True if this node has TLS.
-        has_tls: bool,
-    },
     /// This node's cluster and another one have merged, because a contact point connects them.
     ClustersMerged {
         /// The older cluster, whose identity stays.
@@ -106,6 +98,10 @@ events! {
         /// later generation replaced it.
         by: MemberId,
     },
+    /// A member died less than ten minutes after its last death, although its process goes on.
+    /// Further deaths and returns are not reported, but all lists and counts of members follow
+    /// them.
+    MemberFlapping(MemberRecord),
     /// The tombstone of a member was removed, because its time was over or an operator removed it.
     MemberForgotten(MemberId),
     /// A member joined, or this node heard of it for the first time.
@@ -115,7 +111,7 @@ events! {
     /// A suspected member answered. It is alive.
     MemberRefuted(MemberRecord),
     /// An unstable member has answered for ten minutes without a break.
-    MemberSteady(MemberRecord),
+    MemberStable(MemberRecord),
     /// A member missed a probe. It is declared dead unless it refutes the suspicion in time.
     MemberSuspected {
         /// Its record.
@@ -123,10 +119,6 @@ events! {
         /// The member whose probe it missed.
         by: MemberId,
     },
-    /// A member died less than ten minutes after its last death, although its process goes on.
-    /// Further deaths and returns are not reported, but all lists and counts of members follow
-    /// them.
-    MemberUnstable(MemberRecord),
     /// The record of a member changed, such as its address, its certificate, or its generation
     /// after a quick restart.
     MemberUpdated(MemberRecord),
@@ -162,6 +154,14 @@ events! {
         addr: Option<SocketAddr>,
         /// The id of that connection in the logs of both ends, if it is known.
         correlation: Option<CorrelationId>,
+    },
+    /// Either this node or a contact point has TLS, but not both. They are in separate clusters
+    /// until all nodes have the same setting.
+    TlsModeMismatch {
+        /// The address of the contact point.
+        addr: SocketAddr,
+        /// True if this node has TLS.
+        has_tls: bool,
     },
     /// A member answers over UDP again.
     UdpReachable(MemberId),
@@ -253,22 +253,6 @@ impl Event {
                 format!("{} has an expired certificate; it gets no connection", record.id),
             )
             .with_record(record),
-            Self::ClusterDivided { addr, has_tls } => EventDetails {
-                addr: Some(*addr),
-                ..if *has_tls {
-texts(
-                        Warning,
-                        "contact points have no TLS; the nodes with TLS are in a separate cluster until all have it",
-                        format!("contact point {addr} speaks plaintext, and this node has TLS: they are in two clusters until it has TLS too"),
-                    )
-} else {
-texts(
-                        Warning,
-                        "contact points have TLS; the nodes without it are in a separate cluster until all have the same setting",
-                        format!("contact point {addr} has TLS, and this node speaks plaintext: they are in two clusters until it does so too"),
-                    )
-}
-            },
             Self::ClustersMerged {
                 older,
                 newer,
@@ -279,9 +263,9 @@ texts(
                 merged: Some(*newer),
                 ..texts(
                     Warning,
-                    "two clusters are one now",
+                    "two clusters merged",
                     format!(
-                        "two clusters are one now, {} and {}",
+                        "two clusters merged, {} and {}",
                         older.describe(),
                         newer.describe()
                     ),
@@ -302,10 +286,10 @@ texts(
                 correlation: *correlation,
                 ..texts(
                     Warning,
-                    "a contact point does not let this node in",
+                    "a contact point refused the join of this node",
                     match dialed_back {
                         Some(at) => format!("contact point {addr} does not reach this node at {at}"),
-                        None => format!("contact point {addr} does not let this node in"),
+                        None => format!("contact point {addr} refused the join of this node"),
                     },
                 )
             },
@@ -318,6 +302,12 @@ texts(
                 ..texts(Warning, "member died", format!("{} is dead, says {by}", record.id))
                     .with_record(record)
             },
+            Self::MemberFlapping(record) => texts(
+                Warning,
+                "member flapping, because it dies and returns repeatedly; check its network",
+                format!("{} is flapping: it dies and returns repeatedly", record.id),
+            )
+            .with_record(record),
             Self::MemberForgotten(id) => {
                 texts(Info, "member forgotten", format!("{id} is forgotten")).with_member(id)
             }
@@ -333,10 +323,10 @@ texts(
                 format!("{} refuted the suspicion", record.id),
             )
             .with_record(record),
-            Self::MemberSteady(record) => texts(
+            Self::MemberStable(record) => texts(
                 Info,
-                "member steady again",
-                format!("{} is steady again", record.id),
+                "member stable again",
+                format!("{} is stable again", record.id),
             )
             .with_record(record),
             Self::MemberSuspected { record, by } => EventDetails {
@@ -348,12 +338,6 @@ texts(
                 )
                 .with_record(record)
             },
-            Self::MemberUnstable(record) => texts(
-                Warning,
-                "member unstable, because it dies and returns repeatedly; check its network",
-                format!("{} is unstable: it dies and returns repeatedly", record.id),
-            )
-            .with_record(record),
             Self::MemberUpdated(record) => texts(
                 Info,
                 "member updated",
@@ -415,7 +399,23 @@ texts(
                 addr: *addr,
                 code: Some(*code),
                 correlation: *correlation,
-                ..texts(Error, "this node ends, because its cluster refused it", "this node stops for good")
+                ..texts(Error, "this node ends, because its cluster refused it", "this node stops permanently")
+            },
+            Self::TlsModeMismatch { addr, has_tls } => EventDetails {
+                addr: Some(*addr),
+                ..if *has_tls {
+texts(
+                        Warning,
+                        "contact points have no TLS; the nodes with TLS are in a separate cluster until all have it",
+                        format!("contact point {addr} speaks plaintext, and this node has TLS: they are in two clusters until it has TLS too"),
+                    )
+} else {
+texts(
+                        Warning,
+                        "contact points have TLS; the nodes without it are in a separate cluster until all have the same setting",
+                        format!("contact point {addr} has TLS, and this node speaks plaintext: they are in two clusters until it does so too"),
+                    )
+}
             },
             Self::UdpReachable(id) => texts(
                 Info,

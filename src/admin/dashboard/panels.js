@@ -7,8 +7,8 @@ const TIMELINE_MAX = 300;
 const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
 const LEVEL = {
   MemberDied: "act", Stopped: "act", CertificateExpired: "act",
-  MemberSuspected: "watch", MemberUnstable: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Missed: "watch",
-  MemberJoined: "good", MemberRefuted: "good", MemberSteady: "good", UdpReachable: "good", Ready: "good",
+  MemberSuspected: "watch", MemberFlapping: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Missed: "watch",
+  MemberJoined: "good", MemberRefuted: "good", MemberStable: "good", UdpReachable: "good", Ready: "good",
 };
 
 // The last round trips of each member since the page was opened.

@@ -170,7 +170,7 @@ pub enum BodyError {
     Malformed(#[source] DecodeError),
     /// The generation of the sender differs from the known one. It is older, or not known yet. Only
     /// a counter has changed.
-    #[error("the sender's generation {got} is not the one held, {expected}")]
+    #[error("the sender's generation {got} differs from the known one, {expected}")]
     GenerationMismatch {
         /// The generation of the sender.
         got: Generation,

@@ -78,7 +78,7 @@ fn samples() -> Vec<(String, Vec<u8>)> {
         );
     }
     add("hello".to_owned(), hello().encode());
-    add("introduction fields".to_owned(), claims().encode());
+    add("identity claims".to_owned(), claims().encode());
     for frame in one_of_each() {
         add(format!("frame {}", frame.name()), frame.encode().unwrap());
     }

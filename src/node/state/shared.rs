@@ -255,8 +255,8 @@ const fn affects_live_view(event: &Event) -> bool {
             | Event::MemberJoined(_)
             | Event::MemberLeft(_)
             | Event::MemberRefuted(_)
-            | Event::MemberSteady(_)
-            | Event::MemberUnstable(_)
+            | Event::MemberStable(_)
+            | Event::MemberFlapping(_)
             | Event::MemberUpdated(_)
             | Event::MetadataChanged { .. }
     )

@@ -468,10 +468,7 @@ fn handshake_frames_are_rejected_after_handshake() {
             let link = world.dial_member(1, 0);
             let name = frame.name();
             let is_handshake_frame = name.starts_with("Join")
-                || matches!(
-                    name,
-                    "Hello" | "Introduction" | "Ready" | "WantIntroduction"
-                );
+                || matches!(name, "Hello" | "Identity" | "Ready" | "WantIdentity");
             world.inject(1, link, frame);
             assert_eq!(
                 world.nodes[1].errors.pop().is_some(),
@@ -489,10 +486,10 @@ fn second_identity_request_is_refused() {
     let mut world = AdmissionNetwork::tls(2);
     world.interceptor = Some(Box::new(|_, frame| !matches!(frame, Frame::Identity(_))));
     world.join(1, 0);
-    assert_eq!(world.sent(1), ["Hello", "Introduction"]);
+    assert_eq!(world.sent(1), ["Hello", "Identity"]);
     world.inject(1, LinkId::dialed(0), Frame::WantIdentity);
     assert_eq!(world.nodes[1].errors.len(), 1);
-    assert_eq!(world.sent(1), ["Hello", "Introduction", "Refused"]);
+    assert_eq!(world.sent(1), ["Hello", "Identity", "Refused"]);
 }
 
 /// Nodes that start at the same time dial each other while their introductions are being signed.

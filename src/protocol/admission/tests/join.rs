@@ -50,11 +50,11 @@ fn join_sends_expected_frame_sequence() {
         .collect();
     let expected = [
         (1, "Hello"),
-        (0, "WantIntroduction"),
-        (1, "Introduction"),
+        (0, "WantIdentity"),
+        (1, "Identity"),
         (0, "Hello"),
-        (1, "WantIntroduction"),
-        (0, "Introduction"),
+        (1, "WantIdentity"),
+        (0, "Identity"),
         (1, "Ready"),
         (1, "JoinRequest"),
         (0, "Hello"), // the dial-back; both introductions are known by now

@@ -8,10 +8,10 @@
 //! | last report to the application | failure detection reports | new report to the application |
 //! |---|---|---|
 //! | alive | a death, the first within 10 minutes | `MemberDied` |
-//! | alive | another death | `MemberUnstable` |
+//! | alive | another death | `MemberFlapping` |
 //! | dead | a return | `MemberJoined` |
 //! | unstable | a death, a return, a suspicion, a newer record | nothing |
-//! | unstable | only suspicions for 10 minutes, and the member is live | `MemberSteady` |
+//! | unstable | only suspicions for 10 minutes, and the member is live | `MemberStable` |
 //! | unstable | nothing for 10 minutes, and the member is dead | `MemberDied` |
 //! | any | the process of the member has ended | `MemberDied`, at once |
 //! | any | a goodbye | `MemberLeft`, at once |
@@ -122,7 +122,7 @@ impl FlapDamper {
             if let Some(member) = member.filter(|_| was_flapping) {
                 let record = member.record().clone();
                 let has_udp = !member.is_udp_unreachable();
-                context.report(Event::MemberSteady(record));
+                context.report(Event::MemberStable(record));
                 if !has_udp {
                     context.report(Event::UdpUnreachable(id.clone()));
                 }
@@ -170,7 +170,7 @@ impl FlapDamper {
         }
         context.emit(Output::SuppressedEvent(death));
         if is_change {
-            context.report(Event::MemberUnstable(record));
+            context.report(Event::MemberFlapping(record));
         }
     }
 
@@ -282,7 +282,7 @@ mod tests {
             assert_eq!(events, *expected, "at {second} s of {rows:?}");
             is_flapping = events
                 .last()
-                .map_or(is_flapping, |last| *last == "MemberUnstable");
+                .map_or(is_flapping, |last| *last == "MemberFlapping");
             let member = node.member(&MemberId::new("2").unwrap()).unwrap();
             assert_eq!(member.is_flapping(), is_flapping, "at {second} s");
         }
@@ -297,8 +297,8 @@ mod tests {
         const DIED: &[&str] = &["MemberDied"];
         const JOINED: &[&str] = &["MemberJoined"];
         const LEFT: &[&str] = &["MemberLeft"];
-        const STEADY: &[&str] = &["MemberSteady"];
-        const UNSTABLE: &[&str] = &["MemberUnstable"];
+        const STEADY: &[&str] = &["MemberStable"];
+        const UNSTABLE: &[&str] = &["MemberFlapping"];
         const BEGINNING: [Row; 3] = [
             (0, Died, DIED),
             (20, Returned(1), JOINED),
@@ -394,7 +394,7 @@ mod tests {
         let expected = [
             "MemberDied",
             "MemberJoined",
-            "MemberUnstable",
+            "MemberFlapping",
             "MemberDied",
             "MemberForgotten",
         ];

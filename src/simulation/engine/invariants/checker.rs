@@ -127,7 +127,7 @@ impl InvariantChecker {
                     self.history_mut(node).forgotten.insert(subject);
                 }
             }
-            Event::Alone | Event::ClusterDivided { .. } | Event::Ready => {
+            Event::Alone | Event::TlsModeMismatch { .. } | Event::Ready => {
                 context.record_event(node, event, None)
             }
             Event::JoinRefused {
@@ -155,11 +155,11 @@ impl InvariantChecker {
             Event::MemberRefuted(record) => {
                 self.record_change(context, node, record, (Alive, ChangeCause::Refuted));
             }
-            Event::MemberSteady(record) | Event::MemberUnstable(record) => {
+            Event::MemberStable(record) | Event::MemberFlapping(record) => {
                 if let Some(about) = context.hosts.find(record.id.as_str()) {
                     let flapping = &mut self.history_mut(node).flapping;
                     match event {
-                        Event::MemberUnstable(_) => flapping.insert(about),
+                        Event::MemberFlapping(_) => flapping.insert(about),
                         _ => flapping.remove(&about),
                     };
                     context.record_event(node, event, Some(about));

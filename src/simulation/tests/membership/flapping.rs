@@ -15,8 +15,8 @@ const FLAP_WINDOW: Duration = secs(600);
 const FLAP_EVENTS: [&str; 4] = [
     "MemberDied",
     "MemberJoined",
-    "MemberUnstable",
-    "MemberSteady",
+    "MemberFlapping",
+    "MemberStable",
 ];
 
 /// Events of one member, with their times.
@@ -132,7 +132,7 @@ fn repeated_restarts_are_not_flapping() {
                 .remove(&id)
                 .unwrap_or_default();
             let count = |name| events.iter().filter(|(_, events)| *events == name).count();
-            assert_eq!(count("MemberUnstable"), 0, "{events:?}");
+            assert_eq!(count("MemberFlapping"), 0, "{events:?}");
             assert_eq!(
                 (count("MemberDied"), count("MemberJoined")),
                 (KILLS, KILLS),

@@ -46,7 +46,7 @@ fn assert_one_flapping_event(broker: &BrokerProcess) {
         "MemberJoined",
         "MemberDied",
         "MemberJoined",
-        "MemberUnstable",
+        "MemberFlapping",
     ];
     assert_eq!(kinds, expected);
 }
@@ -82,5 +82,5 @@ fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "2 is unstable.");
     page.wait_for("#members tr[data-member='2']", "unstable");
-    page.wait_for("#timeline li[data-kind='MemberUnstable']", "2 is unstable");
+    page.wait_for("#timeline li[data-kind='MemberFlapping']", "2 is flapping");
 }

@@ -68,7 +68,7 @@ fn retrying_joiner_logs_remedy_once() {
     let lines = || {
         let log = outside.process.stderr();
         log.lines()
-            .filter(|line| line.contains("does not let this node in"))
+            .filter(|line| line.contains("refused the join of this node"))
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
@@ -88,7 +88,7 @@ fn retrying_joiner_logs_remedy_once() {
     assert!(
         mismatches
             .clone()
-            .all(|line| line.contains("does not let this node in")),
+            .all(|line| line.contains("refused the join of this node")),
         "one refusal is one line: {log}"
     );
 }

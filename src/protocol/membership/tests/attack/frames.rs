@@ -71,7 +71,7 @@ pub(super) fn attack_with_frame(
             cluster.start_job(PeerJob::Sync);
         }
         Frame::PeerCheckReport { .. } => {
-            replace(cluster, &["Examined"], example, values);
+            replace(cluster, &["PeerCheckReport"], example, values);
             let _ = cluster.nodes[VICTIM].check_connectivity(now, None);
         }
         Frame::Hello { .. }
@@ -108,7 +108,7 @@ pub(super) fn attack_with_frame(
             cluster.restart(ATTACKER, VICTIM);
         }
         Frame::DryRunResult { .. } => {
-            replace(cluster, &["Rehearsed"], example, values);
+            replace(cluster, &["DryRunResult"], example, values);
             cluster.start(JOINER);
             let addr = cluster.addr(ATTACKER);
             cluster.nodes[JOINER].dry_run(now, vec![addr]);
@@ -145,7 +145,7 @@ fn replace(
                     record,
                     token,
                 },
-            ) if example.name() == "Rehearse" => {
+            ) if example.name() == "DryRunJoin" => {
                 frame = Frame::DryRunJoin {
                     join,
                     record,

@@ -104,12 +104,7 @@ fn attack(tls: bool, seed: u64) {
     }
 
     // The attack proves nothing about a kind that was always refused.
-    let tls_only = [
-        "Introduction",
-        "Introductions",
-        "WantIntroduction",
-        "WantIntroductions",
-    ];
+    let tls_only = ["Identity", "Identities", "WantIdentity", "WantIdentities"];
     examples.retain(|example| tls || !tls_only.contains(&example.name()));
     for example in &examples {
         for round in 0..10 * ROUNDS {
