@@ -1,7 +1,7 @@
 //! [`NodeConfig`]: all settings of a node.
 //!
-//! [`NodeConfig::validate`] checks all settings before anything is opened. A [`StartError`] names the
-//! wrong setting.
+//! [`NodeConfig::validate`] checks all settings before anything is opened. A [`StartError`] names
+//! the wrong setting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub const DEFAULT_PORT: u16 = 26_502;
 pub const DEFAULT_CLUSTER: &str = "zeebe-cluster";
 /// The default time after which the gossip key is rotated.
 pub const DEFAULT_KEY_ROTATION: Duration = Duration::from_secs(24 * 60 * 60);
-/// The default of the longest time for a handshake.
+/// The default handshake timeout.
 pub const DEFAULT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The default time after which the certificates of members are verified again.
@@ -68,9 +68,9 @@ pub struct NodeConfig {
     pub advertised_port: Option<u16>,
     /// The contact points. Without any other node, the node starts a cluster.
     pub contact_points: Vec<ContactPoint>,
-    /// True if the node goes on trying after every contact point has refused it for good. Otherwise
-    /// it stops. If it has TLS and they refuse it because they use plaintext, the node is ready in
-    /// the meantime. Therefore a rolling update from plaintext to TLS can go on.
+    /// True if the node goes on trying after every contact point has refused it permanently.
+    /// Otherwise it stops. If it has TLS and they refuse it because they use plaintext, the node is
+    /// ready in the meantime. Therefore a rolling update from plaintext to TLS can go on.
     pub join_retry_refused: bool,
     /// True if plaintext is an explicit setting and not only the default. If so, a rolling update
     /// from TLS to plaintext can go on in the same way. This has no effect with TLS.
@@ -79,7 +79,6 @@ pub struct NodeConfig {
     /// itself included.
     pub ready_members: usize,
     /// The expected number of members. The node logs warnings while it is alone, unless this is 1.
-    /// 1.
     pub cluster_size: usize,
     /// The members that decide where the majority is, up to seven. See
     /// [`NodeBuilder::voters`](super::NodeBuilder::voters).
@@ -101,19 +100,19 @@ pub struct NodeConfig {
     pub security: Option<NodeSecurity>,
     /// The interval at which certificate files are checked for changes. Not zero.
     pub reload_interval: Duration,
-    /// The longest time for which the node also trusts certificates that are no longer in its
+    /// The maximum time for which the node also trusts certificates that are no longer in its
     /// files. With zero, it trusts only the certificates in its files.
     pub trust_overlap: Duration,
-    /// The longest time for connecting, for a handshake, and for an unproven connection. Not zero.
+    /// The timeout for connecting, for the TLS handshake and for authentication. Not zero.
     pub handshake_timeout: Duration,
     /// The address at which a contact point connects back to a joining node. `None` means any
     /// address with TLS. Without TLS, it means only the host from which the node connects, because
-    /// an unproven node could name any address.
+    /// an unauthenticated node could name any address.
     pub dial_back: Option<DialBackPolicy>,
     /// The time for which a gossip key is used before a new one is created. With `None`, this
     /// happens only on request ([`super::AdminHandle::rotate_keys`]). It should be many times
-    /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect without
-    /// TLS.
+    /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect
+    /// without TLS.
     pub key_rotation: Option<Duration>,
     /// The treatment of members whose certificates have expired. Their connections are closed in
     /// any case. This has no effect without TLS.
@@ -127,7 +126,7 @@ pub struct NodeConfig {
     pub messaging: MessagingConfig,
     /// A secret that every node of the cluster knows. A joining node needs it in addition to its
     /// certificate. Both ends prove that they know it, and never send it. Without TLS, it excludes
-    /// strangers who cannot read the traffic. Others can try to guess a weak token.
+    /// unauthenticated peers who cannot read the traffic. Others can try to guess a weak token.
     pub token: Option<TokenSource>,
     /// A replacement for the operating system, for example a simulation. `None` means the operating
     /// system.

@@ -1,4 +1,4 @@
-//! The reasons why a node does not start, does not join, or has ended.
+//! The reasons why a node does not start, does not join, or has stopped.
 
 use std::error::Error;
 use std::fmt;
@@ -33,7 +33,7 @@ pub enum ConfigField {
     ClusterName,
     /// The contact points.
     ContactPoints,
-    /// The longest time for a handshake.
+    /// The handshake timeout.
     HandshakeTimeout,
     /// The time without data after which a message connection is tested.
     HeartbeatInterval,
@@ -102,7 +102,7 @@ impl fmt::Display for ConfigField {
     }
 }
 
-/// The mistake in a setting.
+/// The reason why a configuration field is invalid.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigFieldError {
@@ -112,7 +112,7 @@ pub enum ConfigFieldError {
     /// The text is empty.
     #[error("it is empty")]
     Empty,
-    /// The time limit of heartbeats is shorter than the time until the next one.
+    /// The heartbeat timeout is not longer than the heartbeat interval.
     #[error("it must be longer than the heartbeat interval")]
     HeartbeatTimeoutTooShort,
     /// The text is not a member id.
@@ -156,7 +156,7 @@ pub enum ConfigFieldError {
     TooLong {
         /// The number of bytes.
         len: usize,
-        /// The most bytes.
+        /// The maximum number of bytes.
         max: usize,
     },
     /// The value is too large.
@@ -180,9 +180,9 @@ pub enum ConfigFieldError {
 /// The text names all causes, because it is often the only thing that a program prints.
 #[non_exhaustive]
 pub enum StartError {
-    /// A port is taken, or this machine does not have the address.
+    /// A port is in use, or this machine does not have the address.
     Bind(BindError),
-    /// The port of QUIC is taken, or not permitted.
+    /// The port of QUIC is in use, or not permitted.
     BindQuic(BindError),
     /// The system returns no random bytes.
     Entropy(io::Error),
@@ -190,7 +190,7 @@ pub enum StartError {
     Invalid {
         /// The setting.
         field: ConfigField,
-        /// The mistake.
+        /// The reason.
         source: ConfigFieldError,
     },
     /// A host name has no address.
@@ -321,15 +321,15 @@ pub enum StopReason {
         addr: Option<SocketAddr>,
         /// True if this node refused the other end.
         by_us: bool,
-        /// The exact fault, if this node knows it.
+        /// The exact error, if this node knows it.
         detail: Option<String>,
         /// The id of that connection in the logs of both nodes, if it is known.
         correlation: Option<CorrelationId>,
     },
 }
 
-/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, its meaning, the remedy,
-/// and the id of the connection in the log of the other node.
+/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, its meaning, the
+/// remedy, and the id of the connection in the log of the other node.
 impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Refused {
@@ -370,7 +370,7 @@ pub(super) fn unknown_issuer_detail(authority: &str) -> String {
     format!("the other node does not trust {authority}, which signed this node's certificate")
 }
 
-/// The node has ended, so nothing can be waited for.
+/// The error of a wait on a node that has stopped.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node has ended: {0}")]
 pub struct NodeStopped(pub StopReason);
@@ -395,16 +395,16 @@ pub enum ReloadError {
     /// The node has no files to load. It uses plaintext, or received its certificates in memory.
     #[error("this node has no certificate files")]
     NoFiles,
-    /// The node has ended.
+    /// The node has stopped.
     #[error("the node has ended")]
     NotRunning,
 }
 
-/// The reason why certificates were not tested. No member was asked.
+/// The reason why a certificate check did not start. No member was contacted.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CertCheckError {
-    /// The members cannot be examined now.
+    /// A connectivity check cannot run now.
     #[error(transparent)]
     ConnectivityCheck(#[from] ConnectivityCheckError),
     /// The certificates cannot be used.

@@ -6,36 +6,28 @@
 //!
 //! # Where to start
 //!
-//! `driver` has the only loop. It waits, gives the state machine one input, and carries out all
-//! outputs. Its documentation has a picture. `startup` shows everything that happens before, and
-//! `api::node` everything that an application can ask for.
+//! `driver` has the only event loop. It waits, gives the state machine one input, and handles all
+//! outputs. `startup` shows everything that happens before that, and `api` everything that an
+//! application can call.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `startup::builder`, `config`, `startup::start`, `transport::advertise`, `security::join_token` | the way from settings to a running node |
-//! | [`runtime::traits`], `transport::system` | the interface to sockets, names, clock, randomness and threads, and its implementation with the system |
-//! | `runtime::clock` | the time of a node, and the only reader of the system's clock and randomness |
-//! | `driver` | the loop |
-//! | `state::command`, `state::shared` | the requests of handles to the loop, and the data that handles read without it |
-//! | `driver::tasks` | tasks that take time: accept, dial, resolve, sign, verify |
-//! | `transport::quic_fallback` | whether a member is dialled over QUIC or TCP |
-//! | [`transport`] | sockets, TLS, frames, and the task of a message connection |
+//! | `api` | [`Node`] with its events, live view and quorum status, and [`AdminHandle`] |
+//! | `config`, `error` | [`NodeConfig`], and the reasons why a node does not start or has stopped |
+//! | [`startup`] | [`NodeBuilder`], the start of a node, and dry runs for `phalanx doctor` |
+//! | `driver` | the event loop, its background tasks, and the reload of certificates |
+//! | `state` | the state that the driver shares with handles, and their commands |
 //! | `messenger` | [`Messenger`]: messages and streams between members, and HTTP over streams |
-//! | `api::node`, `api::events`, `error` | [`Node`], [`EventStream`], and the reasons why a node does not start, does not join or has ended |
-//! | `api::live_view` | the members that an application can give work to, and how a node retires |
-//! | `api::quorum` | whether the node is with the majority |
-//! | `state::connections`, `telemetry::handshake_stats`, `api::admin` | facts and actions for operators that an application does not need |
-//! | `metrics` | all metrics of a node in one table, and the formats of Prometheus |
-//! | [`startup::dry_run`] | a check for `phalanx doctor`: joins without joining |
-//! | [`security::rotation`] | the certificates that a node trusts and presents while its files change |
-//! | `driver::cert_reload`, `security::expiry` | certificates that change or expire while the node runs |
-//! | `telemetry::log`, `telemetry::log_limiter` | the log, and a limit on lines that strangers can cause |
+//! | [`security`] | certificate rotation, expiry warnings and the join token |
+//! | `telemetry` | the log with its rate limits, and handshake statistics |
+//! | `metrics` | the table of all metrics, and the Prometheus formats |
+//! | [`transport`] | sockets, TLS, QUIC, framing, and the task of a message connection |
+//! | [`runtime`] | the traits for sockets, DNS, time, randomness and threads, and the node's clock |
 //!
 //! # Invariants
 //!
 //! * The loop never waits for another node. Separate tasks do all slow work, and each reports one
 //!   result.
-//!   outcome.
 //! * A node with TLS never acts on plaintext, and a node without TLS never acts on TLS.
 //! * Each queue that another node can fill has a limit.
 //!

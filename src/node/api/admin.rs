@@ -21,7 +21,7 @@ use phalanx_protocol::membership::{
 };
 use phalanx_trust::{CertLoadError, TlsContext};
 
-/// Functions for the management port and for tests, which applications do not need.
+/// Administrative operations for the admin server and for tests. Applications do not need them.
 ///
 /// The package `phalanx` does not export it, so that its own interface stays small.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl<'a> AdminHandle<'a> {
         Self(node)
     }
 
-    /// Returns a signal that asks for a reload of the node's files.
+    /// Returns the signal that requests a reload of the node's files.
     #[must_use]
     pub fn reload_signal(&self) -> Arc<Notify> {
         Arc::clone(&self.0.shared.reload_signal)
@@ -75,7 +75,7 @@ impl<'a> AdminHandle<'a> {
         suspicions
     }
 
-    /// Returns the introductions of the other live members, each with its certificates, by id.
+    /// Returns the signed identities of the other live members, each with its certificates, by id.
     /// Without TLS, there are none.
     #[must_use]
     pub fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
@@ -111,7 +111,7 @@ impl<'a> AdminHandle<'a> {
     ///
     /// # Errors
     ///
-    /// [`ForgetError`]. Nothing has changed. A node that has ended knows no members.
+    /// [`ForgetError`]. Nothing has changed. A node that has stopped knows no members.
     pub async fn forget(&self, id: &MemberId) -> Result<(), ForgetError> {
         let id = id.clone();
         let forgotten = self
@@ -133,7 +133,7 @@ impl<'a> AdminHandle<'a> {
         self.0.shared.core().joining().cluster()
     }
 
-    /// Returns how many voters answer. `None` if the node does not ask them.
+    /// Returns how many voters respond, or `None` if the node does not track the quorum.
     #[must_use]
     pub fn quorum_count(&self) -> Option<QuorumCount> {
         let shared = &self.0.shared;
@@ -199,18 +199,18 @@ impl<'a> AdminHandle<'a> {
     ///
     /// # Errors
     ///
-    /// [`ConnectivityCheckError`]. No member was asked.
+    /// [`ConnectivityCheckError`]. No member was contacted.
     pub async fn check_connectivity(&self) -> Result<Vec<PeerCheckReport>, ConnectivityCheckError> {
         self.request_peer_checks(None).await
     }
 
-    /// Asks all live members to verify the certificates of a chain file that is not in use yet, as
-    /// in a handshake. This node verifies theirs with the certificates in that file. Therefore the
-    /// result shows the effect of a replacement of the present file. The private key is not needed.
+    /// Makes all live members verify a certificate chain that is not in use yet, as in a handshake.
+    /// This node verifies their chains against the same file. The result shows what would happen if
+    /// the file replaced the current one. The private key is not needed.
     ///
     /// # Errors
     ///
-    /// [`CertCheckError`]. No member was asked.
+    /// [`CertCheckError`]. No member was contacted.
     pub async fn check_certificates(
         &self,
         pem: Vec<u8>,
@@ -262,7 +262,7 @@ impl<'a> AdminHandle<'a> {
             .unwrap_or(Err(ConnectivityCheckError::NotRunning))
     }
 
-    /// Returns counters since the start, and present values.
+    /// Returns counters since the start, and current values.
     #[must_use]
     pub fn stats(&self) -> NodeStats {
         let DriverCounters {
@@ -282,7 +282,7 @@ impl<'a> AdminHandle<'a> {
     }
 }
 
-/// Counters since the start, and present values.
+/// Counters since the start, and current values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeStats {
@@ -291,11 +291,11 @@ pub struct NodeStats {
     /// The errors of the datagram socket. In most cases, a datagram was lost before it was sent.
     pub datagram_errors: u64,
     /// The number of wakeups that were late by more than a quarter of the probe interval, because
-    /// the process stood still.
+    /// the process was paused.
     pub late_wakes: u64,
     /// The links that were closed because the other end did not read.
     pub overflows: u64,
-    /// The message connections that were dialled over TCP, although this node uses QUIC. Either the
+    /// The message connections that were dialed over TCP, although this node uses QUIC. Either the
     /// member has no QUIC, or QUIC did not reach it.
     pub quic_fallbacks: u64,
     /// Commands that wait for the node.

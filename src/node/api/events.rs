@@ -74,7 +74,7 @@ impl EventStream {
         }
     }
 
-    /// Returns the next event, or `None` after the node has ended and all events were read.
+    /// Returns the next event, or `None` after the node has stopped and all events were read.
     /// [`Node::stopped`](crate::Node::stopped) then returns the reason. This method is cancel-safe.
     pub async fn next(&mut self) -> Option<StreamItem> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await

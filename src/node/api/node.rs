@@ -21,8 +21,8 @@ use phalanx_protocol::membership::{MemberMetadata, Membership, RefusalStats};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
-/// The pause before files are checked again that would exclude all members. The news of other
-/// members' new certificates may still be on the way.
+/// The delay before a reload that would distrust all members is retried. The new certificates of
+/// other members may still be propagating.
 const NO_OVERLAP_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The number of such pauses.
 const NO_OVERLAP_RETRIES: u32 = 3;
@@ -32,7 +32,8 @@ const NO_OVERLAP_RETRIES: u32 = 3;
 /// Call [`Node::leave`] at the end of `main`. It waits until the other members know that the node
 /// leaves. If a program forgets it, two things happen instead:
 ///
-/// * When the last clone is dropped, the node leaves in the background, as long as the runtime runs.
+/// * When the last clone is dropped, the node leaves in the background, as long as the runtime
+///   runs.
 /// * When the runtime ends, the node sends datagrams to say that it leaves. They may get lost. If
 ///   none arrives, the others declare the node dead.
 #[doc(alias = "agent")]
@@ -50,7 +51,7 @@ impl Node {
 
     /// Waits until the node is ready. It is ready if it knows another member, or if it has no
     /// contact point except itself. It is also ready if it has tried every contact point once and
-    /// none has refused it. The node goes on dialling in any case.
+    /// none has refused it. The node goes on dialing in any case.
     ///
     /// The node learns about further members a moment later. Therefore a request to one of them may
     /// still fail with [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use
@@ -58,7 +59,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] if the node has ended first, mostly because it was refused for good.
+    /// [`NodeStopped`] if the node has stopped first, mostly because it was refused permanently.
     pub async fn joined(&self) -> Result<(), NodeStopped> {
         let mut progress = self.shared.status.subscribe();
         let progress = progress
@@ -110,9 +111,9 @@ impl Node {
         self.shared.core().member(id).cloned()
     }
 
-    /// Returns a snapshot, and then all new events. No event is missing between them. Strangers can
-    /// cause [`Event::Refused`], so there are at most ten with the same code in a minute.
-    /// [`Node::refusals`] counts all.
+    /// Returns a snapshot, and then all new events. No event is missing between them.
+    /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
+    /// code in a minute. [`Node::refusals`] counts all.
     #[doc(alias = "subscribe")]
     #[must_use]
     pub fn events(&self) -> EventStream {
@@ -133,7 +134,7 @@ impl Node {
         self.shared.core().connections().refusals()
     }
 
-    /// Returns the proven connections to other members and their encryption, by member.
+    /// Returns the authenticated connections to other members and their encryption, by member.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionInfo> {
         let core = self.shared.core();
@@ -222,7 +223,7 @@ impl Node {
     /// Loads the join token and the certificate files at once, without waiting for the next check.
     /// If a certificate file has an error, nothing changes. The node trusts new certificates at
     /// once, and the old ones for some time. It presents its own new certificate as soon as the
-    /// members trust it. This method returns after the members were asked for the first time.
+    /// members trust it. This method returns after the first round of verification by the members.
     ///
     /// # Errors
     ///
@@ -279,17 +280,17 @@ impl Node {
         outcome.await.unwrap_or(Err(ReloadError::NotRunning))
     }
 
-    /// Waits until the loop of the node has run once. Returns `false` if the node has ended. This
-    /// is for watchdogs, because it does not return while the loop is blocked.
+    /// Waits until the event loop has run once. Returns `false` if the node has stopped. This is
+    /// for watchdogs, because it does not return while the loop is blocked.
     pub async fn health_check(&self) -> bool {
         self.run_on_driver(|_, _| ()).await.is_some()
     }
 
-    /// Finishes open work, leaves the cluster and stops. Returns how the node has ended. The result
-    /// is not [`StopReason::Left`] if the node was already ending for another reason.
+    /// Finishes open work, leaves the cluster and stops. Returns the stop reason, which is not
+    /// [`StopReason::Left`] if the node was already stopping for another reason.
     ///
-    /// Handlers, requests and streams in both directions can go on for up to `timeout`. After
-    /// that, they are cut off. In the meantime, other members give this node no new work, but its
+    /// Handlers, requests and streams in both directions can go on for up to `timeout`. After that,
+    /// they are cancelled. In the meantime, other members give this node no new work, but its
     /// handlers can still send requests to others. Then the node tells the other members that it
     /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
     ///
@@ -309,13 +310,14 @@ impl Node {
         self.stopped().await
     }
 
-    /// Waits until the node has ended, and returns the reason. Its ports are then free.
+    /// Waits until the node has stopped, and returns the reason. Its ports are then free.
     pub async fn stopped(&self) -> StopReason {
         wait_stopped(&mut self.shared.status.subscribe()).await
     }
 
-    /// Gives the state machine a command, and waits until all its outputs are carried out.
-    /// Therefore the caller sees the effect in every view. Returns `None` if the node has ended.
+    /// Runs a command on the state machine in the driver, and waits until all its outputs are
+    /// handled. The caller then sees the effect in every view. Returns `None` if the node has
+    /// stopped.
     pub(crate) async fn run_on_driver<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Membership, Timestamp) -> T + Send + 'static,

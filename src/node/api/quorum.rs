@@ -1,5 +1,4 @@
-//! [`Node::quorum`]: tells a program whether it may go on, because its node is with the majority
-//! of the cluster.
+//! [`Node::quorum`]: reports whether the node is in contact with a majority of the voters.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,15 +11,16 @@ use crate::state::shared::NodeState;
 use phalanx_protocol::membership::{EnvironmentChange, Membership, QuorumStatus};
 
 impl Node {
-    /// Returns whether this node is with the majority of the voters. Call it before each step that
-    /// only the majority may do. The answer is correct even if the process has just stood still.
+    /// Returns whether this node has quorum, which is contact with a majority of the voters. Call
+    /// it before each step that only the majority may take. The result is correct even directly
+    /// after a process pause.
     ///
     /// Set the voters with [`NodeBuilder::voters`](crate::NodeBuilder::voters). Without them, the
-    /// answer is always [`QuorumStatus::Unsure`]. After the node has ended, it is
+    /// answer is always [`QuorumStatus::Unknown`]. After the node has stopped, it is
     /// [`QuorumStatus::Minority`].
     ///
-    /// If the node is not a voter, it begins to ask the voters at the first call. Therefore its
-    /// first answer is [`QuorumStatus::Unsure`].
+    /// A node that is not a voter starts to poll the voters at the first call. Its first result is
+    /// therefore [`QuorumStatus::Unknown`].
     #[doc(alias = "split_brain")]
     #[must_use]
     pub fn quorum(&self) -> QuorumStatus {
@@ -33,17 +33,17 @@ impl Node {
         }
     }
 
-    /// Returns a receiver for the present standing and all later ones, for programs that start and
-    /// stop with it.
+    /// Returns a receiver for the current quorum status and all later ones, for programs that start
+    /// and stop work with it.
     ///
     /// ```no_run
     /// # async fn example(node: phalanx_node::Node) -> Result<(), tokio::sync::watch::error::RecvError> {
     /// use phalanx_protocol::membership::QuorumStatus;
     ///
-    /// let mut standing = node.watch_quorum();
-    /// standing.wait_for(|now| *now == QuorumStatus::Majority).await?;
+    /// let mut quorum = node.watch_quorum();
+    /// quorum.wait_for(|now| *now == QuorumStatus::Majority).await?;
     /// println!("begin");
-    /// standing.wait_for(|now| *now == QuorumStatus::Minority).await?;
+    /// quorum.wait_for(|now| *now == QuorumStatus::Minority).await?;
     /// println!("stop");
     /// # Ok(())
     /// # }
@@ -54,7 +54,7 @@ impl Node {
         self.shared.quorum.latest.subscribe()
     }
 
-    /// Makes the node ask the voters from now on. If there are none, logs the missing setting.
+    /// Starts to poll the voters. Logs a warning if none are configured.
     fn start_quorum_tracking(&self) {
         let mut core = self.shared.core();
         let is_tracking = |core: &Membership| core.quorum().next_timeout().is_some();
@@ -63,8 +63,8 @@ impl Node {
         }
         core.handle_environment_change(self.shared.clock.now(), EnvironmentChange::QuorumNeeded);
         if is_tracking(&core) {
-            // The loop must notice that it has to wake earlier. If the queue has no room, the
-            // commands in it already wake the loop.
+            // Wake the loop, because its next deadline is now earlier. If the queue is full, the
+            // commands in it wake the loop anyway.
             let wakeup = DriverCommand::Run(Box::new(|_, _| ()), oneshot::channel().0);
             let _ = self.commands.try_send(wakeup);
         } else {
@@ -77,24 +77,24 @@ impl Node {
     }
 }
 
-/// The newest standing, for all handles of a node.
+/// Publishes the latest quorum status to all handles of a node.
 #[derive(Debug, Default)]
 pub(crate) struct QuorumPublisher {
     latest: watch::Sender<QuorumStatus>,
     /// Set after the log has reported that there are no voters.
     warned: OnceLock<()>,
-    /// True from the time at which a majority answers until none does.
+    /// True from the time at which the quorum is gained until it is lost.
     has_majority: AtomicBool,
 }
 
 impl QuorumPublisher {
-    /// Notifies all readers, because the node has ended.
+    /// Notifies all readers, because the node has stopped.
     pub(crate) fn stop(&self) {
         self.latest.send_replace(QuorumStatus::Minority);
     }
 
-    /// Returns whether the log should report this standing. A node that was never with the majority
-    /// still waits for the others to start. This needs no warning.
+    /// Returns whether this status should be logged. A node that never had quorum is still waiting
+    /// for the others to start, which needs no warning.
     fn should_log(&self, status: QuorumStatus) -> bool {
         match status {
             QuorumStatus::Majority => !self.has_majority.swap(true, Ordering::Relaxed),
@@ -105,7 +105,7 @@ impl QuorumPublisher {
 }
 
 impl NodeState {
-    /// Notifies all readers if the standing has changed.
+    /// Notifies all readers if the quorum status has changed.
     pub(crate) fn update_quorum(&self, core: &Membership) {
         let voters = core.quorum();
         let now = self.clock.now();

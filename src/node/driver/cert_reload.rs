@@ -1,8 +1,8 @@
 //! [`CertReloader`]: loads certificate files again when they change while the node runs.
 //!
-//! The keeper owns the settings of TLS. It handles every change of certificates or of these
-//! settings, one after the other. Therefore an older read never replaces a newer one. The
-//! [`CertRotation`] decides when a running node uses the new files.
+//! The reloader owns the TLS configuration. It serializes all changes of certificates and settings,
+//! so an older read never replaces a newer one. [`CertRotation`] decides when the node uses the new
+//! files.
 //!
 //! It compares the contents of the files, and does not watch their names. If an orchestrator mounts
 //! secrets, the file is a link through a directory that is replaced as a whole. A program that
@@ -31,24 +31,23 @@ use phalanx_trust::{TlsConfig, TlsContext};
 
 /// The time without a change after which files are loaded.
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
-/// The most requests that wait for the keeper.
+/// The maximum number of requests that wait for the reloader.
 pub(crate) const REQUESTS_MAX: usize = 8;
-/// The keeper uses at most one part in this number of its time to look for members that need former
-/// trusted certificates.
+/// The inverse of the share of time that reviews of the previous anchors may use.
 const REVIEW_SHARE: u32 = 100;
 
-/// The pause between two log lines about members that need former trusted certificates.
+/// The interval between warnings about members that still need previous anchors.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Loads changed certificates while the node runs. See the [module documentation](self).
 pub(crate) struct CertReloader {
-    /// The present settings, which are the paths of the files and the identity rules.
+    /// The current settings, which are the paths of the files and the identity rules.
     pub(crate) options: TlsConfig,
     /// The SHA-256 of the contents of the files, read before they were last loaded.
     pub(crate) loaded: Option<[u8; 32]>,
-    /// The pause between two checks of the files.
+    /// The interval at which the files are polled.
     pub(crate) interval: Duration,
-    /// The longest time for which the trusted certificates of former files count.
+    /// The maximum time for which previous anchors stay trusted.
     pub(crate) overlap: Duration,
     pub(crate) clock: NodeClock,
     pub(crate) requests: mpsc::Receiver<ReloadRequest>,
@@ -117,7 +116,7 @@ impl CertReloader {
                     if reply.is_some() || error != last_error {
                         tracing::error!(%error, "keeping the old certificates, because the new ones have an error");
                     }
-                    // If the present files are refused, the cause is not in these files.
+                    // If the current files are refused, the cause is not in these files.
                     if hash != self.loaded {
                         last_error = error;
                     }
@@ -179,8 +178,8 @@ impl CertReloader {
         self.clock.runtime.run_blocking(load).await
     }
 
-    /// Drops former trusted certificates that no member needs any more. Logs a warning for each
-    /// member that needs them. A reminder names all of them again.
+    /// Drops previous anchors that no member needs any more. Logs a warning for each member that
+    /// needs them. A reminder names all of them again.
     async fn review(&self, results: &mpsc::Sender<TaskResult>, is_reminder: bool) {
         let shared = Arc::clone(&self.shared);
         let file = self.options.ca_file().display().to_string();
@@ -254,8 +253,8 @@ fn has_peer_with_same_files(shared: &NodeState, files: &TlsContext) -> bool {
     })
 }
 
-/// Refuses a change after which the node would trust no member. It applies to files that must count
-/// alone, and to other rules.
+/// Rejects a reload after which the node would trust no member. This can happen without an overlap,
+/// or with new identity rules.
 fn ensure_some_member_trusted(
     shared: &NodeState,
     next: &TlsContext,

@@ -1,6 +1,7 @@
-//! Certificates that change while the node runs. The [`CertReloader`](crate::driver::cert_reload::CertReloader) loads them.
-//! The core finds out when the members would trust a new one. The driver then lets TLS present it,
-//! as soon as the node's introduction names it.
+//! Certificates that change while the node runs. The
+//! [`CertReloader`](crate::driver::cert_reload::CertReloader) loads them. The state machine finds
+//! out when the members would trust a new one. The driver then lets TLS present it, as soon as the
+//! node's signed identity names it.
 
 use std::time::Duration;
 
@@ -20,11 +21,12 @@ const CLOCK_STEP: Duration = Duration::from_secs(5);
 /// The steps of a renewal that were already logged.
 #[derive(Debug)]
 pub(super) struct RenewalProgress {
-    /// The pause before members are asked again.
+    /// The interval at which members verify the new certificate again.
     retry_interval: Duration,
-    /// The callers that wait until the members were asked, each with the certificate that the node presented before.
+    /// The callers that wait for the first round of verification, each with the certificate that
+    /// the node presented before.
     callers: Vec<(ReloadReply, [u8; 32])>,
-    /// The certificate that waits, and the number of rounds in which the members were asked.
+    /// The pending certificate, and the number of completed verification rounds.
     reported: Option<([u8; 32], u32)>,
     /// The last text in the log.
     last_warning: String,
@@ -42,8 +44,8 @@ impl RenewalProgress {
 }
 
 impl Driver {
-    /// Tells the core if the wall clock was set. If this node's own certificate is not valid at the
-    /// new time, the new time is probably wrong.
+    /// Tells the state machine if the wall clock was set. If this node's own certificate is not
+    /// valid at the new time, the new time is probably wrong.
     pub(super) fn check_wall_clock(&mut self) {
         let wall_time = self.clock.wall();
         let wall_clock = WallClock::new(self.clock.now(), wall_time);
@@ -68,8 +70,9 @@ impl Driver {
         });
     }
 
-    /// Handles the node's own signed introduction. If it names a new certificate, TLS presents that
-    /// from now on. Earlier, another node would see a certificate that no introduction names yet.
+    /// Handles the node's own signed identity. If it names a new certificate, TLS presents that
+    /// from now on. Earlier, another node would see a certificate that no signed identity names
+    /// yet.
     pub(super) fn handle_signed_identity(&mut self, identity: SignedIdentity) {
         let claims = IdentityClaims::decode(&identity.claims);
         self.feed(|core, now| core.handle_signed(now, identity));
@@ -172,7 +175,7 @@ impl Driver {
     }
 }
 
-/// Returns the reason why a certificate waits. The text is empty before the members were asked.
+/// Returns why a new certificate is still pending. The text is empty before the first round.
 fn waiting_reason(waiting: &PendingCertificate) -> String {
     if waiting.rounds == 0 {
         return String::new();

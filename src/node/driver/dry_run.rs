@@ -1,4 +1,4 @@
-//! Joins that a node only rehearses, for `phalanx doctor`.
+//! Dry runs of joins, for `phalanx doctor`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use phalanx_protocol::admission::JoinOutcome;
 use phalanx_protocol::membership::DryRunOutcome;
 use phalanx_time::{ErrorChain, Timestamp};
 
-/// The rehearsals that are not complete.
+/// The dry runs in progress.
 pub(super) struct DryRunTracker {
     certificate: Option<OwnCertificate>,
     /// The results of the dials. Each has the failure that is reported if the join gets no further.
@@ -27,8 +27,8 @@ pub(super) struct DryRunTracker {
 }
 
 impl Driver {
-    /// Runs a node that rehearses joins at these addresses. Returns the receiver of the results.
-    /// `names` has the contact points that resolve to the addresses.
+    /// Runs a node that makes a dry run of a join at each address. Returns the receiver of the
+    /// results. `names` has the contact points that resolve to the addresses.
     pub(crate) fn dry_run_joins(
         mut self,
         names: BTreeMap<ContactPoint, Vec<SocketAddr>>,
@@ -77,7 +77,7 @@ impl DryRunTracker {
         self.dialed.insert(addr, (attempt, failure));
     }
 
-    /// Reports the result of a rehearsal. `refusal` has the facts that the log knows about the
+    /// Reports the result of a dry run. `refusal` has the facts that the log knows about the
     /// connection.
     pub(super) fn finish(&mut self, now: Timestamp, join: DryRunOutcome, refusal: LoggedRefusal) {
         let dialed = self.dialed.remove(&join.addr);

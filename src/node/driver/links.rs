@@ -22,7 +22,7 @@ use phalanx_protocol::admission::{LinkChange, LinkId, LinkInfo, OpenedLink};
 use phalanx_protocol::membership::Membership;
 use phalanx_time::ErrorChain;
 
-/// A connection that is being dialled.
+/// A connection that is being dialed.
 pub(super) struct PendingDial {
     pub(super) addr: SocketAddr,
     pub(super) task: AbortHandle,
@@ -32,7 +32,7 @@ pub(super) struct PendingDial {
 /// One open link.
 pub(super) struct OpenLink {
     pub(super) handle: LinkHandle,
-    /// The place among the unproven connections, if this connection was accepted.
+    /// The handshake permit of an accepted connection, until the peer is authenticated.
     permit: Option<Arc<HandshakePermit>>,
     /// The QUIC connection to which this link belongs as a stream.
     pub(super) quic: Option<quic::QuicConnection>,
@@ -76,7 +76,7 @@ impl Driver {
             quic.close(RefusalCode::ProtocolViolation);
             return self.close_link(id, LinkChange::Closed(RefusalCode::ProtocolViolation));
         }
-        // The core accepts no other frame unless the other end is proven.
+        // The state machine accepts these frames only from an authenticated peer.
         let is_authenticated = matches!(frame, Frame::Ready) || !frame.is_handshake();
         let mut result = Ok(());
         self.feed(|core, now| result = core.handle_frame(now, id, frame));
@@ -128,7 +128,7 @@ impl Driver {
         let permit = permit.map(Arc::new);
         match permit.clone() {
             None => self.tasks.spawn(task),
-            // A refused node may still read the refusal, so the connection keeps its place until
+            // A refused node may still read the refusal, so the connection keeps its permit until
             // the task ends.
             Some(permit) => {
                 let events = self.link_event_sender.clone();
@@ -170,8 +170,8 @@ impl Driver {
         }
     }
 
-    /// Returns the spans of a dial that the core asks for. A dial-back belongs to the join that
-    /// caused it.
+    /// Returns the spans of a dial that the state machine asks for. A dial-back belongs to the join
+    /// that caused it.
     pub(super) fn dial_spans(
         &self,
         core: &Membership,
@@ -196,7 +196,8 @@ impl Driver {
             .collect()
     }
 
-    /// Closes a link, unless the core has already done that, and tells the core the reason.
+    /// Closes a link, unless the state machine has already done that, and tells the state machine
+    /// the reason.
     pub(super) fn close_link(&mut self, id: LinkId, change: LinkChange) {
         if self.remove_link(id).is_some() {
             self.feed(|core, now| core.handle_link(now, id, change));

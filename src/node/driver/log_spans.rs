@@ -1,4 +1,5 @@
-//! [`ConnectionSpans`]: the common fields of all log lines about one connection, and of those about one join.
+//! [`ConnectionSpans`]: the common fields of all log lines about one connection, and of those about
+//! one join.
 //!
 //! The fields of a connection are `link`, `peer`, `role`, `purpose`, `member` and `correlation`.
 //! `role` is `dialer` or `listener`, for this node. `member` is the id that the other end claims.
@@ -68,7 +69,7 @@ impl ConnectionSpans {
         }
     }
 
-    /// Records the facts in the other end's hello, before the core handles the hello.
+    /// Records the facts in the other end's hello, before the state machine handles the hello.
     pub(super) fn record_hello(&mut self, hello: &[u8]) {
         let Ok(hello) = Hello::decode(hello) else {
             return;

@@ -1,5 +1,5 @@
-//! Connections for messages. The driver dials them for the pool, takes them over from the core, and
-//! tells the core how they end.
+//! Connections for messages. The driver dials them for the pool, takes them over from the state
+//! machine, and tells the state machine how they end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use phalanx_protocol::admission::{LinkChange, LinkId, PeerInfo};
 use phalanx_protocol::membership::Membership;
 use phalanx_time::ErrorChain;
 
-/// The most bytes on the way from a node to itself.
+/// The buffer size of a node's in-memory connection to itself.
 const LOOPBACK_BUFFER_LEN: usize = 256 * 1024;
 
 impl Driver {
@@ -60,7 +60,7 @@ impl Driver {
         self.tasks.spawn(async { drop(far.await) });
     }
 
-    /// Takes over a connection after both ends are proven.
+    /// Takes over a connection after both ends are authenticated.
     pub(super) fn hand_over(
         &mut self,
         core: &Membership,
@@ -69,7 +69,7 @@ impl Driver {
         side: Side,
         preamble: Option<Frame>,
     ) {
-        // If there is no link, the connection was cut. The core learns that elsewhere.
+        // The link was already closed. The state machine learns that elsewhere.
         let Some(open_link) = self.links.remove(&link) else {
             return self.message_dial_failed(link, RefusalCode::Unreachable);
         };
@@ -123,7 +123,7 @@ impl Driver {
         self.handed_over.insert(link, task);
     }
 
-    /// Closes a connection because the core asks for that.
+    /// Closes a connection because the state machine asks for that.
     pub(super) fn close_message_connection(&mut self, core: &Membership, link: LinkId) {
         let Some(task) = self.handed_over.remove(&link) else {
             return;
@@ -141,8 +141,8 @@ impl Driver {
         pool.feed(|pool, now| pool.handle_dial_failed(now, link, code));
     }
 
-    /// Tells the core that a connection has ended. `None` means that it was lost before it carried
-    /// data.
+    /// Tells the state machine that a connection has ended. `None` means that it was lost before it
+    /// carried data.
     pub(super) fn handle_messages_closed(&mut self, link: LinkId, closed: Option<ChannelClosed>) {
         self.handed_over.remove(&link);
         self.remove_link(link);

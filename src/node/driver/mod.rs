@@ -2,20 +2,20 @@
 //! carries out all outputs.
 //!
 //! ```text
-//!   datagram ─┐
-//! link event ─┤                                       ┌─> datagrams, frames
-//!    outcome ─┼─> one input ──> Membership ──> drain ─┼─> work: dial, resolve, sign, verify ──> outcome
-//!    command ─┤                                       └─> events
-//!   deadline ─┘
+//!    datagram ─┐
+//!  link event ─┤                              ┌─> datagrams, frames
+//! task result ─┼─> one input ──> Membership ──┼─> tasks: dial, resolve, sign, verify
+//!     command ─┤                              └─> events
+//!       timer ─┘
 //! ```
 //!
 //! Separate tasks do all slow work, and report an [`TaskResult`]. The loop itself never waits for
 //! another node.
 //!
-//! **Late wakeups.** After a pause of the process, the timers are due first, but the answers that
-//! would have stopped them are still unread in the sockets. Therefore, if a wakeup is late by more
-//! than a quarter of the probe interval, the loop first reads a limited number of these messages.
-//! Only then do the timers fire.
+//! **Late wakeups.** After a process pause, the timers are due first, but the acks that would have
+//! cancelled them are still unread in the sockets. If a wakeup is late by more than a quarter of
+//! the probe interval, the loop therefore reads a limited number of these messages before the
+//! timers fire.
 
 pub(crate) mod cert_reload;
 mod cert_renewal;
@@ -65,16 +65,16 @@ use phalanx_protocol::membership::{ContactPoint, FailedHandshake, Membership, Ou
 use phalanx_time::{ErrorChain, Timestamp, WallClock};
 use tasks::{DialConfig, TaskResult};
 
-/// The most datagrams that are read after a late wake. A socket's buffer holds fewer by default.
+/// The maximum number of datagrams that are read after a late wakeup. A socket's buffer holds fewer
+/// by default.
 const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
-/// The time that the tasks of the links get to read after a late wake.
+/// The time that the tasks of the links get to read after a late wakeup.
 const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
 /// The longest wait for acknowledgements that the node leaves, if its last handle was dropped.
 const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most link events that wait for the loop. If there is no room, the node reads nothing more
-/// from the link.
+/// The capacity of the queue of link events. A link stops reading while the queue is full.
 const LINK_EVENTS_MAX: usize = 256;
-/// The most outcomes that wait for the loop. If there is no room, the task waits.
+/// The capacity of the queue of task results. A task waits while the queue is full.
 const TASK_RESULTS_MAX: usize = 256;
 
 /// The number of sources that [`Driver::wait`] waits for.
@@ -108,7 +108,7 @@ pub(super) struct DriverSetup {
     pub(super) reloader: Option<CertReloader>,
     /// Other tasks that run as long as the node.
     pub(super) background: JoinSet<()>,
-    /// The pause before members are asked about a new certificate again.
+    /// The interval at which members verify a new certificate again.
     pub(super) reload_interval: Duration,
     /// The expected number of members.
     pub(super) cluster_size: usize,
@@ -122,9 +122,9 @@ pub(super) struct Driver {
     clock: NodeClock,
     wall_clock: WallClock,
     renewal: RenewalProgress,
-    /// The caller that waits for an examination.
+    /// The caller that waits for a connectivity check.
     connectivity_reply: Option<ConnectivityReply>,
-    /// `Some` only in a node that rehearses joins.
+    /// `Some` only during a dry run.
     dry_run: Option<DryRunTracker>,
     udp: Option<GossipSocket>,
     dial_config: DialConfig,
@@ -259,8 +259,8 @@ impl Driver {
         self.close().await;
     }
 
-    /// Waits for the next input. The sources take turns, so that a flood from one of them does not
-    /// delay the others. The same inputs always come in the same order.
+    /// Waits for the next input. The sources are polled round-robin, so that a flood from one of
+    /// them does not starve the others. The same inputs always come in the same order.
     async fn wait(&mut self) -> DriverInput {
         let Self {
             clock,
@@ -370,7 +370,7 @@ impl Driver {
     fn handle_datagram(&mut self, from: SocketAddr, len: usize) {
         let buffer = std::mem::take(&mut self.buffer);
         self.feed(|core, now| {
-            // The state machine counts errors. They get no answer.
+            // The state machine counts invalid datagrams. They get no reply.
             let _ = core.handle_datagram(now, from, &buffer[..len]);
         });
         self.buffer = buffer;
@@ -457,7 +457,7 @@ impl Driver {
         }
     }
 
-    /// Reads the messages that came while the process stood still, before the timers can declare
+    /// Reads the messages that came while the process was paused, before the timers can declare
     /// their senders dead.
     async fn catch_up(&mut self) {
         self.log.woken_late(self.clock.now());
@@ -490,7 +490,7 @@ impl Driver {
         self.wakeup.is_some_and(|at| self.clock.now() >= at + delay)
     }
 
-    /// Gives the core one input, and carries out all outputs.
+    /// Gives the state machine one input, and carries out all outputs.
     fn feed(&mut self, input: impl FnOnce(&mut Membership, Timestamp)) {
         let shared = Arc::clone(&self.shared);
         let mut core = shared.core();
@@ -513,8 +513,8 @@ impl Driver {
         }
     }
 
-    /// Tells other members without a runtime that this node leaves. It uses datagrams, and does not
-    /// wait for acknowledgements.
+    /// Announces the leave without a tokio runtime. It sends datagrams and does not wait for
+    /// acknowledgements.
     fn send_leave_datagrams(&self, udp: &GossipSocket) {
         let mut core = self.shared.core();
         let now = self.clock.now();
@@ -571,7 +571,7 @@ impl Drop for Driver {
     /// The runtime can end before the node, for example at the end of `main`. In that case this
     /// notifies callers that wait for the end of the node, and also the other members.
     fn drop(&mut self) {
-        // If the node itself has panicked, its core may not be able to send this.
+        // After a panic of the node itself, the state machine may be inconsistent.
         if let Some(udp) = self.udp.take()
             && !std::thread::panicking()
         {

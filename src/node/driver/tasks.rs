@@ -30,12 +30,11 @@ use phalanx_protocol::membership::{ChainId, ChainToVerify, ContactPoint, Transpo
 use phalanx_time::ErrorChain;
 use phalanx_trust::{IdentitySignature, TlsContext, VerifiedIdentitySignature};
 
-/// The pause after the system could not accept a connection, because the reason usually lasts for a
-/// while.
+/// The delay after a failed `accept`, because the cause usually lasts for a while.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The longest time that the system needs to close the files of a killed process.
+/// The maximum time that the system needs to close the files of a killed process.
 const CLOSING_TIME: Duration = Duration::from_millis(50);
-/// The pause after a signature that failed.
+/// The delay before a failed signature is retried.
 const SIGN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The result of a task.
@@ -54,7 +53,7 @@ pub(crate) enum TaskResult {
     MessagesClosed(LinkId, Option<ChannelClosed>),
     /// The error in certificates that a member would use, if there is one.
     ChainVerified(ChainId, Option<PeerCheckFailure>),
-    /// The answer of a member's host to a connection that only tests the port.
+    /// The result of a port check.
     PortChecked(u64, PortState),
     /// A connection was refused before it was secured.
     Refused { peer: SocketAddr, error: LinkError },
@@ -63,9 +62,9 @@ pub(crate) enum TaskResult {
     /// The node trusts or presents other certificates, or could not load them. A caller may wait
     /// for the result.
     TlsReloaded(Result<(), ReloadError>, Option<ReloadReply>),
-    /// The node's own signed introduction.
+    /// The node's own signed identity.
     Signed(SignedIdentity),
-    /// The result of verifying an introduction.
+    /// The result of verifying a signed identity.
     Verified(
         VerificationId,
         Result<VerifiedIdentitySignature, IdentityVerifyError>,
@@ -201,7 +200,7 @@ pub(crate) struct DialConfig {
     pub(crate) quic: Option<Arc<QuicDialer>>,
     pub(crate) source: IpAddr,
     pub(crate) runtime: Arc<dyn NodeRuntime>,
-    /// The present security settings. Each connection uses those that it finds here.
+    /// The current security settings. Each connection uses those that it finds here.
     pub(crate) security: watch::Sender<TransportSecurity>,
     pub(crate) handshake_timeout: Duration,
 }
@@ -254,7 +253,7 @@ pub(crate) async fn resolve(
     let _ = results.send(TaskResult::Resolved(contact, addrs)).await;
 }
 
-/// Signs the node's introduction with the certificate's key. If that fails, tries again, because
+/// Signs the node's signed identity with the certificate's key. If that fails, tries again, because
 /// the node cannot go on without it.
 pub(crate) async fn sign(
     runtime: Arc<dyn NodeRuntime>,
@@ -287,7 +286,8 @@ pub(crate) async fn sign(
     }
 }
 
-/// Verifies another node's introduction. A hostile chain keeps one worker busy, but never the loop.
+/// Verifies another node's signed identity. A byzantine chain keeps one worker busy, but never the
+/// loop.
 pub(crate) async fn verify(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,
@@ -303,7 +303,7 @@ pub(crate) async fn verify(
             source: None,
         })
     };
-    // The core waits for an answer, and has reserved a place for it.
+    // The state machine has reserved a slot for this verification, so it always needs a result.
     let verified = runtime.run_blocking(verify).await.unwrap_or_else(refused);
     let _ = results.send(TaskResult::Verified(id, verified)).await;
 }

@@ -1,4 +1,4 @@
-//! Requests of this node: their connections, and their repetitions.
+//! Requests of this node: their connections, and their retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 use phalanx_time::Timestamp;
 
-/// The number of members that are dialled at a time for one request to many. A thousand handshakes
-/// at once would delay the answers to probes.
+/// The maximum number of concurrent dials of one `request_all`. A thousand handshakes at once would
+/// delay the acks of probes.
 const CONCURRENT_DIALS_MAX: usize = 64;
 
 impl MessagingState {
@@ -90,7 +90,7 @@ pub(super) struct CallAttempts<'a> {
     to: &'a MemberId,
     started: Timestamp,
     deadline: Timestamp,
-    /// Limits how many members are dialled at a time.
+    /// Limits how many members are dialed at a time.
     dials: Option<&'a Semaphore>,
     retries: u32,
 }

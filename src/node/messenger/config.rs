@@ -17,12 +17,12 @@ pub struct MessagingConfig {
     /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
     /// have no such limit. Each connection in use can take up to four times as much memory.
     pub message_len_max: u64,
-    /// The most bytes of one stream that wait to be read, up to 1 GiB. A stream to this node moves
-    /// at most this many bytes per round trip. Each stream with a slow reader needs this much
-    /// memory.
+    /// The maximum number of bytes of one stream that wait to be read, up to 1 GiB. A stream to
+    /// this node moves at most this many bytes per round trip. Each stream with a slow reader needs
+    /// this much memory.
     pub stream_window: NonZeroU32,
-    /// The most streams that one member may have open to this node. Further ones wait. An HTTP
-    /// connection is a stream, even while it is idle.
+    /// The maximum number of streams that one member may have open to this node. Further ones wait.
+    /// An HTTP connection is a stream, even while it is idle.
     pub streams_max: NonZeroU32,
     /// The compression of messages from 1 KiB on, if the other end supports it. Streams are never
     /// compressed.
@@ -36,11 +36,11 @@ pub struct MessagingConfig {
     pub request_timeout: Duration,
     /// The time after which an unused connection is closed. Not zero.
     pub idle_timeout: Duration,
-    /// The most messages that one subject handles at the same time. The others wait.
+    /// The maximum number of messages that one subject handles at the same time. The others wait.
     pub handlers_max: NonZeroUsize,
-    /// The most one-way messages that wait for the handlers of one subject and count as taken.
-    /// Together they have at most 8 MiB, or twice the longest message if that is more. The senders
-    /// of further messages wait.
+    /// The maximum number of one-way messages that wait for the handlers of one subject and are
+    /// accepted. Together they have at most 8 MiB, or twice the longest message if that is more.
+    /// The senders of further messages wait.
     pub queue_len_max: NonZeroUsize,
 }
 

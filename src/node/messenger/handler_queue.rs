@@ -1,10 +1,10 @@
-//! [`HandlerQueue`]: one handler, its present work, and the messages that wait for it.
+//! [`HandlerQueue`]: one handler, its current work, and the messages that wait for it.
 //!
 //! * A handler works on a limited number of messages at a time. Further ones wait, and count
 //!   against their senders' credit. Therefore a slow handler slows its senders down, and no message
 //!   is dropped while its caller waits.
-//! * A one-way message is taken as soon as it is being handled or has a place in the queue. Its
-//!   sender is then notified.
+//! * A one-way message is accepted as soon as it is running or queued within the limits. Its sender
+//!   then gets an acknowledgement.
 //! * A handler is first polled on the task that received the message. It gets its own task only if
 //!   it does not finish at once.
 //! * A handler that panics has failed. A handler whose caller has gone is dropped.
@@ -35,7 +35,7 @@ pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Bytes, Handle
 pub(super) struct QueuedCall {
     call: IncomingCall,
     sender: Arc<VerifiedSender>,
-    /// True if the sender knows that the message is taken.
+    /// True if the sender knows that the message is accepted.
     is_accepted: bool,
 }
 
@@ -45,14 +45,14 @@ struct RunningCall {
     responder: Responder,
 }
 
-/// The most messages that a subject handles and stores at the same time.
+/// The limits on running and queued messages of one subject.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandlerLimits {
     /// Messages that are handled at a time.
     pub(super) running: NonZeroUsize,
-    /// The most one-way messages that wait and count as taken.
+    /// The maximum number of queued one-way messages that are accepted.
     pub(super) accepted: NonZeroUsize,
-    /// The most bytes of these messages. A single message may have more.
+    /// The maximum total size of these messages. A single message may exceed it.
     pub(super) accepted_len: usize,
 }
 
@@ -64,15 +64,15 @@ pub(super) struct HandlerQueue {
     state: Mutex<HandlerQueueState>,
 }
 
-/// The present work of a handler, and the messages that wait.
+/// The current work of a handler, and the messages that wait.
 #[derive(Default)]
 struct HandlerQueueState {
     running: usize,
     waiting: VecDeque<QueuedCall>,
-    /// The number of waiting one-way messages that count as taken, and their bytes.
+    /// The number of queued one-way messages that are accepted, and their total size.
     accepted: usize,
     accepted_len: usize,
-    /// The number of waiting one-way messages that do not count as taken.
+    /// The number of queued one-way messages that are not accepted yet.
     unaccepted: usize,
     /// The length of the queue at which messages without a caller are removed.
     prune_at: usize,
@@ -126,8 +126,8 @@ impl HandlerQueue {
         state.waiting.push_back(job);
     }
 
-    /// Refuses the messages that wait, because the handler is no longer registered. Messages that
-    /// count as taken are still handled.
+    /// Refuses the queued messages, because the handler is unregistered. Accepted messages are
+    /// still handled.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -206,7 +206,7 @@ impl HandlerQueue {
         }
     }
 
-    /// Returns the next waiting message. If none waits, a place becomes free.
+    /// Dequeues the next message. If there is none, the caller's concurrency slot is released.
     fn next(&self) -> Option<QueuedCall> {
         let mut state = self.lock();
         let next = state.waiting.pop_front();
@@ -247,14 +247,14 @@ impl QueuedCall {
 }
 
 impl HandlerQueueState {
-    /// Returns whether one more one-way message of this length may count as taken.
+    /// Returns whether one more one-way message of this length can be accepted.
     const fn can_accept(&self, len: usize, limits: &HandlerLimits) -> bool {
         let has_capacity = self.accepted == 0 || self.accepted_len + len <= limits.accepted_len;
         self.accepted < limits.accepted.get() && has_capacity
     }
 
-    /// Takes the first one-way message that does not count as taken yet, or removes it if its
-    /// sender has gone. Returns `false` if there is no room for it.
+    /// Accepts the first one-way message that awaits acceptance, or removes it if its sender has
+    /// gone. Returns `false` if the limits do not allow it.
     fn accept_next(&mut self, limits: &HandlerLimits) -> bool {
         let first = self
             .waiting
@@ -306,7 +306,7 @@ impl RunningCall {
         }
     }
 
-    /// Polls the handler until it answers, or until its caller has gone.
+    /// Polls the handler until it replies, or until its caller has gone.
     async fn finish(mut self) {
         let reply = tokio::select! {
             biased;

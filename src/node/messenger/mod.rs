@@ -2,25 +2,24 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `calls` | requests of this node: their connections, and their repetitions |
+//! | `calls` | requests of this node: their connections, and their retries |
 //! | `http` | servers and clients of HTTP and gRPC over streams |
 //! | `pool` | the open connections, and the callers that wait for one |
 //! | `registry` | the handler of each subject |
 //! | `handler_queue` | one handler, its work, and the messages that wait for it |
-//! | `request` | the data that a handler receives, and the possible answers |
+//! | `request` | the data that a handler receives, and the possible replies |
 //! | `config` | the options of messages |
 //! | `stats` | the results of this node's requests |
 //!
 //! ```text
-//! request(member) ── Pool ──┬── an open channel ─────────────────────────────────────┐
-//!                           └── driver ── core ── dial, proof ── HandOver ── driver ─┤
-//!                                                                                    └── transport::messages
-//! a member's call ── transport::messages ── Registry ── its handler ── answer
+//! request ── ChannelPool ──┬── an open channel ─────────────────┬── transport::messages
+//!                          └── dial, authenticate, `HandOver` ──┘
+//! a member's call ── transport::messages ── HandlerRegistry ── handler ── reply
 //! ```
 //!
-//! The core proves both ends of a connection before the pool uses it. It closes the connection when
-//! the member dies, leaves or is not trusted any more. A node reaches itself over a connection in
-//! memory, with the same code and the same limits.
+//! The state machine authenticates both ends of a connection before the pool uses it. It closes the
+//! connection when the member dies, leaves or is no longer trusted. A node reaches itself over an
+//! in-memory connection, with the same code and the same limits.
 
 mod calls;
 mod config;
@@ -79,9 +78,9 @@ const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin wi
 pub struct Messenger(Arc<MessagingState>);
 
 impl Messenger {
-    /// Registers a handler for the requests and one-way messages of a subject, until the
-    /// registration is dropped. Keep it, or call [`HandlerGuard::forever`]. It replaces a handler of
-    /// the same subject.
+    /// Registers a handler for the requests and one-way messages of a subject, until the guard is
+    /// dropped. Keep it, or call [`HandlerGuard::forever`]. It replaces a handler of the same
+    /// subject.
     ///
     /// ```no_run
     /// # use phalanx_node::{HandlerError, Messenger, Request};
@@ -99,9 +98,8 @@ impl Messenger {
     /// # }
     /// ```
     ///
-    /// [`IntoReply`] has the types that a handler may return, and [`HandlerError`] the errors that `?`
-    /// converts. A handler that uses variables of its surroundings needs
-    /// [`Messenger::handle_with`].
+    /// [`IntoReply`] lists the types that a handler may return, and [`HandlerError`] the errors
+    /// that `?` converts. A handler that captures variables needs [`Messenger::handle_with`].
     ///
     /// The handler runs on the task of the connection, so it may await but must not block. It is
     /// dropped when its caller has gone. A panic counts as a failure. A handler with a
@@ -156,8 +154,8 @@ impl Messenger {
         self.handle(subject, move |request| handler(state.clone(), request))
     }
 
-    /// Registers a handler for the streams of a subject, until the registration is dropped. Each
-    /// stream has its own task. The handler replaces an earlier one of the same subject.
+    /// Registers a handler for the streams of a subject, until the guard is dropped. Each stream
+    /// has its own task. The handler replaces an earlier one of the same subject.
     ///
     /// The handler returns `()` or a `Result`, and only the error counts. If it fails before it has
     /// accepted the stream, the member that opens the stream reads the error. Later errors are
@@ -217,7 +215,7 @@ impl Messenger {
             .await
     }
 
-    /// Like [`Messenger::request`], but with another time limit.
+    /// Like [`Messenger::request`], but with another timeout.
     ///
     /// # Errors
     ///
@@ -238,8 +236,8 @@ impl Messenger {
     /// [`MessagingConfig::request_timeout`] at most. Returns them in the order of the members. A
     /// member that is in the list twice gets two requests.
     ///
-    /// `to` may have ids, references to ids, or members of a [live view](crate::Node::live). Dropping
-    /// the future cancels the requests.
+    /// `to` may have ids, references to ids, or members of a [live view](crate::Node::live).
+    /// Dropping the future cancels the requests.
     ///
     /// ```no_run
     /// # async fn example(node: phalanx_node::Node) {
@@ -262,8 +260,8 @@ impl Messenger {
         self.0.call_all(to.collect(), subject, payload.into()).await
     }
 
-    /// Sends a one-way message to a member, and waits until the message is taken. At that time, the
-    /// message is being handled, or has a place in the handler's queue.
+    /// Sends a one-way message to a member, and waits until it is accepted. The message is then
+    /// running or queued at its handler.
     ///
     /// # Errors
     ///
@@ -279,7 +277,7 @@ impl Messenger {
         self.send_with_timeout(timeout, to, subject, payload).await
     }
 
-    /// Like [`Messenger::send`], but with another time limit.
+    /// Like [`Messenger::send`], but with another timeout.
     ///
     /// # Errors
     ///
@@ -312,8 +310,8 @@ impl Messenger {
         self.open_stream_with_timeout(timeout, to, subject).await
     }
 
-    /// Like [`Messenger::open_stream`], but with another time limit. The limit does not affect an
-    /// open stream.
+    /// Like [`Messenger::open_stream`], but with another timeout. The limit does not affect an open
+    /// stream.
     ///
     /// # Errors
     ///
@@ -386,8 +384,7 @@ impl MessagingState {
         Messenger(Arc::clone(self))
     }
 
-    /// Answers requests that other nodes themselves send with a [`RESERVED_SUBJECTS`] subject,
-    /// until the node stops.
+    /// Registers an internal handler for a [`RESERVED_SUBJECTS`] subject, until the node stops.
     pub(super) fn handle_reserved(
         &self,
         subject: &str,
@@ -466,8 +463,8 @@ impl MessagingState {
         let shutdown = async {
             let mut leaving = self.leaving.subscribe();
             let _ = leaving.wait_for(|leaving| *leaving).await;
-            // Active handlers may have to send requests to other members. Therefore connections are
-            // drained after that.
+            // Running handlers may have to send requests to other members, so the connections shut
+            // down only after them.
             if tokio::time::timeout(LEAVE_GRACE_PERIOD, self.registry.finished())
                 .await
                 .is_err()
@@ -487,13 +484,13 @@ impl MessagingState {
     }
 
     /// Lets open work finish. After that, or after `timeout`, the pool asks the driver to leave,
-    /// with [`PoolNodeTask::Leave`].
+    /// with [`NodeTask::Leave`].
     pub(super) fn leave(&self, timeout: Duration) {
         self.leaving.send_replace(true);
         self.pool.feed(|pool, now| pool.leave(now + timeout));
     }
 
-    /// Closes all connections and drops all handlers, because the node has ended.
+    /// Closes all connections and drops all handlers, because the node has stopped.
     pub(super) fn stop(&self, stop_reason: &StopReason) {
         self.leaving.send_replace(true);
         let (code, reason) = match stop_reason {
@@ -511,7 +508,7 @@ impl fmt::Debug for MessagingState {
     }
 }
 
-/// A connection's place in the pool. It exists as long as the task of the connection.
+/// Removes a connection from the pool when its task ends.
 struct PoolGuard {
     messaging: Arc<MessagingState>,
     to: MemberId,
@@ -529,14 +526,14 @@ impl Drop for PoolGuard {
 struct Dispatcher {
     registry: Arc<HandlerRegistry>,
     sender: Arc<VerifiedSender>,
-    /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end, because
-    /// its handlers may need each other to finish.
+    /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end,
+    /// because its handlers may need each other to finish.
     is_closed: Option<watch::Receiver<bool>>,
 }
 
 impl Dispatcher {
-    /// Returns whether this node refuses new work for a subject. It never refuses the questions
-    /// that other nodes themselves ask.
+    /// Returns whether this node refuses new work for a subject. Reserved subjects are never
+    /// refused.
     fn is_closed(&self, subject: &str) -> bool {
         let is_closed = self.is_closed.as_ref().is_some_and(|it| *it.borrow());
         is_closed && !subject.starts_with(RESERVED_SUBJECTS)

@@ -1,5 +1,5 @@
-//! [`ChannelPool`]: the node's open connections for messages. [`ConnectionPool`] makes the decisions. This
-//! module keeps the channels, the clock, and the callers that wait.
+//! [`ChannelPool`]: the node's open connections for messages. [`ConnectionPool`] makes the
+//! decisions. This module keeps the channels, the clock, and the callers that wait.
 //!
 //! A request asks the [`ConnectionPool`] only if there is no known open channel to its member.
 //! Otherwise it costs one look-up.
@@ -57,7 +57,7 @@ struct ChannelRequest {
     reply: oneshot::Sender<Result<ChannelRoute, MessageError>>,
 }
 
-/// The present use of all message connections.
+/// The current use of all message connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MessagingStats {
@@ -104,8 +104,8 @@ impl ChannelPool {
         }
     }
 
-    /// Returns an open channel to a member. If there is none, waits until `deadline`, first for a
-    /// place among `dials`.
+    /// Returns an open channel to a member. If there is none, acquires a permit of `dials` and
+    /// waits for a connection until `deadline`.
     pub(super) async fn channel(
         &self,
         to: &MemberId,
@@ -173,7 +173,7 @@ impl ChannelPool {
         self.clock.now()
     }
 
-    /// Returns the present statistics of the connections.
+    /// Returns the current statistics of the connections.
     pub(super) fn stats(&self) -> MessagingStats {
         let state = self.lock();
         let mut stats = MessagingStats {
@@ -307,7 +307,7 @@ impl PoolState {
     }
 }
 
-/// A caller's place in the queue. The caller waits as long as this exists.
+/// Removes a caller from the pool's waiters when it is dropped.
 struct WaiterGuard<'a> {
     pool: &'a ChannelPool,
     caller: PoolWaiter,

@@ -55,7 +55,7 @@ enum HandlerKind {
     Streams,
 }
 
-/// Keeps a handler registered until this is dropped. After that, the handler finishes its present
+/// Keeps a handler registered until this is dropped. After that, the handler finishes its current
 /// work. Messages that still wait are refused with
 /// [`MessageError::NoHandler`](phalanx_messages::MessageError::NoHandler). `let _ = …` drops it at
 /// once, and `let _name = …` keeps it until the end of the block.
@@ -65,7 +65,7 @@ pub struct HandlerGuard {
     kind: HandlerKind,
     subject: String,
     id: u64,
-    /// Closes after the handler is dropped. Its present work delays that.
+    /// Closes after the handler is dropped. Its current work delays that.
     handler: watch::Receiver<()>,
 }
 
@@ -240,15 +240,15 @@ impl HandlerGuard {
         self.registry = Weak::new();
     }
 
-    /// Unregisters the handler, and waits until its present work has ended.
+    /// Unregisters the handler, and waits until its current work has ended.
     ///
     /// ```no_run
     /// # async fn example(node: phalanx_node::Node, jobs: phalanx_node::HandlerGuard) {
-    /// # let patience = std::time::Duration::from_secs(20);
-    /// node.drain(patience).await; // The others give it no more jobs.
+    /// # let timeout = std::time::Duration::from_secs(20);
+    /// node.drain(timeout).await; // The others give it no more jobs.
     /// jobs.finish().await;
-    /// // Here no job is at work, and the node can still call others.
-    /// node.leave(patience).await;
+    /// // Here no job is running, and the node can still call others.
+    /// node.leave(timeout).await;
     /// # }
     /// ```
     pub async fn finish(self) {

@@ -1,4 +1,4 @@
-//! The input of a handler, and its possible answers.
+//! The input of a handler, and the values that it can return.
 
 use std::error::Error;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::transport::messages::{self, ByteStream, RemoteFailure};
 use phalanx_gossip::member::MemberId;
 use phalanx_time::ErrorChain;
 
-/// The proven other end of a connection.
+/// The authenticated peer of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct VerifiedSender {
     pub(crate) id: MemberId,
@@ -32,7 +32,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the sender, which is the member that has proven who it is on this connection.
+    /// Returns the sender, which is authenticated on this connection.
     #[must_use]
     pub fn sender(&self) -> &MemberId {
         &self.sender.id
@@ -209,7 +209,7 @@ impl IncomingStream {
         (incoming, unanswered)
     }
 
-    /// Returns the member that opens the stream. It has proven who it is on this connection.
+    /// Returns the member that opens the stream. It is authenticated on this connection.
     #[must_use]
     pub fn sender(&self) -> &MemberId {
         &self.sender.id

@@ -11,7 +11,7 @@ use phalanx_messages::MessageError;
 #[non_exhaustive]
 pub struct RequestStats {
     /// The round trips of successful calls. For a request, they end with the reply. For a message,
-    /// they end when it is taken.
+    /// they end when it is accepted.
     pub succeeded: RttHistogram,
     failed: [u64; MessageError::NAMES.len()],
 }

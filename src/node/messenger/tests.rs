@@ -15,7 +15,7 @@ use super::*;
 use crate::{Node, NodeBuilder, StopReason};
 use phalanx_protocol::membership::LiveMember;
 
-/// The longest time for any step of a test.
+/// The timeout of any step of a test.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn id(text: &str) -> MemberId {
@@ -240,7 +240,7 @@ async fn stateful_stream_handler_reports_errors() {
 #[tokio::test]
 async fn request_all_runs_concurrently_and_keeps_order() {
     let nodes = cluster(3).await;
-    // No handler answers before all have received the request.
+    // No handler replies before all have received the request.
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
     let _names = [0, 1, 2].map(|index| {
         let state = (Arc::clone(&barrier), index);

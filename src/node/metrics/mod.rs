@@ -1,8 +1,10 @@
-//! The metrics of a node, as values, as text, and for the `prometheus::HandlerRegistry` of the program.
+//! The metrics of a node, as values, as text, and for the `prometheus::HandlerRegistry` of the
+//! program.
 //!
-//! The core counts in plain integers, and returns them on request. Therefore metrics delay no
-//! datagram. One table, [`METRICS`], has the name, the meaning and the reading of each metric. The
-//! management port adds its own [`MetricDefinition`]s, and a test writes `docs/reference/metrics.md` from both.
+//! The state machine counts in plain integers, and returns them on request. Therefore metrics delay
+//! no datagram. One table, [`METRICS`], has the name, the meaning and the reading of each metric.
+//! The admin server adds its own [`MetricDefinition`]s, and a test writes
+//! `docs/reference/metrics.md` from both.
 //!
 //! | module | owns |
 //! |---|---|
@@ -130,8 +132,8 @@ impl From<RttHistogram> for MetricValue {
 }
 
 impl Node {
-    /// Returns all metrics, for a program with its own metrics library. `docs/reference/metrics.md` has their
-    /// table.
+    /// Returns all metrics, for a program with its own metrics library. `docs/reference/metrics.md`
+    /// has their table.
     pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
         let snapshot = MetricsSnapshot::capture(self);
         METRICS.iter().flat_map(move |row| row.metrics(&snapshot))
@@ -145,9 +147,9 @@ impl Node {
         text(self.metrics())
     }
 
-    /// Returns the metrics for a [`prometheus::HandlerRegistry`]. They have the label `member` with the id
-    /// of this node, so one registry can have several nodes. The registry does not keep the node
-    /// running.
+    /// Returns the metrics for a [`prometheus::HandlerRegistry`]. They have the label `member` with
+    /// the id of this node, so one registry can have several nodes. The registry does not keep the
+    /// node running.
     #[must_use]
     pub fn collector(&self) -> PrometheusCollector {
         PrometheusCollector::new(self)

@@ -41,7 +41,7 @@ async fn prometheus_registry_collects_several_nodes() {
         assert!(text.lines().any(|it| it == line), "no {line} in:\n{text}");
     }
 
-    // The registry does not keep a node running, and reports no node that has ended.
+    // The registry does not keep a node running, and reports no node that has stopped.
     drop(two);
     let timeout = Duration::from_secs(10);
     let gone = async {

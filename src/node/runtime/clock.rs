@@ -2,9 +2,9 @@
 //! randomness.
 //!
 //! All code below the driver receives the time and its seed as arguments. Therefore a run of the
-//! core depends only on its inputs. The clock reads the wall clock once, at the start, and then
-//! counts with the monotonic clock. Therefore a change of the wall clock moves no deadline. Only
-//! the dates of certificates are compared with the present wall clock.
+//! state machine depends only on its inputs. The clock reads the wall clock once, at the start, and
+//! then counts with the monotonic clock. Therefore a change of the wall clock moves no deadline.
+//! Only the dates of certificates are compared with the current wall clock.
 
 use std::io;
 use std::sync::Arc;
@@ -38,12 +38,12 @@ impl NodeClock {
         }
     }
 
-    /// Returns the same certificates, for handshakes in the surroundings of the node.
+    /// Returns the same TLS context with the clock and randomness of the node's runtime.
     pub(crate) fn with_runtime(&self, trust: &TlsContext) -> TlsContext {
         trust.with_runtime(Arc::new(self.clone()), self.runtime.tls_random())
     }
 
-    /// Returns the present wall clock, for the dates of certificates.
+    /// Returns the current wall clock, for the dates of certificates.
     pub(crate) fn wall(&self) -> Timestamp {
         self.runtime.wall_clock()
     }

@@ -37,7 +37,7 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Does work that takes long. In production, it must not delay other tasks.
+    /// Runs blocking or CPU-heavy work. In production, it must not delay other tasks.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 
     /// Returns all addresses of a host, with this port. The list is never empty.
@@ -55,11 +55,10 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system. In most cases, the port is taken.
+    /// The error of the system. In most cases, the port is in use.
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>>;
 
-    /// Dials an address, from `source` if the target is reachable from there. There is no time
-    /// limit.
+    /// Dials an address, from `source` if the target is reachable from there. There is no timeout.
     ///
     /// # Errors
     ///
@@ -74,13 +73,13 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system. In most cases, the port is taken.
+    /// The error of the system. In most cases, the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
 }
 
 impl dyn NodeRuntime + '_ {
-    /// Does work that takes long, and returns its result. Returns `None` if the work panics, or if
-    /// the runtime ends.
+    /// Runs blocking work and returns its result. Returns `None` if the work panics or the tokio
+    /// runtime shuts down.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -120,7 +119,7 @@ impl dyn AsyncTcpStream {
 
 /// A port that accepts connections.
 pub trait AsyncTcpListener: fmt::Debug + Send + Sync {
-    /// Returns the next connection, and the address that has dialled.
+    /// Returns the next connection, and the address that has dialed.
     fn poll_accept(
         &self,
         context: &mut Context<'_>,

@@ -39,7 +39,7 @@ pub struct CertificateStatus {
     pub previous_anchors: Vec<PreviousAnchor>,
     /// The members that need these certificates, as far as the node knows.
     pub previous_needed_by: Vec<MemberId>,
-    /// The latest time at which the trust in them ends.
+    /// The latest time at which the overlap ends.
     pub overlap_deadline: Option<Timestamp>,
 }
 
@@ -55,7 +55,7 @@ pub struct NextCertificate {
     pub not_after: Timestamp,
     /// The latest time at which it is presented.
     pub deadline: Timestamp,
-    /// The members that did not trust it when they were last asked, and the reasons.
+    /// The members that did not trust it in the last round of verification, and the reasons.
     pub distrusted_by: BTreeMap<MemberId, PeerCheckFailure>,
 }
 

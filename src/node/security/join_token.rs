@@ -16,7 +16,8 @@ use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
 use phalanx_time::ErrorChain;
 use phalanx_trust::Secret;
 
-/// The most bytes of a file that are read. This is enough for two tokens and some lines of notes.
+/// The maximum number of bytes that are kept from a file. This is enough for two tokens and some
+/// comments.
 const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
 /// The shortest token that causes no warning, in bytes.
 const STRONG_LEN: usize = 16;

@@ -2,14 +2,14 @@
 //! change.
 //!
 //! ```text
-//! new files ─> 1 trust     their trusted certificates count at once, beside those of the former files
-//!              2 present   the new certificate is offered, and presented when the members would trust it
-//!              3 drop      the former trusted certificates go when no member needs them, or after the overlap
+//! new files ─> 1 trust     the new anchors are trusted at once, together with the previous ones
+//!              2 present   the new certificate is presented once the members would trust it
+//!              3 drop      the previous anchors go when no member needs them, or after the overlap
 //! ```
 //!
-//! The overlap ends only if the former trusted certificates are needed by a minority. If at least
-//! half of the nodes still need them at that time, the newest files are probably incomplete, and
-//! the cluster would fall apart. Therefore the overlap starts again.
+//! The overlap ends only if the previous anchors are needed by a minority. If at least half of the
+//! nodes still need them at that time, the newest files are probably incomplete, and the cluster
+//! would fall apart. Therefore the overlap starts again.
 //!
 //! No node waits for another one before it trusts more certificates. Therefore all nodes may get
 //! new files at once, or one after the other in any order. The node and the simulator use this
@@ -26,14 +26,13 @@ use phalanx_protocol::membership::{CertificateOffer, LocalCertificate, VerifiedI
 use phalanx_time::Timestamp;
 use phalanx_trust::{PeerRole, TlsContext};
 
-/// The most time by which a new certificate is presented earlier than necessary. It is shorter if
-/// little time is left.
+/// The maximum safety margin by which a new certificate is presented early. The margin is smaller
+/// if little time is left.
 const MARGIN_MAX: Duration = Duration::from_secs(5 * 60);
-/// The longest time by which a minority of members can delay a renewed certificate. The CA is the
+/// The maximum time by which a minority of members can delay a renewed certificate. The CA is the
 /// same, so these members need to correct at most a clock or a rule.
 const MINORITY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
-/// The number of successive reviews that must find that no member needs the former trusted
-/// certificates.
+/// The number of successive reviews that must find that no member needs the previous anchors.
 const IDLE_REVIEWS: u32 = 2;
 
 /// The certificates that a node trusts and presents. See the [module documentation](self).
@@ -41,13 +40,13 @@ const IDLE_REVIEWS: u32 = 2;
 pub struct CertRotation {
     /// The newest files.
     files: TlsContext,
-    /// Earlier files, each with the latest time at which the trust in their certificates ends.
+    /// The previous files, each with the end of its overlap.
     previous: Vec<(TlsContext, Timestamp)>,
     /// The newest files, together with the trusted certificates of the earlier ones.
     merged: TlsContext,
-    /// The present trust, with the certificate that the node uses.
+    /// The TLS context in use: the merged anchors and the presented certificate.
     current: TlsContext,
-    /// The certificate that our next introduction will name.
+    /// The certificate that our next signed identity will name.
     signing: Option<TlsContext>,
     dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
@@ -56,9 +55,9 @@ pub struct CertRotation {
     overlap: Duration,
 }
 
-/// The members that may need old trusted certificates. These are the members that were known when
-/// the files changed. A stranger with a leaked CA is not one of them, so it cannot prolong the
-/// trust in this CA.
+/// The members that may need previous anchors, which are those that were known when the files
+/// changed. An attacker with a leaked CA key is not among them, so it cannot prolong the trust in
+/// that CA.
 #[derive(Clone, Debug, Default)]
 struct AnchorDependents {
     leaves: BTreeSet<[u8; 32]>,
@@ -92,7 +91,7 @@ pub struct AnchorReview {
 }
 
 impl AnchorReview {
-    /// Returns the members that need the former trusted certificates.
+    /// Returns the members that need the previous anchors.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
         &self.needed_by
@@ -116,8 +115,8 @@ impl CertRotation {
         }
     }
 
-    /// Replaces the files. The trusted certificates of the former ones count for the time
-    /// `overlap`, or until no member needs them. `members` are all members that the node remembers.
+    /// Replaces the files. The previous anchors stay trusted for `overlap`, or until no member
+    /// needs them. `members` are all members that the node remembers.
     pub fn replace(
         &mut self,
         files: TlsContext,
@@ -152,8 +151,8 @@ impl CertRotation {
         self.current = self.merged.with_credentials_of(&self.current);
     }
 
-    /// Returns the trust that signs an introduction with these fields. It has the key of the
-    /// certificate that the fields name.
+    /// Returns the TLS context that signs these identity claims. It has the key of the certificate
+    /// that the claims name.
     pub fn signer(&mut self, claims: &[u8]) -> TlsContext {
         let leaf = IdentityClaims::decode(claims).map(|claims| claims.leaf);
         let is_named = |tls: &&TlsContext| Ok(*tls.leaf_sha256().as_bytes()) == leaf;
@@ -169,8 +168,8 @@ impl CertRotation {
         signer
     }
 
-    /// Presents the certificate with this hash from now on, because the node's introduction names
-    /// it. Returns whether the certificate has changed.
+    /// Presents the certificate with this hash from now on, because the node's signed identity
+    /// names it. Returns whether the certificate has changed.
     pub fn present(&mut self, leaf: &[u8; 32]) -> bool {
         let is_named = |tls: &mut TlsContext| tls.leaf_sha256().as_bytes() == leaf;
         let Some(signing) = self.signing.take_if(is_named) else {
@@ -213,8 +212,8 @@ impl CertRotation {
         review
     }
 
-    /// Drops the former trusted certificates if no member needs them any more, or if their time is
-    /// over. Returns whether it has dropped them.
+    /// Drops the previous anchors if no member needs them any more, or if their time is over.
+    /// Returns whether it has dropped them.
     pub fn apply_review(&mut self, review: AnchorReview, now: Timestamp) -> bool {
         let before = self.previous.len();
         self.dependents = review.dependents;
@@ -244,13 +243,13 @@ impl CertRotation {
 
 // Views.
 impl CertRotation {
-    /// Returns the present trust.
+    /// Returns the TLS context in use.
     #[must_use]
     pub const fn current(&self) -> &TlsContext {
         &self.current
     }
 
-    /// Returns the trust of only the newest files.
+    /// Returns the TLS context of the newest files alone.
     #[must_use]
     pub const fn files(&self) -> &TlsContext {
         &self.files
@@ -263,19 +262,20 @@ impl CertRotation {
         (!is_presented).then_some(&self.files)
     }
 
-    /// Returns the latest time at which the trust in old certificates ends, if there are any.
+    /// Returns the latest end of the overlap, if there are previous anchors.
     #[must_use]
     pub fn overlap_deadline(&self) -> Option<Timestamp> {
         self.previous.iter().map(|(_, ends)| *ends).max()
     }
 
-    /// Returns the members that needed the former trusted certificates in the last review.
+    /// Returns the members that needed the previous anchors in the last review.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
         &self.needed_by
     }
 
-    /// Offers the certificate of the files to the core, which asks the members every `retry_interval`.
+    /// Returns the offer of the new certificate to the state machine. The members verify it every
+    /// `retry_interval`.
     #[must_use]
     pub fn offer(&self, now: Timestamp, retry_interval: Duration) -> CertificateOffer {
         let chain = self.files.chain().iter();
@@ -289,12 +289,12 @@ impl CertRotation {
         }
     }
 
-    /// Returns the time at which the certificate in the files is presented although a minority does
-    /// not trust it, and the latest time. Both are now if only the files count, or if the present
-    /// certificate is revoked, because nodes with the same revocation file no longer answer. The
-    /// first is soon if the same CA has issued both certificates. Otherwise it is a little before
-    /// other nodes with new files stop trusting the CA of the present certificate, and before the
-    /// present certificate expires.
+    /// Returns two deadlines for presenting the new certificate: the one from which a distrusting
+    /// minority is overruled, and the final one. Both are now if there is no overlap. They are also
+    /// now if the current certificate is revoked, because nodes with the same revocation file no
+    /// longer respond. The first is soon if the same CA issued both certificates. Otherwise it is
+    /// shortly before the current certificate expires, or before nodes with new files stop trusting
+    /// its CA.
     fn switch_deadlines(&self, now: Timestamp) -> (Timestamp, Timestamp) {
         let Some(overlap) = self.previous.iter().map(|(_, ends)| *ends).min() else {
             return (now, now);

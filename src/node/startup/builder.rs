@@ -22,8 +22,8 @@ impl Node {
     }
 }
 
-/// Builds a node from single settings. It keeps the first mistake, and [`NodeBuilder::start`]
-/// reports it.
+/// Builds a node from single settings. It keeps the first error, and [`NodeBuilder::start`] reports
+/// it.
 #[derive(Debug)]
 #[must_use]
 pub struct NodeBuilder {
@@ -203,7 +203,7 @@ impl NodeBuilder {
     ///
     /// # Errors
     ///
-    /// [`StartError::Invalid`] for the first mistake.
+    /// [`StartError::Invalid`] for the first error.
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
         if self.config.id.is_none() {
             self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);

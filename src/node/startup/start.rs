@@ -32,7 +32,7 @@ use phalanx_protocol::crypto::Seed;
 use phalanx_protocol::membership::{EnvironmentChange, LocalMember, Membership, MembershipOptions};
 use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
-/// The most commands that wait for the driver.
+/// The maximum number of commands that wait for the driver.
 const COMMANDS_MAX: usize = 8;
 
 impl Node {

@@ -1,5 +1,5 @@
-//! [`DriverCommand`] and [`ReloadRequest`]: the requests of handles to the driver, and to the task that
-//! loads certificate files.
+//! [`DriverCommand`] and [`ReloadRequest`]: the requests of handles to the driver, and to the task
+//! that loads certificate files.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) enum DriverCommand {
 /// A command for the state machine.
 pub(crate) type MembershipCommand = Box<dyn FnOnce(&mut Membership, Timestamp) + Send>;
 
-/// The caller that waits for an examination.
+/// The caller that waits for a connectivity check.
 pub(crate) type ConnectivityReply =
     oneshot::Sender<Result<Vec<PeerCheckReport>, ConnectivityCheckError>>;
 
@@ -46,8 +46,8 @@ pub struct ReloadOutcome {
     /// The number of trusted certificates that the files no longer list. The node trusts them until
     /// no member needs them.
     pub previous_anchors: usize,
-    /// The members that would not trust the certificate yet. The node presents its former one until
-    /// they do.
+    /// The members that would not trust the certificate yet. The node presents its previous one
+    /// until they do.
     pub waiting_for: Vec<MemberId>,
     /// The latest time at which the node presents the certificate, if it waits.
     pub deadline: Option<Timestamp>,
@@ -61,7 +61,7 @@ pub(crate) type ReloadReply = oneshot::Sender<Result<ReloadOutcome, ReloadError>
 pub(crate) struct ReloadRequest {
     /// New settings, which replace the old ones if they are valid.
     pub(crate) options: Option<Box<TlsConfig>>,
-    /// True if the trust in former certificates must end now.
+    /// True if the previous anchors must be dropped at once.
     pub(crate) without_overlap: bool,
     /// The caller, if one waits.
     pub(crate) reply: Option<ReloadReply>,

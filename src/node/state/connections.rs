@@ -1,4 +1,4 @@
-//! [`ConnectionInfo`]: the facts about a node's proven connection that an application can see.
+//! [`ConnectionInfo`]: information about an authenticated connection, for applications.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,14 +9,14 @@ use crate::transport::tls::session::TlsSession;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::admission::LinkId;
 
-/// One proven connection to a member.
+/// One authenticated connection to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionInfo {
     /// The member at the other end.
     pub member: MemberId,
-    /// The address of the other end. If this node dialled, it is the member's advertised address.
-    /// Otherwise it has the port from which the member dialled.
+    /// The address of the other end. If this node dialed, it is the member's advertised address.
+    /// Otherwise it has the port from which the member dialed.
     pub peer: SocketAddr,
     /// True if this node opened it.
     pub is_dialed: bool,

@@ -23,7 +23,7 @@ use phalanx_protocol::membership::{Event, LiveView, Membership, Output, Verified
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// The most events that wait for a reader. A slower reader misses some.
+/// The maximum number of events that wait for a reader. A slower reader misses some.
 pub const EVENTS_MAX: usize = 1_024;
 
 /// The state that the driver and all handles share.
@@ -44,7 +44,7 @@ pub(crate) struct NodeState {
     /// `None` if QUIC is not configured.
     pub(crate) quic: Option<Arc<QuicStats>>,
     /// The certificates that the node trusts and presents, or `None` without TLS. If you need both
-    /// locks, lock the core first.
+    /// locks, lock the state machine first.
     pub(crate) rotation: Mutex<Option<CertRotation>>,
     /// Requests to load certificates again, if they come from files.
     pub(crate) reloads: Option<mpsc::Sender<ReloadRequest>>,
@@ -98,7 +98,7 @@ impl NodeState {
         }
     }
 
-    /// Locks the core, for one input or one view.
+    /// Locks the state machine, for one input or one view.
     pub(crate) fn core(&self) -> MutexGuard<'_, Membership> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -107,19 +107,19 @@ impl NodeState {
         self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the present trust, or `None` without TLS.
+    /// Returns the current trust, or `None` without TLS.
     pub(crate) fn tls(&self) -> Option<TlsContext> {
         let guard = self.rotation();
         guard.as_ref().map(|rotation| rotation.current().clone())
     }
 
-    /// Returns the verified introductions of all members that the node remembers.
+    /// Returns the verified identities of all members that the node remembers.
     pub(crate) fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
         self.core().certificates().all().cloned().collect()
     }
 
-    /// Publishes an event. The caller must hold the lock of the core, so that no snapshot is taken
-    /// between an event and its effect.
+    /// Publishes an event. The caller must hold the lock of the state machine, so that no snapshot
+    /// is taken between an event and its effect.
     pub(crate) fn publish(&self, at: Timestamp, event: Event) {
         self.published.fetch_add(1, Ordering::Relaxed);
         // There may be no reader.
@@ -153,7 +153,7 @@ impl NodeState {
     }
 }
 
-/// Waits until the node has ended, and returns how.
+/// Waits until the node has stopped, and returns why.
 pub(crate) async fn wait_stopped(status: &mut watch::Receiver<NodeStatus>) -> StopReason {
     let status = status.wait_for(|status| status.stop_reason.is_some()).await;
     // If the sender is gone, the end was not recorded.
@@ -171,7 +171,7 @@ pub(crate) struct LatestView {
     pub(crate) view: Arc<LiveView>,
     /// The version of this node's record in the view.
     version: MemberVersion,
-    /// True if the view has the effect of the present input.
+    /// True if the view has the effect of the current input.
     is_current: bool,
     is_stopped: bool,
 }
@@ -234,8 +234,8 @@ impl LiveViewPublisher {
 }
 
 impl LatestView {
-    /// Returns whether anything differs. If not, the former view stays, so that no reader is woken
-    /// without need.
+    /// Returns whether anything differs. If not, the previous view stays, so that no reader is
+    /// woken without need.
     fn replace(&mut self, view: LiveView) -> bool {
         let differs = *self.view != view;
         if differs {
@@ -246,7 +246,7 @@ impl LatestView {
 }
 
 /// Returns whether an event may change the set of live members or their metadata. Events that
-/// strangers can cause never do that.
+/// unauthenticated peers can cause never do that.
 const fn affects_live_view(event: &Event) -> bool {
     matches!(
         event,

@@ -1,4 +1,5 @@
-//! [`IsolationWarning`]: logs a warning while a node is alone, although it should have other members.
+//! [`IsolationWarning`]: logs a warning while a node is alone, although it should have other
+//! members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

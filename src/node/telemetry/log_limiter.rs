@@ -1,11 +1,12 @@
-//! [`LogLimiter`]: limits the number of log lines of each kind, so that strangers cannot fill the log.
+//! [`LogLimiter`]: limits the number of log lines of each kind, so that unauthenticated peers
+//! cannot fill the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_time::Timestamp;
 
-/// The most log lines of one kind in a [`WINDOW`].
+/// The maximum number of log lines of one kind in a [`WINDOW`].
 pub(crate) const LINES_MAX: u64 = 10;
 /// The time after which lines of a kind are logged again.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);

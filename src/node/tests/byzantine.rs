@@ -20,12 +20,12 @@ use phalanx_protocol::membership::{
     ByzantineNode, Event, MembershipStats, SybilMember, UNVALIDATED_PER_KEY_MAX,
 };
 
-/// The pause before an attack is repeated.
+/// The delay before an attack is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The incarnation of forged records. No honest member refutes that often in a test.
 const FORGED_INCARNATION: u32 = 1_000_000;
 
-/// A cluster whose last member is hostile.
+/// A cluster whose last member is byzantine.
 struct ByzantineCluster {
     cluster: TappedCluster,
     /// The events of the honest nodes.
@@ -94,7 +94,7 @@ impl ByzantineCluster {
         }
     }
 
-    /// Invents a member with the attacker's certificate, and adds it to the attacker's view.
+    /// Creates a sybil member with the attacker's certificate, and adds it to the attacker's view.
     async fn create_sybil(&self, name: &str, addr: SocketAddr) -> SybilMember {
         let tls = self.attacker().shared.tls().unwrap();
         let id = MemberId::new(name).unwrap();
@@ -115,8 +115,8 @@ impl ByzantineCluster {
         call(&mut ByzantineNode::new(&mut core, shared.clock.now()))
     }
 
-    /// Asserts that the honest nodes run, that news spreads between them, and that none of them was
-    /// ever removed from the view of another one.
+    /// Asserts that the honest nodes run, that updates spread between them, and that none of them
+    /// was ever removed from the view of another one.
     async fn assert_unharmed(mut self) {
         for node in self.honest() {
             assert!(node.health_check().await);

@@ -37,8 +37,7 @@ impl ClusterCa {
         self.0.der()
     }
 
-    /// Returns a certificate for `name`, and the trust of a node that asks dialers for
-    /// certificates.
+    /// Issues a certificate for `name`. Returns a TLS context that requests client certificates.
     pub(super) fn issue(&self, name: &str) -> TlsContext {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([name.to_owned()]).unwrap();
@@ -55,7 +54,7 @@ impl ClusterCa {
     }
 }
 
-/// Three members, and the taps before them.
+/// Three members, each behind a proxy.
 pub(super) struct TappedCluster {
     pub(super) ca: ClusterCa,
     pub(super) nodes: Vec<Node>,
@@ -138,8 +137,8 @@ impl TappedCluster {
         builder.start().await.unwrap()
     }
 
-    /// Waits until all nodes know each other, the last one in a later generation than `previous`, and
-    /// no updates are left.
+    /// Waits until all nodes know each other, the last one in a later generation than `previous`,
+    /// and no updates are left.
     async fn wait_converged(&self, previous: Generation) {
         let last = (SIZE - 1).to_string();
         let is_later = |(record, state): &(MemberRecord, MemberState)| {
@@ -198,7 +197,7 @@ impl TappedCluster {
             + stats.replayed
     }
 
-    /// Returns the address at which this node listens, behind its tap.
+    /// Returns the address at which this node listens, behind its proxy.
     pub(super) fn node_addr(&self, index: usize) -> SocketAddr {
         self.taps[index].node_addr
     }

@@ -27,7 +27,7 @@ use phalanx_gossip::wire::update::{encode_record, record_body};
 use phalanx_protocol::crypto::{GossipKeyPair, SecretGenerator, Seed};
 use phalanx_trust::{ALPN, TlsContext};
 
-/// The longest time that a node may take to close a connection with only false data.
+/// The maximum time that a node may take to close a connection with only false data.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The ways in which the injector connects.
@@ -227,8 +227,8 @@ impl FrameForger {
             .collect()
     }
 
-    /// Returns the best introduction that the injector can make, with its own certificate and its
-    /// own gossip key.
+    /// Returns the best signed identity that the injector can make, with its own certificate and
+    /// its own gossip key.
     fn signed_identity(&self, member: &Member) -> SignedIdentity {
         let claims = IdentityClaims {
             cluster: DEFAULT_CLUSTER.to_owned(),

@@ -1,5 +1,5 @@
-//! [`DatagramForger`]: makes the datagrams of an attacker who hears the whole cluster but has none of its
-//! keys.
+//! [`DatagramForger`]: makes the datagrams of an attacker who captures the whole cluster but has
+//! none of its keys.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) enum DatagramForgery {
     Plain,
     /// Random bytes.
     Random,
-    /// An unchanged captured datagram. Some are from former generations.
+    /// An unchanged captured datagram. Some are from previous generations.
     Replayed,
     /// Every kind of message, with a correct tag of another cluster's key.
     ForeignKey,

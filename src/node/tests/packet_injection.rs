@@ -30,8 +30,8 @@ const BURST: u64 = 32;
 /// refusals and the allocator have reached their sizes.
 const WARM_UP: u64 = 20_000;
 const TRIES: u64 = 100_000;
-/// The most memory that may stay in use. If 64 bytes of each datagram stayed, it would be six times
-/// as much.
+/// The maximum memory that may stay in use. If 64 bytes of each datagram stayed, it would be six
+/// times as much.
 const GROWTH_MAX_KIB: u64 = 1_024;
 
 /// The test runs in its own process, so that no other test affects the memory.
@@ -229,7 +229,7 @@ impl<'a> TrafficInjector<'a> {
         self.plain[victim] += u64::from(forgery == DatagramForgery::Plain);
     }
 
-    /// Sends everything that the injector can say to each node, in each way of connecting. Also
+    /// Sends everything that the injector can forge to each node, in each way of connecting. Also
     /// repeats captured streams.
     async fn connect(&mut self) {
         for victim in 0..SIZE {

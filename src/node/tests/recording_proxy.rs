@@ -1,5 +1,5 @@
-//! [`CapturingProxy`]: a proxy before a node, which forwards everything and keeps copies. It needs no
-//! privileges, because the node advertises the tap's address.
+//! [`CapturingProxy`]: a proxy before a node, which forwards everything and keeps copies. It needs
+//! no privileges, because the node advertises the proxy's address.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
-/// The most datagrams, and the most streams, that a tap keeps. It keeps the first ones, so that
-/// those of former generations stay.
+/// The maximum number of datagrams, and the maximum number of streams, that a proxy keeps. It keeps
+/// the first ones, so that those of previous generations stay.
 const CAPTURED_MAX: usize = 2_048;
-/// The most bytes of a stream that a tap keeps.
+/// The maximum number of bytes of a stream that a proxy keeps.
 const STREAM_LEN_MAX: usize = 16 * 1024;
 
 /// The proxy before one node.

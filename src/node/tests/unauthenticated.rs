@@ -1,5 +1,4 @@
-//! Strangers without a certificate open as many connections as they can. Nevertheless, members can
-//! join and leave.
+//! Unauthenticated peers open as many connections as they can. Members must still be able to join.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -18,13 +17,14 @@ use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::FRAME_MAGIC;
 use phalanx_trust::TlsContext;
 
-/// The number of addresses of strangers, and of the connections that each address holds.
+/// The number of addresses of unauthenticated peers, and of the connections that each address
+/// holds.
 const SOURCES: u8 = 64;
 const CONNECTIONS_PER_SOURCE: usize = 8;
 /// No handshake times out during a test, so a member can join only if it displaces another peer.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// The first bytes of strangers.
+/// The first bytes of unauthenticated peers.
 const SILENCE: &[u8] = &[];
 /// A TLS record with half a ClientHello.
 const HALF_HELLO: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 7, 7, 7, 7];
@@ -81,7 +81,7 @@ async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
     let member = start(trust(1), "1", Some(addr)).await;
     wait_for_members(&contact, 2).await;
     let attackers = flood(addr, bytes);
-    // After this time, the strangers have all the connections that they can get.
+    // After this time, the unauthenticated peers have all the connections that they can get.
     sleep(Duration::from_millis(500)).await;
     let joiner = start(trust(2), "2", Some(addr)).await;
     wait_for_members(&joiner, 3).await;

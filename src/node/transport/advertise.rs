@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use crate::runtime::traits::NodeRuntime;
 use phalanx_protocol::membership::ContactPoint;
 
-/// The longest time for resolving a name.
+/// The timeout for resolving a name.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Addresses that are reserved for documentation (RFC 5737, RFC 3849). They are routed like any

@@ -1,8 +1,8 @@
-//! Secures new connections. A raw connection becomes a [`SecuredStream`] one within a time limit, or is
-//! refused.
+//! The handshake of new connections. A TCP connection becomes a [`SecuredStream`] within the
+//! handshake timeout, or is refused.
 //!
-//! At the time limit, the connection is closed, whatever the other end does. Therefore it cannot
-//! keep a place among the unsecured connections for longer.
+//! At the timeout, the connection is closed whatever the peer does, so it cannot hold its handshake
+//! permit for longer.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -38,8 +38,8 @@ pub struct SecuredStream {
     pub correlation: Option<CorrelationId>,
 }
 
-/// The bytes of a secured connection. They come from a [`BoxedTcpStream`], from TLS over a socket, or from
-/// a stream of QUIC.
+/// The bytes of a secured connection. They come from a [`BoxedTcpStream`], from TLS over a socket,
+/// or from a stream of QUIC.
 pub type BoxedStream = Box<dyn AsyncStream>;
 
 /// Accepts or refuses a new connection. It reads the first byte and, with TLS, does the handshake.
@@ -98,14 +98,15 @@ async fn accept_protocol(
 pub struct DialTarget {
     /// The address.
     pub addr: SocketAddr,
-    /// The host names that resolve to it. See [`Trust::client_config`](phalanx_trust::Trust::client_config).
+    /// The host names that resolve to it. See
+    /// [`Trust::client_config`](phalanx_trust::Trust::client_config).
     pub hosts: Vec<String>,
     /// The address to dial from, or a wildcard.
     pub source: IpAddr,
 }
 
 impl From<SocketAddr> for DialTarget {
-    /// Creates a target that has only an address, and is dialled from any local address.
+    /// Creates a target that has only an address, and is dialed from any local address.
     fn from(addr: SocketAddr) -> Self {
         Self {
             addr,
@@ -115,12 +116,12 @@ impl From<SocketAddr> for DialTarget {
     }
 }
 
-/// Dials a target and secures the connection. The connection and the handshake each have the time
-/// limit `handshake_timeout`.
+/// Dials a target and makes the handshake. `handshake_timeout` applies to each of the two steps.
 ///
 /// # Errors
 ///
-/// [`LinkError`] with [`RefusalCode::Unreachable`] if nothing answers, or with the error of the handshake.
+/// [`LinkError`] with [`RefusalCode::Unreachable`] if nothing answers, or with the error of the
+/// handshake.
 pub async fn dial(
     target: DialTarget,
     runtime: &dyn NodeRuntime,

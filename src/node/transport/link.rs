@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! driver ──send──> queue (bounded in bytes) ──> burst ──> stream, flush
-//! driver <──LinkEvent── frame <── payload <── header, judged first <── stream
+//! driver <──LinkEvent── frame <── payload <── header, checked first <── stream
 //! ```
 //!
 //! * The length of a frame is checked before memory is allocated for it. The buffer grows with the
@@ -34,10 +34,10 @@ use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::frame::{EncodeError, FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The most bytes that may wait to be sent on one link.
+/// The maximum number of bytes that may wait to be sent on one link.
 pub const QUEUE_LEN_MAX: usize = 8 * 1024 * 1024;
-/// The most bytes that are read from a peer before the end of the handshake. `admission` already
-/// limits them to 32 KiB, so this is a second limit.
+/// The maximum number of bytes that are read from a peer before the end of the handshake.
+/// `admission` already limits them to 32 KiB, so this is a second limit.
 pub const HANDSHAKE_LEN_MAX: usize = 64 * 1024;
 
 /// Frames waiting to be sent are written together up to this many bytes.
@@ -102,7 +102,8 @@ impl LinkHandle {
     ///
     /// # Errors
     ///
-    /// [`LinkSendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would wait.
+    /// [`LinkSendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would
+    /// wait.
     pub fn send(&self, frame: &Frame) -> Result<(), LinkSendError> {
         if !frame.is_handshake() {
             self.lift_limit();
@@ -116,9 +117,9 @@ impl LinkHandle {
         Ok(())
     }
 
-    /// Removes the limit of [`HANDSHAKE_LEN_MAX`] bytes, because the peer is proven. Frames after its
-    /// `Ready` are now read. Sending the peer any frame that does not belong to the handshake has
-    /// the same effect.
+    /// Removes the limit of [`HANDSHAKE_LEN_MAX`] bytes, because the peer is authenticated. Frames
+    /// after its `Ready` are now read. Sending the peer any frame that does not belong to the
+    /// handshake has the same effect.
     pub fn lift_limit(&self) {
         self.shared.is_authenticated.store(true, Ordering::Relaxed);
         self.shared.resume.notify_one();

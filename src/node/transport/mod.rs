@@ -3,18 +3,18 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | [`tcp`] | TCP and UDP on the same port number, accepting, dialling |
+//! | [`tcp`] | TCP and UDP on the same port number, accepting and dialing |
 //! | [`udp`] | the datagram socket, whose errors never stop the node |
-//! | `tls::hello_tap` | the first bytes of a dialled connection, which give it its id in the logs |
-//! | [`tls::sniff`] | the first byte of an accepted connection, and the two fixed refusals |
+//! | `system` | the operating system as the runtime of a node |
+//! | `advertise` | name resolution, and the choice of the advertised address |
+//! | [`tls`] | protocol sniffing, the TLS handshakes, and the [`RefusalCode`] of each error |
 //! | [`quic`] | the alternative transport for messages, over UDP |
-//! | [`tls`] | the two TLS handshakes, and the [`RefusalCode`] for each of their errors |
-//! | [`signed_identity`] | the verification of introductions, with a code as its result |
-//! | [`tls::session`] | the encryption of a TLS connection |
-//! | [`pending_handshakes`] | places for connections of strangers |
-//! | [`handshake`] | a raw connection becomes a secured one, or is refused, within a time limit |
+//! | `quic_fallback` | the choice between QUIC and TCP for each member |
+//! | [`signed_identity`] | the verification of signed identities |
+//! | [`pending_handshakes`] | the limit on unauthenticated connections |
+//! | [`handshake`] | securing or refusing a new connection within the handshake timeout |
 //! | [`link`] | frames in and out of one secured connection |
-//! | [`messages`] | requests and streams on a proven connection |
+//! | [`messages`] | requests and streams on an authenticated connection |
 //!
 //! ```text
 //! raw ──first byte──> TLS handshake ──> secured ──> frames        all of it within handshakeTimeout
@@ -57,7 +57,7 @@ use phalanx_trust::{TlsContext, VerifyError};
 /// The longest wait for the last bytes of a refused peer. If a socket closes with unread bytes, the
 /// connection is reset, and the peer does not get the refusal.
 pub const LINGER: Duration = Duration::from_secs(1);
-/// The most bytes that are read and dropped after a refusal.
+/// The maximum number of bytes that are read and dropped after a refusal.
 pub const DRAIN_LEN_MAX: u64 = 64 * 1024;
 
 /// The security of connections. All have TLS, or none has.

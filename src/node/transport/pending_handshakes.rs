@@ -1,16 +1,16 @@
-//! [`PendingHandshakes`]: places for connections whose other ends are strangers.
+//! [`PendingHandshakes`]: limits the number of connections whose peers are not authenticated yet.
 //!
-//! No connection is refused. If all places are taken, a new connection gets the place of another
-//! one. The choice is such that attackers lose their places first:
+//! No connection is refused. At the limit, a new connection evicts another one. The victim is
+//! chosen so that attackers are evicted first:
 //!
-//! 1. It comes from the source that has the most places. Therefore an attacker needs as many
-//!    addresses as there are places before it can remove the only connection of another source.
+//! 1. It comes from the source with the most permits. An attacker therefore needs as many addresses
+//!    as there are permits to evict the only connection of another source.
 //! 2. Among these connections, it has sent nothing yet.
 //! 3. Among these, it is the oldest.
 //!
-//! If a silent connection loses its place, it is closed a second later, unless the number of such
-//! connections is above the number of places. Without this pause, a client with many connections
-//! would open them again at full speed, and leave the system no time for others.
+//! An evicted connection that has sent nothing is closed a second later, unless there are more such
+//! connections than permits. Without this delay, a client with many connections would reopen them
+//! at full speed and starve the others.
 //!
 //! OpenSSH also drops connections while too many are not authenticated (`MaxStartups`). It chooses
 //! them at random, regardless of their source.
@@ -31,10 +31,10 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 /// The time that a dialer has for its first byte. It is enough for two lost packets.
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time that a silent connection stays open after it has lost its place.
+/// The time for which an idle connection stays open after its eviction.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Places for connections whose other ends are strangers. Clones have the same places.
+/// The permits for unauthenticated connections. Clones share the permits.
 #[derive(Clone, Debug)]
 pub struct PendingHandshakes {
     capacity: usize,
@@ -43,10 +43,10 @@ pub struct PendingHandshakes {
 
 #[derive(Debug, Default)]
 struct PermitTable {
-    /// The holders, by the numbers of their places. Numbers rise, so the oldest is the first.
+    /// The holders by permit id. Ids increase, so the oldest is the first.
     holders: BTreeMap<u64, PermitHolder>,
     next_id: u64,
-    /// The number of connections that stay open without a place.
+    /// The number of evicted connections that are still open.
     lingering: usize,
 }
 
@@ -57,7 +57,7 @@ struct PermitHolder {
     evicted: Arc<Notify>,
 }
 
-/// The place of one connection. It is free again after it is given back or dropped.
+/// The permit of one unauthenticated connection. Dropping it releases it.
 #[derive(Debug)]
 pub struct HandshakePermit {
     table: Arc<Mutex<PermitTable>>,
@@ -67,7 +67,7 @@ pub struct HandshakePermit {
 }
 
 impl PendingHandshakes {
-    /// Creates a room with this number of places.
+    /// Creates a table with `capacity` permits.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self {
@@ -76,8 +76,8 @@ impl PendingHandshakes {
         }
     }
 
-    /// Gives a place to a new connection from this address. If no place is free, another connection
-    /// loses its own.
+    /// Returns a permit for a new connection from this address. If none is free, another connection
+    /// is evicted.
     #[must_use]
     pub fn acquire(&self, from: IpAddr) -> HandshakePermit {
         let mut table = lock(&self.table);
@@ -106,7 +106,7 @@ impl PendingHandshakes {
 }
 
 impl PermitTable {
-    /// Returns the connection that loses its place next. See the [module documentation](self).
+    /// Returns the next connection to evict. See the [module documentation](self).
     fn next_to_evict(&self) -> Option<u64> {
         let mut counts = BTreeMap::new();
         for holder in self.holders.values() {
@@ -126,13 +126,13 @@ impl PermitTable {
 }
 
 impl HandshakePermit {
-    /// Waits for the first byte of an accepted connection, for at most `first_byte_timeout`. Then does
-    /// `work` with it.
+    /// Waits for the first byte of an accepted connection, for at most `first_byte_timeout`. Then
+    /// does `work` with it.
     ///
     /// # Errors
     ///
-    /// [`RefusalCode::HandshakeTimeout`] if nothing came in time, or [`RefusalCode::Busy`] if another connection
-    /// has got the place. The connection is then closed.
+    /// [`RefusalCode::HandshakeTimeout`] if nothing came in time, or [`RefusalCode::Busy`] if the
+    /// connection was evicted. The connection is then closed.
     pub async fn run_handshake<Stream: AsyncTcpStream, Work: Future>(
         &self,
         stream: Stream,
@@ -171,13 +171,12 @@ impl HandshakePermit {
         }
     }
 
-    /// Gives the place back, because the other end is no longer a stranger.
+    /// Releases the permit, because the peer is authenticated.
     pub fn release(&self) {
         lock(&self.table).holders.remove(&self.id);
     }
 
-    /// Does the work of the connection. Returns `None` if another connection has got the place. In
-    /// that case, the work and the connection were dropped.
+    /// Runs `work` while the permit is held. After an eviction, drops `work` and returns `None`.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -216,7 +215,7 @@ mod tests {
         [10, 0, 0, host].into()
     }
 
-    /// Takes a place for each of these addresses. Some of the connections send a byte.
+    /// Acquires a permit for each of these addresses. Some of the connections send a byte.
     fn acquire_all(
         handshakes: &PendingHandshakes,
         from: &[(IpAddr, bool)],

@@ -1,10 +1,10 @@
-//! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a member, they
-//! use TCP.
+//! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a
+//! member, they use TCP.
 //!
 //! ```text
 //! member advertises QUIC? ──yes──> dial it, not for long ──secured──> QUIC
 //!            │ no                          │ refused, silence          ▲ again after a minute,
-//!            └──> TCP, said once <─────────┘ ─────────── then two, and so on
+//!            └──> TCP, logged once <───────┘ ─────────── then two, and so on
 //! ```
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
 use phalanx_time::ErrorChain;
 use phalanx_trust::TlsContext;
 
-/// The longest time for a QUIC handshake before TCP is tried. It is enough for a few round trips
+/// The timeout of a QUIC handshake, after which TCP is tried. It is enough for a few round trips
 /// and a lost datagram.
 const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which QUIC is tried again if it did not work. It doubles each time, because each
@@ -31,7 +31,8 @@ const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The longest such time.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
-/// The most members remembered as unreachable over QUIC. Others are tried each time.
+/// The maximum number of members that are remembered as unreachable over QUIC. Others are tried
+/// each time.
 const BLOCKED_MAX: usize = 1_024;
 
 /// The endpoint, and the members that it does not reach.
@@ -46,7 +47,7 @@ pub(crate) struct QuicDialer {
 #[derive(Clone, Copy, Debug)]
 struct QuicBackoff {
     retry_at: Instant,
-    /// The pause after the last attempt, or zero if the member has no QUIC.
+    /// The delay after the last attempt, or zero if the member has no QUIC.
     delay: Duration,
 }
 
@@ -168,7 +169,7 @@ impl QuicDialer {
     }
 }
 
-/// Returns the pause after another failed attempt.
+/// Returns the delay after another failed attempt.
 fn next_delay(previous: Duration) -> Duration {
     (previous * 2).clamp(RETRY_DELAY, RETRY_DELAY_MAX)
 }

@@ -1,4 +1,4 @@
-//! Verifies introductions: `wire` decodes them, and `trust` checks the certificates.
+//! Verifies signed identities: `wire` decodes them, and `trust` checks the certificates.
 
 use rustls::pki_types::CertificateDer;
 
@@ -13,8 +13,8 @@ use phalanx_trust::{
     VerifiedIdentitySignature, VerifyError,
 };
 
-/// The reason why an introduction is refused. Its owner learns only the code. The cause is only for
-/// the log of this node.
+/// The reason why a signed identity is refused. Its owner learns only the code. The cause is only
+/// for the log of this node.
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
 pub struct IdentityVerifyError {
@@ -24,7 +24,7 @@ pub struct IdentityVerifyError {
     pub source: Option<VerifyError>,
 }
 
-/// Verifies the certificates of an introduction, their identity with the claimed member id and
+/// Verifies the certificates of a signed identity, their identity with the claimed member id and
 /// host, and the signature.
 ///
 /// # Errors

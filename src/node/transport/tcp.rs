@@ -14,11 +14,11 @@ use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::udp::GossipSocket;
 use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream as Stream, NodeRuntime};
 
-/// The most accepted connections that may be open before their other ends are proven. A further one
-/// takes the place of another.
+/// The maximum number of accepted connections whose peers are not authenticated yet. A further one
+/// evicts another.
 pub const PENDING_HANDSHAKES_MAX: usize = 256;
 
-/// The most connections that wait to be accepted.
+/// The maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 1_024;
 /// The longest TCP segment, in bytes. With its headers it fits into 1,280 bytes. Every IPv6 network
 /// must carry such packets, and most tunnels do. On some paths, longer packets are lost without an
@@ -110,7 +110,7 @@ fn failed(protocol: &'static str, addr: SocketAddr) -> impl FnOnce(io::Error) ->
     }
 }
 
-/// The listening socket, and the room for connections whose other ends are not proven yet.
+/// The listening socket, with its limit on pending handshakes.
 #[derive(Debug)]
 pub struct ClusterListener {
     socket: Box<dyn AsyncTcpListener>,
@@ -124,7 +124,7 @@ pub struct AcceptedTcp {
     pub stream: Stream,
     /// The address of the client.
     pub peer: SocketAddr,
-    /// Its place among the unproven connections.
+    /// Its handshake permit.
     pub permit: HandshakePermit,
 }
 
@@ -251,7 +251,7 @@ pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()
     }
 }
 
-/// Returns how an operator can fix a shortage in the system, if `error` reports one.
+/// Returns the remedy if `error` reports that a system resource is exhausted.
 pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
     // `EMFILE` and `ENFILE` have these numbers on all Unix systems, and Rust has no error kind for
     // them.

@@ -24,7 +24,7 @@ use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 /// The longest payload of UDP over IPv4. A buffer for received datagrams has this length.
 pub const DATAGRAM_LEN_MAX: usize = 65_507;
 
-/// The pause after a failed receive. Without it, a lasting error would keep the processor busy.
+/// The delay after a failed receive. Without it, a lasting error would keep the processor busy.
 const RECEIVE_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// A datagram socket.
@@ -40,7 +40,7 @@ impl GossipSocket {
     ///
     /// # Errors
     ///
-    /// The error of the system. Most often, the port is taken.
+    /// The error of the system. Most often, the port is in use.
     pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> io::Result<Self> {
         Ok(Self {
             socket: runtime.bind(addr)?,

@@ -1,5 +1,5 @@
-//! The members that an application can give work to: [`Node::live`] and the functions that use it.
-//! A node that retires waits here until no other member gives it work.
+//! The live view: the members that an application can give work to. Draining removes a node from
+//! the live views of all members.
 
 #[cfg(test)]
 mod tests;
@@ -20,28 +20,30 @@ use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{BARRIER_SUBJECT, LiveView, Membership, PropagationBarrier};
 
-/// The time that a member has to answer before it is asked again.
+/// The timeout of one confirmation request.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before a member that did not know the news is asked again. It doubles each time.
+/// The first delay before a member that has not seen the update is polled again. It doubles each
+/// time.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// The longest pause.
+/// The maximum retry delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// The result of [`Node::drain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainResult {
-    /// The number of live members that know that the node retires.
+    /// The number of live members that know that the node is draining.
     pub acknowledged: usize,
     /// The live members that did not confirm it in time. They may still see this node as the owner
     /// of a key. If the list has the node itself, the node could not ask any member, because it did
-    /// not join in time or has ended.
+    /// not join in time or has stopped.
     pub unconfirmed: Vec<MemberId>,
 }
 
 impl Node {
     /// Returns the members that can be given work now, including this node. This is cheap, because
-    /// the view is computed only once for each change. After the node has ended, the view is empty.
+    /// the view is computed only once for each change. After the node has stopped, the view is
+    /// empty.
     ///
     /// After an event, the view has the effect of that event.
     #[doc(alias = "discover")]
@@ -51,7 +53,7 @@ impl Node {
         self.shared.live.view()
     }
 
-    /// Returns a receiver for the present view and all later ones. It does not keep the node
+    /// Returns a receiver for the current view and all later ones. It does not keep the node
     /// running.
     ///
     /// ```no_run
@@ -83,7 +85,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] if the node has ended, or ends first.
+    /// [`NodeStopped`] if the node has stopped, or stops first.
     pub async fn wait_until(
         &self,
         mut condition: impl FnMut(&LiveView) -> bool,
@@ -105,18 +107,18 @@ impl Node {
     /// live member has confirmed that. Then transfer the node's data to other members, and call
     /// [`Node::leave`]. Only a restart can undo this.
     ///
-    /// A node that retires still sends, answers and handles messages. For the time of a request, a
+    /// A draining node still sends, answers and handles messages. For the time of a request, a
     /// member may still use an old view. Therefore forward requests for a key to its new owner.
     /// `live().owner` returns it, because this node is in no view any more.
     ///
     /// Members that die or leave in the meantime do not count. If some members do not confirm
-    /// within `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to go on
-    /// waiting. If you drop the future, the node retires all the same.
+    /// within `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to
+    /// go on waiting. If you drop the future, the node drains all the same.
     ///
     /// If the node has not joined yet, it joins first. See [`Node::joined`].
     #[doc(alias = "decommission")]
     pub async fn drain(&self, timeout: Duration) -> DrainResult {
-        // There is nothing to do if the node has ended.
+        // There is nothing to do if the node has stopped.
         let _ = self.run_on_driver(Membership::drain).await;
         self.wait_propagated(PropagationBarrier::Draining, timeout)
             .await
@@ -145,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Waits until all live members know this, including members that join in the meantime.
+    /// Waits until all live members have passed the barrier, including members that join meanwhile.
     async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
         let expiry = sleep(timeout);
         tokio::pin!(expiry);
@@ -206,8 +208,8 @@ impl LiveViewReceiver {
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] has the reason why the node has ended. Before that error, the reader gets the
-    /// last view, which is empty.
+    /// [`NodeStopped`] has the reason why the node has stopped. Before that error, the reader gets
+    /// the last view, which is empty.
     pub async fn changed(&mut self) -> Result<(), NodeStopped> {
         tokio::select! {
             biased;
@@ -229,8 +231,8 @@ impl LiveViewReceiver {
     }
 }
 
-/// Asks a member until it confirms that it knows this, or answers that it leaves. A member that
-/// leaves begins no new work, so it need not know. Returns the member.
+/// Polls a member until it confirms the barrier or replies that it is leaving. A leaving member
+/// starts no new work, so it does not need the update. Returns the member.
 async fn confirm(
     shared: Arc<NodeState>,
     barrier: PropagationBarrier,
@@ -259,7 +261,7 @@ async fn confirm(
     }
 }
 
-/// Answers other members that ask whether this node knows their news.
+/// Registers the handler that tells other members whether their update has reached this node.
 pub(crate) fn serve_barrier_requests(shared: &Arc<NodeState>) {
     let weak = Arc::downgrade(shared);
     let reply = move |from: &MemberId, request: &[u8]| match weak.upgrade() {

@@ -3,8 +3,8 @@
 //!
 //! [`Messenger::listener`] serves an [axum](axum::serve()) router or a
 //! [tonic](tonic::transport::Server) service, and [`Messenger::connector`] reaches it from another
-//! member. Each HTTP connection is a stream, so it has the proof, the flow control and the transport
-//! of all streams.
+//! member. Each HTTP connection is a stream, so it has the authentication, the flow control and the
+//! transport of all streams.
 //!
 //! The host of a URI is a member id, as in `http://broker-1/orders`. [`host`] writes ids that a URI
 //! cannot have as they are.
@@ -35,7 +35,8 @@ use crate::transport::messages::ByteStream;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 
-/// The time after which a [`HttpClient`] closes an unused connection. A new one costs one round trip.
+/// The time after which a [`HttpClient`] closes an unused connection. A new one costs one round
+/// trip.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client for the HTTP servers of other members. See [`Messenger::http_client`]. Clones are
@@ -104,8 +105,8 @@ impl Messenger {
             .build(self.connector(subject))
     }
 
-    /// Returns a connector for other HTTP clients, which reaches the listeners of a subject by member
-    /// id. With tonic, pass it to
+    /// Returns a connector for other HTTP clients, which reaches the listeners of a subject by
+    /// member id. With tonic, pass it to
     /// [`connect_with_connector`](tonic::transport::QuicEndpoint::connect_with_connector).
     ///
     /// [`Node::leave`](crate::Node::leave) waits for the connections of the client, even for idle
@@ -178,7 +179,7 @@ impl HttpListener {
     pub fn leaving(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut leaving = self.leaving.clone();
         async move {
-            // An error means that the node has ended.
+            // An error means that the node has stopped.
             let _ = leaving.wait_for(|leaving| *leaving).await;
         }
     }
@@ -231,7 +232,7 @@ impl fmt::Debug for HttpListener {
     }
 }
 
-/// The member at the other end of an HTTP connection. The member has proven who it is.
+/// The authenticated member at the other end of an HTTP connection.
 ///
 /// Handlers of axum get it as `ConnectInfo<HttpPeer>`, if the router is served with
 /// `router.into_make_service_with_connect_info::<HttpPeer>()`. Services of tonic find it with

@@ -1,7 +1,7 @@
-//! [`ClockSkew`]: a difference between clocks. It is checked before a certificate is reported as the
-//! cause.
+//! [`ClockSkew`]: a difference between clocks. It is checked before a certificate is reported as
+//! the cause.
 //!
-//! If a contact point checks a rehearsed join, it sends its time. If it refuses our certificate
+//! If a contact point checks a join in a dry run, it sends its time. If it refuses our certificate
 //! because of the dates, it sends no time, but the dates give a limit. The certificate is valid by
 //! the clock here, because the node would not start otherwise. Therefore the contact point's clock
 //! is before or after these dates. In the same way, a contact point would not have started with a

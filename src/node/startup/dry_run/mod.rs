@@ -1,14 +1,14 @@
-//! Rehearses joins without joining, for `phalanx doctor`.
+//! Dry runs of joins, for `phalanx doctor`.
 //!
-//! A rehearsal does the same as the start of a node. It loads the same files, binds the same port,
-//! resolves the same names, and dials every address with the node's own credentials. The same
-//! driver runs the node. The only difference is that it asks each contact point to check a join
-//! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)), and does not
-//! join.
+//! A dry run starts like a node. It loads the same files, binds the same port, resolves the same
+//! names, and dials every address with the node's own credentials. The same driver runs it. The
+//! only difference is that each contact point validates the join
+//! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)) and does not commit
+//! it.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `while_running` | rehearsals while the node is already running |
+//! | `while_running` | dry runs while the node is already running |
 //! | `report` | the results |
 //! | `clock_skew` | differences between clocks |
 
@@ -29,10 +29,10 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use while_running::{local_dial_addr, prepare_with_fallback_port, recognize_running_node};
 
-/// The longest time for connecting and for a handshake. It is short, because an operator waits.
+/// The maximum handshake timeout in a dry run. It is short, because an operator is waiting.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Rehearses joins of a node through all its contact points.
+/// Makes a dry run of a join through each contact point of a node.
 ///
 /// # Errors
 ///

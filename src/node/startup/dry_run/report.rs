@@ -1,4 +1,4 @@
-//! [`DryRunReport`]: the results of rehearsed joins, by contact point and address.
+//! [`DryRunReport`]: the results of a dry run, by contact point and address.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,13 +10,13 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::{Fingerprint, TlsContext, VerifiedPeer};
 
-/// The results of rehearsed joins of a node.
+/// The results of a dry run of a node's joins.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DryRunReport {
     /// The member id of the node.
     pub id: MemberId,
-    /// The port that was bound for the rehearsal. It is free again.
+    /// The port that was bound for the dry run. It is free again.
     pub bound: SocketAddr,
     /// The address that the node advertises.
     pub advertised: SocketAddr,
@@ -58,10 +58,10 @@ pub struct DryRunAttempt {
     pub session: Option<TlsSession>,
     /// The certificate of the node that answered, if it is trusted.
     pub certificate: Option<VerifiedPeer>,
-    /// The member id of the node that answered, after it was proven.
+    /// The member id of the node that answered, after it was authenticated.
     pub member: Option<MemberId>,
-    /// The cluster of the node that answered. `None` before the node is proven, or if it has never
-    /// met another member.
+    /// The cluster of the node that answered. `None` before the node is authenticated, or if it has
+    /// never met another member.
     pub origin: Option<ClusterOrigin>,
     /// True if the address is the node's own. This is no failure.
     pub is_itself: bool,
@@ -76,8 +76,8 @@ pub struct DryRunAttempt {
 #[non_exhaustive]
 pub struct DryRunFailure {
     /// The step that fails: `resolve`, `connect`, `secure` (both ends verify certificates), `prove`
-    /// (both ends prove who they are), `judge` (the contact point checks the join) or `dial back`
-    /// (it connects to the advertised address).
+    /// (both ends prove who they are), `judge` (the contact point validates the join) or `dial
+    /// back` (it connects to the advertised address).
     pub step: &'static str,
     /// The code.
     pub code: RefusalCode,

@@ -1,6 +1,5 @@
-//! Rehearsals while the node itself is already running. The node has its port, so the rehearsal
-//! binds another one. The contact points dial back to the advertised address, and reach the running
-//! node.
+//! Dry runs while the node itself is already running. The node has its port, so the dry run binds
+//! another one. The contact points dial back to the advertised address, and reach the running node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +13,7 @@ use crate::transport::Transport;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// Prepares the resources of a node. If its port is taken, binds any free port, and returns the
+/// Prepares the resources of a node. If its port is in use, binds any free port, and returns the
 /// error too.
 pub(super) async fn prepare_with_fallback_port(
     config: &NodeConfig,

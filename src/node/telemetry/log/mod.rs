@@ -1,8 +1,9 @@
 //! Writes the log for operators. Each event has one line, and uses the same terms as JSON, metrics
 //! and docs.
 //!
-//! Others can cause some lines at any time. Strangers can connect, and members can suspect each
-//! other. The [`LogLimiter`] limits these lines and the events for readers. Counters are not limited.
+//! Others can cause some lines at any time. Unauthenticated peers can connect, and members can
+//! suspect each other. The [`LogLimiter`] limits these lines and the events for readers. Counters
+//! are not limited.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{ErrorChain, Timestamp};
 use tracing::field::display;
 
-/// The most stored refusals. One attempt at all contact points causes fewer.
+/// The maximum number of stored refusals. One attempt at all contact points causes fewer.
 const REFUSALS_MAX: usize = 64;
 
 /// The log of one node.
@@ -30,7 +31,7 @@ pub(crate) struct NodeLog {
     limiter: LogLimiter<(&'static str, RefusalCode)>,
     /// Counts the suspicions of each member.
     suspicions: LogLimiter<MemberId>,
-    /// The fault at one of the two ends. It is stored until the refusal is logged that it explains.
+    /// The error behind the next refusal, so that one log line can have both.
     pending_error: Option<String>,
     /// The latest refusals by this node and by others.
     refusals: VecDeque<LoggedRefusal>,
@@ -45,7 +46,7 @@ pub(crate) struct LoggedRefusal {
     correlation: Option<CorrelationId>,
     /// True if this node refused the other end.
     pub(crate) by_us: bool,
-    /// The exact fault, if this node knows it.
+    /// The exact error, if this node knows it.
     pub(crate) detail: Option<String>,
 }
 
@@ -144,7 +145,7 @@ impl NodeLog {
         }
     }
 
-    /// Logs why an introduction is refused, unless a refusal has already reported that.
+    /// Logs why a signed identity is refused, unless a refusal has already reported that.
     pub(crate) fn identity_refused(&mut self, now: Timestamp) {
         if let Some(error) = self.pending_error.take()
             && self.allow(
@@ -221,7 +222,7 @@ impl NodeLog {
         }
     }
 
-    /// Logs how many lines were left out, after their time has ended.
+    /// Logs how many lines were suppressed in the windows that have ended.
     pub(crate) fn report_suppressed(&mut self, now: Timestamp) {
         for ((what, code), lines) in self.limiter.take_suppressed(now) {
             tracing::warn!(lines, %code, "suppressed lines in the last minute: {what}");

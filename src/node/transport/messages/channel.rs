@@ -26,9 +26,8 @@ impl MessageChannel {
         Self { shared }
     }
 
-    /// Sends a request, and waits for the reply for at most `timeout`. If the peer has no room,
-    /// this waits and sends nothing. If you drop the future, the peer learns that the request is
-    /// cancelled.
+    /// Sends a request, and waits for the reply for at most `timeout`. Nothing is sent while the
+    /// peer grants no credit. Dropping the future cancels the request at the peer.
     ///
     /// # Errors
     ///
@@ -42,7 +41,7 @@ impl MessageChannel {
         self.call(subject, payload, timeout, true).await
     }
 
-    /// Sends a message, and waits until a handler's queue has taken it, for at most `timeout`.
+    /// Sends a message, and waits until a handler's queue has accepted it, for at most `timeout`.
     ///
     /// # Errors
     ///
@@ -82,7 +81,7 @@ impl MessageChannel {
         Ok(ByteStream::new(Arc::clone(&self.shared), id))
     }
 
-    /// Stops new requests and streams in both directions. The connection ends when all present ones
+    /// Stops new requests and streams in both directions. The connection ends when all current ones
     /// have ended.
     pub fn shutdown(&self) {
         self.shared.with(|state, now| state.session.shutdown(now));
@@ -111,7 +110,7 @@ impl MessageChannel {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Returns the present use of the connection.
+    /// Returns the current use of the connection.
     #[must_use]
     pub fn usage(&self) -> ChannelUsage {
         let state = self.shared.lock();
@@ -125,7 +124,7 @@ impl MessageChannel {
     }
 
     /// Sends a request and waits for the reply, or sends a message and waits until a handler's
-    /// queue has taken it.
+    /// queue has accepted it.
     pub(crate) async fn call(
         &self,
         subject: &str,
@@ -219,7 +218,7 @@ impl Drop for CancelOpenGuard<'_> {
     }
 }
 
-/// The error if the task was dropped while it ran, and has answered no caller.
+/// The error of calls whose session task was dropped before it completed them.
 const TASK_DROPPED: MessageError = MessageError::Closed {
     code: RefusalCode::Unreachable,
     delivery: DeliveryStatus::Unknown,

@@ -31,7 +31,7 @@ pub(super) async fn compress(
     }
     let plain = payload.clone();
     let compressed = move || EncodedPayload::compressed(payload, compression, supported);
-    // Without an answer, the runtime is about to end.
+    // There is no result if the runtime is shutting down.
     let compressed = runtime.run_blocking(compressed).await;
     compressed.unwrap_or_else(|| EncodedPayload::plain(plain))
 }

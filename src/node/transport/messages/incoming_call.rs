@@ -1,5 +1,5 @@
 //! [`IncomingCall`]: a request or message of the peer on its way to a handler. [`Responder`]: sends
-//! the answer.
+//! the reply.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use phalanx_messages::{
 };
 
 /// A request or message of the peer that no handler has begun. Until then, its bytes use the peer's
-/// window. If it is dropped, it fails like one whose handler gave no answer.
+/// window. If it is dropped, it fails like one whose handler gave no reply.
 pub struct IncomingCall {
     slot: CallSlot,
     subject: String,
@@ -28,14 +28,13 @@ pub struct IncomingCall {
     is_parked: bool,
 }
 
-/// Sends the answer to a request of the peer. If it is dropped without an answer, the request
-/// fails.
+/// Sends the reply to a request of the peer. If it is dropped without a reply, the request fails.
 pub struct Responder {
     slot: CallSlot,
     wants_reply: bool,
 }
 
-/// The place of a request in the session, until its last frame.
+/// The slot of a request in the session, until its last frame.
 struct CallSlot {
     shared: Arc<SharedSession>,
     id: InboundCallId,
@@ -72,7 +71,7 @@ impl IncomingCall {
         self.message.len()
     }
 
-    /// Returns whether the caller wants an answer. Otherwise it only waits until a handler takes
+    /// Returns whether the caller wants a reply. Otherwise it only waits until a handler accepts
     /// the message.
     #[must_use]
     pub const fn wants_reply(&self) -> bool {
@@ -91,10 +90,9 @@ impl IncomingCall {
         self.is_accepted || self.slot.is_wanted()
     }
 
-    /// Tells the caller of a one-way message that it has a place in a handler's queue. The message
-    /// will be handled even if the connection ends. Returns `false` if the caller has gone. In that
-    /// case, drop the message. For requests, this does nothing and returns whether the caller still
-    /// waits.
+    /// Acknowledges a one-way message as queued. The message will be handled even if the connection
+    /// ends. Returns `false` if the caller has gone. In that case, drop the message. For a request,
+    /// this only returns whether the caller still waits.
     pub fn accept(&mut self) -> bool {
         if !self.wants_reply && !self.is_accepted {
             let id = self.slot.id;
@@ -107,7 +105,7 @@ impl IncomingCall {
     }
 
     /// Marks a message that has to wait for a handler. If the caller gives up in the meantime, the
-    /// payload is dropped at once, and the peer can use the place and the bytes again. Returns
+    /// payload is dropped at once, and the peer can use the slot and the bytes again. Returns
     /// `false` if the caller has already gone. In that case, drop the message.
     pub fn park(&mut self) -> bool {
         if self.is_accepted || self.is_parked {
@@ -179,8 +177,8 @@ impl IncomingCall {
 }
 
 impl Responder {
-    /// Sends the answer. It is compressed if both ends support that. A one-way message gets no
-    /// answer.
+    /// Sends the reply. It is compressed if both ends support that. A one-way message gets no
+    /// reply.
     pub fn reply(mut self, result: Result<Bytes, RemoteFailure>) {
         let shared = &self.slot.shared;
         let result = match result {
@@ -225,7 +223,7 @@ impl Responder {
         Some((payload, self))
     }
 
-    /// Returns whether the caller wants an answer.
+    /// Returns whether the caller wants a reply.
     #[must_use]
     pub const fn wants_reply(&self) -> bool {
         self.wants_reply

@@ -4,7 +4,7 @@
 //! | module | owns |
 //! |---|---|
 //! | `budget` | the memory budget of each foreign key |
-//! | `incoming_call` | a request of the peer on its way to a handler, and the answer |
+//! | `incoming_call` | a request of the peer on its way to a handler, and the reply |
 //! | `channel` | the handle, with the requests and streams that this end begins |
 //! | `compression` | compression that does not delay other messages |
 //! | `shared` | the data that handles and the task share, behind one lock |
@@ -16,7 +16,7 @@
 //!         oneshot, wakers, Inbox <──events─── lock { Session } <──handle_bytes─── one read buffer
 //! ```
 //!
-//! A command takes the lock once for a short time, and wakes the task once. An answer needs one
+//! A command takes the lock once for a short time, and wakes the task once. A reply needs one
 //! oneshot channel. There is no task per message. No foreign code runs under the lock, neither an
 //! [`Inbox`] nor a waker of the application.
 
@@ -56,7 +56,7 @@ use task::SessionTask;
 /// member has two, if both ends dial at once.
 const FULL_WINDOWS_MAX: usize = 2;
 
-/// A connection whose ends are proven, as the driver hands it over.
+/// A connection whose ends are authenticated, as the driver hands it over.
 pub struct MessageIo {
     /// Its bytes.
     pub io: BoxedStream,
@@ -78,7 +78,7 @@ pub type CarriedFrames = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
 pub type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
 
 /// Receives the requests and streams that the peer begins. It runs on the task of the connection,
-/// so it must not block. It may keep them. They use the places and windows of the peer until they
+/// so it must not block. It may keep them. They use the slots and windows of the peer until they
 /// have ended.
 pub trait Inbox: Send + Sync {
     /// Handles a request or message of the peer.
@@ -105,7 +105,7 @@ impl ChannelClosed {
     }
 }
 
-/// The present use of a connection.
+/// The current use of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelUsage {
     /// The open requests and messages, in both directions.

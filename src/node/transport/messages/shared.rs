@@ -28,7 +28,7 @@ pub(super) struct SharedSession {
     started: Instant,
     runtime: Arc<dyn NodeRuntime>,
     compression: Compression,
-    /// The compressions that the peer supports, as soon as it has said so.
+    /// The compression algorithms that the peer supports, once its settings have arrived.
     peer_compressions: OnceLock<u8>,
     settings_received: Notify,
 }
@@ -218,7 +218,7 @@ impl SharedSession {
 }
 
 impl DeferredAction {
-    /// Returns whether this action is for the application, which may answer at once.
+    /// Returns whether this action is for the application, which may reply at once.
     pub(super) const fn is_for_inbox(&self) -> bool {
         matches!(self, Self::Call(_) | Self::Stream(_))
     }

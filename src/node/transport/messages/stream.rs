@@ -17,7 +17,7 @@ use super::{RemoteFailure, StreamError};
 use phalanx_messages::{ReadOutcome, StreamId, WriteOutcome};
 
 /// A stream that the peer has opened, and that was not accepted yet. If it is dropped, it is
-/// refused like one whose handler gave no answer.
+/// refused like one whose handler gave no reply.
 pub struct OfferedStream {
     shared: Arc<SharedSession>,
     id: StreamId,

@@ -6,7 +6,7 @@
 //!   flush.** See [`crate::transport::link`].
 //! * It always reads, unless the peer ignores its [`budget`](super::budget). Credit limits the
 //!   peer, so a slow application stops only its own callers.
-//! * It sends the output of commands before it reads, and also the answer to a short message,
+//! * It sends the output of commands before it reads, and also the reply to a short message,
 //!   because a caller waits for these.
 //! * After a pause of the process, it reads first, and only then lets timers fire. The silence may
 //!   have been its own.
@@ -32,7 +32,7 @@ use phalanx_time::Timestamp;
 
 /// The least number of bytes for one write. A new message waits behind all of them.
 const BURST_LEN_MIN: usize = 16 * 1024;
-/// The most bytes for one write, if the network takes them at once.
+/// The maximum number of bytes for one write, if the network takes them at once.
 const BURST_LEN_MAX: usize = 256 * 1024;
 /// A network is slow if it takes longer than this for a burst.
 const BURST_TIME_MAX: Duration = Duration::from_millis(20);
@@ -45,7 +45,7 @@ const READ_LEN_MAX: usize = 256 * 1024;
 const SHARED_READ_LEN: usize = 4 * READ_LEN_MAX;
 /// Messages up to this length are answered before more is read.
 const SHORT_LEN_MAX: usize = 4 * 1024;
-/// The most pieces in one write.
+/// The maximum number of pieces in one write.
 const PIECES_MAX: usize = 32;
 
 pub(super) struct SessionTask {
@@ -120,7 +120,7 @@ impl SessionTask {
         ChannelClosed { reason, source }
     }
 
-    /// Runs the connection until it has ended and all callers have their answers.
+    /// Runs the connection until it has ended and all callers have their replies.
     ///
     /// This runs one round, or two if the first was for only one message. If there is more to do,
     /// other tasks run first, because this round may have woken some of them. The task may then go
@@ -228,7 +228,7 @@ impl SessionTask {
             if is_done {
                 return has_ended;
             }
-            // Quick answers of handlers belong to the same write.
+            // Quick replies of handlers belong to the same write.
             now = self.shared.now();
             state = self.shared.lock();
         }

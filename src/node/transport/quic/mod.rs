@@ -1,16 +1,15 @@
 //! QUIC (RFC 9000), an alternative transport for messages and streams. It has its own UDP port.
 //!
 //! ```text
-//! Initial ──> Retry, nothing kept ──> Initial with its token ──> a place ──> TLS 1.3 handshake ──> first stream ──> Secured
+//! Initial ──> stateless Retry ──> Initial with token ──> permit ──> TLS 1.3 ──> first stream
 //! ```
 //!
-//! * The endpoint stores state for a source only after the source has proven that it receives
-//!   packets at its address (RFC 9000 §8.1.2). The connection also needs a place in the
-//!   [`room`](super::pending) of the endpoint. No answer to a stranger is longer than the stranger's
-//!   packet.
-//! * The same verifier as over TCP decides about certificates ([`TlsContext::quic_server_config`]). There
-//!   are no tickets, no resumption, no early data, no address tokens for later connections, and no
-//!   migration. A connection always uses the addresses with which it was made.
+//! * The endpoint stores state for a source only after address validation (RFC 9000 §8.1.2). The
+//!   connection also needs a [handshake permit](super::pending_handshakes). No reply to an
+//!   unvalidated address is longer than the packet that caused it.
+//! * The same verifier as over TCP decides about certificates ([`TlsContext::quic_server_config`]).
+//!   There are no tickets, no resumption, no early data, no address tokens for later connections,
+//!   and no migration. A connection always uses the addresses with which it was made.
 //! * The dialer opens the first bidirectional stream. It carries the same data as a TCP connection,
 //!   which are frames and then a session of messages. The exporter value comes from the QUIC
 //!   connection, so proofs are bound to it. Only the bytes of byte streams use other streams
@@ -52,19 +51,19 @@ use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyErro
 
 /// The supported version of QUIC (RFC 9000).
 const VERSION: u32 = 1;
-/// The most bytes that an unproven peer may send, apart from the TLS handshake. QUIC itself limits
-/// that.
+/// The maximum number of bytes that an unauthenticated peer may send, apart from the TLS handshake.
+/// QUIC itself limits that.
 const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
-/// The most bytes on the way from a proven peer, in all streams together.
+/// The maximum number of bytes on the way from a authenticated peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
 /// Replaces [`WINDOW`] if many connections share a foreign key.
 const SMALL_WINDOW: u32 = 128 << 10;
-/// The most bytes on the way in one byte stream. The session's credit limits them too.
+/// The maximum number of bytes on the way in one byte stream. The session's credit limits them too.
 const STREAM_WINDOW: u32 = 768 << 10;
-/// The most new connections that wait, and the most bytes that are stored for the next one.
+/// The maximum number of incoming connections that wait, and of buffered bytes for each.
 const INCOMING_MAX: usize = 1_024;
 const INCOMING_LEN_MAX: u64 = 16 << 10;
-/// The pause between two tests whether the port is free.
+/// The interval at which `close` checks whether the port is free.
 const PORT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The length of the connection id that a dialer chooses for the listener. It is the greatest
 /// possible length, and the one that quinn uses.
@@ -84,7 +83,7 @@ pub struct QuicEndpoint {
     pending: PendingHandshakes,
 }
 
-/// A dialer that has proven that it receives packets at its address.
+/// An incoming connection whose address is validated.
 #[derive(Debug)]
 pub struct IncomingQuic {
     /// The address of the client.
@@ -150,8 +149,8 @@ impl QuicEndpoint {
         self.port
     }
 
-    /// Waits for the next dialer, and gives it a place among the unproven connections. Returns
-    /// `None` after the endpoint is closed.
+    /// Waits for the next incoming connection, and gives it a handshake permit. Returns `None`
+    /// after the endpoint is closed.
     pub async fn accept(&self) -> Option<(IncomingQuic, HandshakePermit)> {
         loop {
             let incoming = self.inner.accept().await?;
@@ -176,8 +175,8 @@ impl QuicEndpoint {
     ///
     /// # Errors
     ///
-    /// [`LinkError`] with [`RefusalCode::HandshakeTimeout`] if nothing answers, for example because UDP is
-    /// blocked.
+    /// [`LinkError`] with [`RefusalCode::HandshakeTimeout`] if nothing answers, for example because
+    /// UDP is blocked.
     pub async fn dial(
         &self,
         addr: SocketAddr,
@@ -261,7 +260,7 @@ impl IncomingQuic {
 }
 
 impl QuicConnection {
-    /// Raises the peer's limit to that of a member, because the peer is proven.
+    /// Raises the peer's limit to that of a member, because the peer is authenticated.
     pub fn lift_limit(&self) {
         self.0.set_receive_window(VarInt::from_u32(WINDOW));
         self.0.set_send_window(WINDOW.into());
@@ -364,8 +363,8 @@ fn initial_suite() -> Suite {
     suite.expect("it is a suite of TLS 1.3 that QUIC can use")
 }
 
-/// Returns the settings of a connection. It has no time limit for silence, because the session has
-/// heartbeats, and the handshake has its own limit.
+/// Returns the transport settings. There is no idle timeout, because the session has heartbeats and
+/// the handshake has its own timeout.
 fn transport_config() -> TransportConfig {
     let mut config = TransportConfig::default();
     config

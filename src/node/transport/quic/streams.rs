@@ -1,4 +1,4 @@
-//! [`Carrier`]: carries each byte stream of a session on its own QUIC stream.
+//! Carries each byte stream of a session on its own QUIC stream.
 //!
 //! The session decides which frames are sent on a stream. Each has an equivalent in QUIC:
 //!
@@ -30,8 +30,8 @@ use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::StreamId;
 use phalanx_messages::wire::SessionFrame;
 
-/// The number of streams that QUIC allows beyond twice those that are open, because streams that have
-/// just ended still count there for a moment. QUIC keeps 80 bytes for each that it allows.
+/// The number of streams that QUIC allows beyond twice those that are open, because streams that
+/// have just ended still count there for a moment. QUIC keeps 80 bytes for each that it allows.
 const STREAMS_SPARE: usize = 256;
 
 impl QuicConnection {

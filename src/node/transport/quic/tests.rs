@@ -57,7 +57,7 @@ fn endpoint(trust: &TlsContext) -> (QuicEndpoint, SocketAddr) {
     (endpoint, SocketAddr::new([127, 0, 0, 1].into(), port))
 }
 
-/// Answers one dialer in the background.
+/// Accepts one connection in the background.
 fn spawn_accept(
     endpoint: &QuicEndpoint,
     trust: &TlsContext,
@@ -125,7 +125,7 @@ async fn untrusted_dialer_gets_same_code_as_over_tcp() {
     let ours = QuicTestCa::new("ours");
     let theirs = QuicTestCa::new("theirs");
     let trust = ours.context(ClientAuth::Required);
-    // The stranger trusts our CA.
+    // The untrusted dialer trusts our CA.
     let untrusted = ours.context_issued_by(&theirs, ClientAuth::Required);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&untrusted);
@@ -210,7 +210,7 @@ async fn initial(trust: &TlsContext) -> Vec<u8> {
     bytes
 }
 
-/// Nothing is stored for a source until it has proven that it receives packets at its address.
+/// No state is stored for a source before its address is validated.
 #[tokio::test]
 async fn initial_packet_gets_stateless_retry() {
     let trust = QuicTestCa::new("ours").context(ClientAuth::None);
@@ -230,7 +230,7 @@ async fn initial_packet_gets_stateless_retry() {
     assert!(!accepted.is_finished(), "nobody has knocked");
 }
 
-/// No answer to a stranger is longer than what came.
+/// No reply to an unvalidated address is longer than the packet that caused it.
 #[tokio::test]
 async fn invalid_packets_are_not_amplified() {
     let trust = QuicTestCa::new("ours").context(ClientAuth::None);

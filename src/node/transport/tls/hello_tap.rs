@@ -1,4 +1,4 @@
-//! [`HelloTap`]: a stream that reads the connection's id from the first bytes that it sends.
+//! [`HelloTap`]: a stream that derives the correlation id from the ClientHello that it sends.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,8 +27,7 @@ impl CorrelationSlot {
     }
 }
 
-/// A dialled stream. If the first bytes that are written are a ClientHello, they give the stream
-/// its [`CorrelationSlot`].
+/// A dialed stream. If its first written bytes are a ClientHello, it fills its [`CorrelationSlot`].
 #[derive(Debug)]
 pub(crate) struct HelloTap<S> {
     stream: S,

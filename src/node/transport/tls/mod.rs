@@ -43,7 +43,7 @@ use session::TlsSession;
 /// is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-phalanx-hello-v1";
 
-/// Makes the listener's side of the handshake. If the future is cancelled, the connection is
+/// Performs the listener's side of the handshake. If the future is cancelled, the connection is
 /// dropped.
 ///
 /// # Errors
@@ -61,7 +61,7 @@ pub async fn accept(
     }
 }
 
-/// Makes the dialer's side of the handshake. `peer` is the dialled address, and `hosts` are the
+/// Performs the dialer's side of the handshake. `peer` is the dialed address, and `hosts` are the
 /// names that resolve to it. No server name is sent for an address. If the future is cancelled, the
 /// connection is dropped.
 ///
@@ -144,8 +144,8 @@ pub fn refusal_code(
     }
 }
 
-/// The peer has new certificate files, but presents its former certificate until all members would
-/// trust the new one.
+/// The peer has new certificate files, but presents its previous certificate until all members
+/// would trust the new one.
 #[derive(Debug, thiserror::Error)]
 #[error("the peer still uses its old certificate, which is not trusted, but its next one will be")]
 struct OutdatedCertError(#[source] VerifyError);
@@ -155,7 +155,8 @@ struct OutdatedCertError(#[source] VerifyError);
 #[error("security.requirePostQuantum is true, but the key exchange {0} is not post-quantum")]
 struct NotPostQuantumError(&'static str);
 
-/// Verifies the peer after the handshake. Without a valid certificate, there is no [`SecuredStream`].
+/// Verifies the peer after the handshake. Without a valid certificate, there is no
+/// [`SecuredStream`].
 async fn finish<S: AsyncStream + 'static>(
     stream: TlsStream<S>,
     trust: &TlsContext,

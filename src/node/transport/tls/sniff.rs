@@ -22,7 +22,8 @@ use phalanx_gossip::wire::correlation_id::{CONNECTION_PREFIX_LEN, CorrelationId}
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The content type of a TLS handshake record, the first byte of every TLS connection (RFC 8446 §5.1).
+/// The content type of a TLS handshake record, the first byte of every TLS connection (RFC 8446
+/// §5.1).
 pub const TLS_HANDSHAKE: u8 = 0x16;
 /// A plaintext TLS record with the fatal alert `unexpected_message` (10).
 pub const UNEXPECTED_MESSAGE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x0A];

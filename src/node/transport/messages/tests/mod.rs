@@ -18,7 +18,7 @@ use phalanx_time::Timestamp;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Passes requests and streams to the test. Some subjects have a fixed answer.
+/// Passes requests and streams to the test. Some subjects have a fixed reply.
 struct TestInbox {
     calls: mpsc::UnboundedSender<IncomingCall>,
     streams: mpsc::UnboundedSender<OfferedStream>,
