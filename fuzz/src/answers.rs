@@ -7,7 +7,8 @@ mod parser;
 
 use parser::SseParser;
 
-/// Reads an event stream. The first byte tells where the rest is cut.
+/// Parses an event stream whole and in chunks, and compares the results. The first byte is the
+/// chunk length.
 pub fn event_stream(bytes: &[u8]) {
     let Some((chunk_len, stream)) = bytes.split_first() else {
         return;

@@ -49,8 +49,8 @@ pub fn pem(bytes: &[u8]) {
     }
 }
 
-/// Divides bytes into certificates by their length in DER. If the rest has no such length, it is
-/// one certificate.
+/// Splits bytes into certificates at their DER lengths. A remainder without a valid length counts
+/// as one certificate.
 fn split_certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     let mut certificates = Vec::new();
     while !bytes.is_empty() {

@@ -1,8 +1,8 @@
-//! Gives random bytes to all code that reads the bytes of strangers.
+//! Fuzz targets for all code that reads untrusted input.
 //!
 //! Each function here takes any bytes, and panics if a property does not hold. `cargo fuzz` calls
 //! them from `fuzz_targets`. The program of this package calls them with the inputs of `corpus` and
-//! with changed copies of them, and needs no nightly compiler. `tests/scripts/fuzz.sh` runs both.
+//! with mutated copies of them, and needs no nightly compiler. `tests/scripts/fuzz.sh` runs both.
 //!
 //! | target | reads | besides "no panic" |
 //! |---|---|---|
@@ -11,8 +11,8 @@
 //! | `datagrams` | datagrams, their bodies and updates | a header encodes to the same bytes, and both readers of updates agree |
 //! | `frames` | frames of members and joiners, and what they contain | what was decoded survives a round trip |
 //! | `messages` | a connection of messages, with compressed payloads | frames survive a round trip, and the peer's limits hold |
-//! | `pem` | PEM files, as `/certificates/rehearse` takes them | certificates survive a round trip |
-//! | `strangers` | everything that others can do to a node without TLS | each input has few effects |
+//! | `pem` | PEM files, as `/certificates/check` takes them | certificates survive a round trip |
+//! | `unauthenticated` | every input that peers can cause at a node without TLS | each input has few effects |
 
 pub mod answers;
 pub mod certificates;
@@ -20,11 +20,11 @@ pub mod gossip;
 pub mod messages;
 pub mod strangers;
 
-/// A target: its name, its function, and valid inputs to begin with.
+/// A fuzz target with its seed inputs.
 pub struct Target {
     /// The name of the binary and of the folder in `corpus`.
     pub name: &'static str,
-    /// Takes any bytes.
+    /// Runs the target on arbitrary bytes.
     pub run: fn(&[u8]),
     /// Returns inputs that reach deep into the code. They are created each time, because the layout
     /// of the bytes may change.

@@ -1,7 +1,7 @@
-//! Calls each target with its whole corpus, and then with changed copies of these inputs.
+//! Calls each target with its whole corpus, and then with mutated copies of these inputs.
 //!
 //! ```text
-//! phalanx-fuzz [SECONDS [SEED]]      changed copies for this time for each target
+//! phalanx-fuzz [SECONDS [SEED]]      mutated copies for this time for each target
 //! ```
 //!
 //! First, the program writes the valid inputs of each target into its corpus. An input that breaks
@@ -63,8 +63,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns a copy of one input with other bytes at some places, and perhaps with a part of another
-/// input at its end.
+/// Returns a copy of one input with some random bytes, and sometimes with the tail of another
+/// input.
 fn mutate(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
     let mut pick = || inputs.choose(rng).cloned().unwrap_or_default();
     let mut input = pick();

@@ -11,7 +11,7 @@ use phalanx_messages::{
 };
 use phalanx_time::Timestamp;
 
-/// Gives the bytes of a peer to a connection, and answers the calls and streams of the peer.
+/// Feeds a peer's bytes to a session, and handles the calls and streams that result.
 pub fn connection(bytes: &[u8]) {
     check_frames(bytes);
     let options = options();

@@ -11,8 +11,8 @@
 //! | 4 | time passes | milliseconds `u16` |
 //! | 5 | a port was tried | number `u8`, whether it is closed `u8` |
 //!
-//! The valid inputs are recorded at a node that another one joins and leaves. The record can be
-//! played again, because the random numbers of each node come from a fixed seed.
+//! The valid inputs are recorded at a node that another one joins and leaves. The recording can be
+//! replayed, because the random numbers of each node come from a fixed seed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use phalanx_protocol::membership::{
 };
 use phalanx_time::Timestamp;
 
-/// Gives all steps in the bytes to one node.
+/// Decodes the bytes as steps, and applies them to one node.
 pub fn drive_node(mut bytes: &[u8]) {
     let mut host = FuzzNode::new(0);
     host.core.join(host.now, &[]);
@@ -53,8 +53,8 @@ pub fn drive_node(mut bytes: &[u8]) {
     }
 }
 
-/// A number of outputs that no step exceeds. A step may have some outputs for each member, but the
-/// bytes have room for only a few members.
+/// An upper bound on the outputs of one step. A step may have a few outputs for each member, but an
+/// input can describe only a few members.
 const OUTPUTS_MAX: usize = 10_000;
 
 /// An input of a node.
@@ -117,7 +117,7 @@ fn read_byte(bytes: &mut &[u8]) -> Option<u8> {
     Some(*first)
 }
 
-/// Returns as many bytes as the first two bytes say, or all bytes if there are fewer.
+/// Reads a `u16` length and that many bytes, or all remaining bytes if there are fewer.
 fn read_length_prefixed(bytes: &mut &[u8]) -> Option<Vec<u8>> {
     let len = u16::from_be_bytes([read_byte(bytes)?, read_byte(bytes)?]);
     let (payload, rest) = bytes.split_at(usize::from(len).min(bytes.len()));
@@ -271,7 +271,7 @@ fn frame(kind: u8, payload: &[u8]) -> Option<Frame> {
     Frame::decode(header, payload).ok()
 }
 
-/// Returns the record of a node that another one joins, probes for some seconds, and leaves.
+/// Records the inputs of a node while a second node joins, probes it for some seconds, and leaves.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut hosts = [FuzzNode::new(0), FuzzNode::new(1)];

@@ -1,4 +1,4 @@
-//! [`Event`] has everything that a node reports to its program, and the texts for people.
+//! [`Event`] has everything that a node reports to its program, and the texts for humans.
 //!
 //! This file is the only place that lists the events. The log, the management port, the command
 //! line, `docs/reference/events.md` and the simulator's transcripts take names, texts and fields
@@ -87,7 +87,7 @@ events! {
     },
     /// This node has left the cluster.
     LeaveFinished {
-        /// The number of members that answered the goodbye.
+        /// The number of members that acknowledged the leave.
         acknowledged: usize,
     },
     /// A member did not refute a suspicion in time, or a later generation has replaced it.
@@ -104,13 +104,13 @@ events! {
     MemberFlapping(MemberRecord),
     /// The tombstone of a member was removed, because its time was over or an operator removed it.
     MemberForgotten(MemberId),
-    /// A member joined, or this node heard of it for the first time.
+    /// A member joined, or this node learned of it for the first time.
     MemberJoined(MemberRecord),
     /// A member left the cluster.
     MemberLeft(MemberRecord),
     /// A suspected member answered. It is alive.
     MemberRefuted(MemberRecord),
-    /// An unstable member has answered for ten minutes without a break.
+    /// A flapping member has responded for ten minutes without a break.
     MemberStable(MemberRecord),
     /// A member missed a probe. It is declared dead unless it refutes the suspicion in time.
     MemberSuspected {
@@ -218,7 +218,7 @@ pub struct EventDetails<'a> {
     pub by_us: Option<bool>,
     /// The id of the connection in the logs of both ends.
     pub correlation: Option<CorrelationId>,
-    /// The number of members that answered the goodbye.
+    /// The number of members that acknowledged the leave.
     pub acknowledged: Option<usize>,
     /// The cluster that another one has become a part of, or that has the address of a member.
     pub cluster: Option<ClusterOrigin>,

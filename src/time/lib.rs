@@ -9,8 +9,8 @@
 //! clock, so no deadline moves when somebody sets the wall clock. [`WallClock`] compares the two,
 //! because certificate dates follow the wall clock.
 //!
-//! [`ErrorChain`] and [`debug_as_text!`] define the texts of errors. They are here because every package
-//! with errors depends on this one.
+//! [`ErrorChain`] and [`debug_as_text!`] define the texts of errors. They are here because every
+//! package with errors depends on this one.
 //!
 //! The package depends on no other. Arithmetic saturates and never panics. Run its tests with
 //! `cargo test -p phalanx-time`.

@@ -1,4 +1,4 @@
-//! [`UtcDateTime`]: dates for people and for JSON, such as `2022-11-11T22:25:28Z`.
+//! [`UtcDateTime`]: dates for humans and for JSON, such as `2022-11-11T22:25:28Z`.
 
 use std::fmt;
 
@@ -9,8 +9,8 @@ use super::Timestamp;
 pub struct UtcDateTime(pub Timestamp);
 
 impl UtcDateTime {
-    /// Reads a date and time in the format of [`UtcDateTime`]. Returns `None` if the text has another
-    /// format, or if the date is before 1970.
+    /// Reads a date and time in the format of [`UtcDateTime`]. Returns `None` if the text has
+    /// another format, or if the date is before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Timestamp> {
         let (date, time) = text.strip_suffix('Z')?.split_once('T')?;

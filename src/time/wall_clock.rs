@@ -13,7 +13,8 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// Compares the two clocks. When the time of the node is `now`, the wall clock shows `wall_time`.
+    /// Compares the two clocks. When the time of the node is `now`, the wall clock shows
+    /// `wall_time`.
     #[must_use]
     pub const fn new(now: Timestamp, wall_time: Timestamp) -> Self {
         Self {

@@ -1,7 +1,7 @@
 //! The types that describe a member, such as its id, generation, state and record, and the rule
 //! which record supersedes which.
 //!
-//! All higher floors use these types. This module sends, stores and verifies nothing.
+//! All higher layers use these types. This module sends, stores and verifies nothing.
 
 pub mod contact_point;
 mod generation;

@@ -1,4 +1,4 @@
-//! [`ClusterOrigin`] is the identity of a cluster. The cluster gets it when it forms.
+//! [`ClusterOrigin`] identifies a cluster by the time at which it formed.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use bincode::{BorrowDecode, Encode};
 use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The time at which a cluster formed, in milliseconds since 1970 (8 bytes, big endian), and 8
-/// random bytes. If two clusters merge, the lower lineage stays, which is the older one.
+/// random bytes. If two clusters merge, the lower origin stays, which is the older one.
 ///
 /// It is neither a proof nor a secret. If a clock is wrong, the date is wrong, but this has no
 /// other effect.
@@ -15,7 +15,7 @@ use phalanx_time::{Timestamp, UtcDateTime};
 pub struct ClusterOrigin(pub [u8; 16]);
 
 impl ClusterOrigin {
-    /// Returns the lineage of a cluster that forms now.
+    /// Returns the origin of a cluster that forms now.
     #[must_use]
     pub fn new(now: Timestamp, random: [u8; 8]) -> Self {
         let mut bytes = [0; 16];
@@ -31,8 +31,8 @@ impl ClusterOrigin {
         Timestamp::from_millis(u64::from_be_bytes(*millis))
     }
 
-    /// Returns the date and the name as a text for people, such as `formed 2026-12-18 15:38:14Z
-    /// (3f9c02a1)`.
+    /// Returns the date and the short id for display, such as
+    /// `formed 2026-12-18 15:38:14Z (3f9c02a1)`.
     #[must_use]
     pub fn describe(&self) -> String {
         let formed = UtcDateTime(self.formed_at()).to_string().replace('T', " ");
@@ -49,12 +49,12 @@ impl fmt::Display for ClusterOrigin {
     }
 }
 
-/// The name and the identity of a cluster.
+/// The name and the origin of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterInfo {
     /// The configured name. Another cluster can have the same one.
     pub name: String,
-    /// Its identity, or `None` if the node has never met another member.
+    /// Its origin, or `None` if the node has never met another member.
     pub origin: Option<ClusterOrigin>,
 }
 

@@ -18,7 +18,7 @@ pub struct MemberRecord {
     pub generation: Generation,
     /// The version of the record within the generation.
     pub incarnation: Incarnation,
-    /// Its participation in the cluster.
+    /// Whether it is active, draining or has left.
     pub lifecycle: Lifecycle,
     /// The advertised address for TCP. If `udp` is true, it is also the one for UDP.
     pub addr: SocketAddr,
@@ -30,7 +30,7 @@ pub struct MemberRecord {
     pub protocols: ProtocolRange,
     /// The version and hash of its metadata.
     pub metadata: MetadataVersion,
-    /// The hash of its introduction, or `None` without TLS.
+    /// The hash of its signed identity, or `None` without TLS.
     pub identity: Option<IdentityDigest>,
 }
 
@@ -46,14 +46,14 @@ impl MemberRecord {
     }
 }
 
-/// The participation of a member in the cluster, as the member itself states it.
+/// The lifecycle phase that a member announces for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode)]
 pub enum Lifecycle {
-    /// It takes part.
+    /// It is a regular member.
     Active,
-    /// It still takes part, but hands over its work, because it will leave.
+    /// It is still a member, but hands over its work before it leaves.
     Draining,
-    /// It has said goodbye.
+    /// It has left gracefully.
     Left,
 }
 
@@ -140,7 +140,7 @@ impl fmt::Debug for MetadataDigest {
     }
 }
 
-/// The first 16 bytes of an introduction's SHA-256 hash.
+/// The first 16 bytes of the SHA-256 hash of a signed identity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct IdentityDigest(pub [u8; 16]);
 

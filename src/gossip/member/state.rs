@@ -18,7 +18,7 @@ pub enum MemberState {
     Suspect,
     /// It did not refute the suspicion in time, or its process has ended.
     Dead,
-    /// It has said goodbye.
+    /// It has left gracefully.
     Left,
 }
 

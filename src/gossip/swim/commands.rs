@@ -1,4 +1,4 @@
-//! The commands of [`Swim`], which are the wishes of the layers above.
+//! The commands that the layers above give to [`Swim`].
 
 use super::spread::leave::LeaveAnnouncer;
 use super::state::untrusted::UntrustedMembers;
@@ -8,8 +8,8 @@ use crate::wire::update::{RecordRef, UpdateRef};
 use phalanx_time::Timestamp;
 
 impl Swim {
-    /// Admits a member that this node has reached at its address. Its record is applied and spread
-    /// like any new record.
+    /// Admits a member whose address this node has validated. Its record is applied and spread like
+    /// any new record.
     pub fn admit(&mut self, now: Timestamp, record: &RecordRef<'_>) {
         let is_new = self.apply(now, &UpdateRef::Record(record.clone()));
         // The view may have a newer record, whose address is not validated.
@@ -20,7 +20,7 @@ impl Swim {
             self.probes(now).enroll(index);
         }
         if is_new {
-            // If several members spread the news from the beginning, nodes that join at the same
+            // If several members spread the record from the beginning, nodes that join at the same
             // time know each other sooner.
             let targets = if self.context.config.broadcast_updates {
                 self.order.broadcast_targets(&mut self.context.rng)
@@ -43,18 +43,18 @@ impl Swim {
     }
 
     /// Sets the SHA-256 of the public key in a member's certificate. Pass `None` if it is this
-    /// node's own key. Members with the same key share one voice, because the holder of the key may
-    /// have invented them. They share one turn to be probed, and count as one member in random
-    /// choices and limits.
+    /// node's own key. Members with the same key form one key group, because the holder of the key
+    /// may have created them as Sybil members. They share one slot in the probe order, and count as
+    /// one member in random choices and limits.
     pub fn set_key(&mut self, id: &str, key: Option<[u8; 32]>) {
         if let Some(index) = self.view.members.find(id) {
             self.order.set_key(&mut self.context.rng, index, key);
         }
     }
 
-    /// Says goodbye to the other members. [`LeaveFinished`](super::Action::LeaveFinished) follows.
-    /// From now on, this node does not probe, suspect or refute. It still answers, and passes on
-    /// updates.
+    /// Announces that this node leaves. [`LeaveFinished`](super::SwimAction::LeaveFinished)
+    /// follows. From now on, this node does not probe, suspect or refute. It still sends acks and
+    /// forwards updates.
     pub fn leave(&mut self, now: Timestamp) {
         if self.view.local.has_left() {
             return;
@@ -71,9 +71,9 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Drops the tombstone of a member that is dead or has left, after this node has told the
+    /// Drops the tombstone of a member that is dead or has left, after this node has requested the
     /// others to do the same. They wait until the member has been gone for
-    /// [`Params::id_reservation_time`](super::Params::id_reservation_time).
+    /// [`SwimConfig::id_reservation_time`](super::SwimConfig::id_reservation_time).
     ///
     /// # Errors
     ///
@@ -93,7 +93,7 @@ impl Swim {
             .drop_old(now, &self.context, &self.view.members);
     }
 
-    /// Takes the record of a member that other nodes trust and this node does not. Pass `None`
+    /// Stores the record of a member that other nodes trust and this node does not. Pass `None`
     /// after a change of the trusted certificates, to forget all such members.
     pub fn update_untrusted(&mut self, record: Option<MemberRecord>) {
         let Some(record) = record else {
@@ -105,7 +105,7 @@ impl Swim {
         self.view.untrusted.update(record, current);
     }
 
-    /// Removes a live member that this node no longer trusts. It does not tell the other members,
+    /// Removes a live member that this node no longer trusts. It does not notify the other members,
     /// because they may still trust the member.
     pub fn distrust(&mut self, now: Timestamp, id: &str) {
         let changed = self.updates(now).distrust(id);
@@ -114,7 +114,7 @@ impl Swim {
         }
     }
 
-    /// Marks a member as [unstable](super::Member::is_flapping), or removes the mark. Returns
+    /// Marks a member as [flapping](super::Member::is_flapping), or removes the mark. Returns
     /// whether that is a change. The mark has no effect on failure detection.
     pub fn set_flapping(&mut self, id: &MemberId, flapping: bool) -> bool {
         let index = self.view.members.find(id.as_str());

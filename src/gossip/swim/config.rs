@@ -1,4 +1,4 @@
-//! [`SwimConfig`] has all numbers that tune the state machine, and checks the relations between them.
+//! [`SwimConfig`] has the tuning parameters of failure detection and gossip.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::wire::datagram;
 /// record fit into it.
 pub const DATAGRAM_LEN_MIN: usize = 576;
 
-/// The numbers that tune the state machine. [`SwimConfig::lan`] has Zeebe's defaults.
+/// The tuning parameters of failure detection and gossip. [`SwimConfig::lan`] has Zeebe's defaults.
 ///
 /// Build it with `..SwimConfig::lan()`, because later versions add fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,11 +23,12 @@ pub struct SwimConfig {
     /// there are at most [`super::BROADCAST_MEMBERS_MAX`], else to [`super::BROADCAST_FANOUT`]
     /// members. Each refutation costs that many datagrams.
     pub broadcast_disputes: bool,
-    /// The same for changes of this node's own record, and for members that this node admits. News
-    /// of an admitted member goes to [`super::BROADCAST_FANOUT`] members at once in any case.
+    /// The same for changes of this node's own record, and for members that this node admits. The
+    /// record of an admitted member goes to [`super::BROADCAST_FANOUT`] members at once in any
+    /// case.
     pub broadcast_updates: bool,
-    /// Begin each datagram to a suspect with the accusation, so that it hears of it from the next
-    /// member that sends it anything (Lifeguard's buddy system). If this is off, the suspect hears
+    /// Begin each datagram to a suspect with the accusation, so that it learns of it from the next
+    /// member that sends it anything (Lifeguard's buddy system). If this is off, the suspect learns
     /// of it through gossip like all others. It costs one accusation in each such datagram.
     pub buddy: bool,
     /// The longest datagram, including header and tag, in bytes. It is at least
@@ -53,13 +54,13 @@ pub struct SwimConfig {
     pub notify_suspect: bool,
     /// The time between probes, before it is multiplied by the local health score plus one.
     pub probe_interval: Duration,
-    /// The shortest probe interval, as a multiple of the probe time-out. With 3 or more, the probe
-    /// of a relay fits into the rest of the interval. With less, relays answer too late, as some
+    /// The shortest probe interval, as a multiple of the probe timeout. With 3 or more, the probe
+    /// of a relay fits into the rest of the interval. With less, relays respond too late, as some
     /// experiments require.
     pub probe_interval_timeouts: u32,
-    /// The time without an answer after which a probe asks relays and uses a connection, before it
-    /// is multiplied by the local health score plus one. The probe has not failed at this time.
-    /// Answers count until the interval ends, so longer round trips work.
+    /// The time without an ack after which a probe sends ping-reqs and a fallback probe over TCP,
+    /// before it is multiplied by the local health score plus one. The probe has not failed at this
+    /// time. Acks count until the interval ends, so longer round trips work.
     pub probe_timeout: Duration,
     /// The number of independent confirmations that shorten a suspicion to its shortest duration.
     /// In a cluster of n members, at most n − 3 count. It is at most [`CONFIRMATIONS_MAX`]. With 0,
@@ -80,7 +81,7 @@ pub struct SwimConfig {
     pub tombstone_ttl: Duration,
 }
 
-/// The reason why [`SwimConfig`] are not valid.
+/// The reason why a [`SwimConfig`] is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SwimConfigError {
@@ -143,7 +144,7 @@ impl SwimConfig {
         }
     }
 
-    /// Returns the defaults for members that are far from each other. The time-outs are longer, and
+    /// Returns the defaults for members that are far from each other. The timeouts are longer, and
     /// a gossip tick sends updates to more members.
     #[must_use]
     pub const fn wan() -> Self {

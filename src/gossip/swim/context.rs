@@ -1,4 +1,5 @@
-//! [`SwimContext`] has what all parts use and none owns. The parts borrow it for the length of a call.
+//! [`SwimContext`] has what all parts use and none owns. The parts borrow it for the length of a
+//! call.
 
 use std::collections::VecDeque;
 
@@ -67,7 +68,7 @@ impl SwimContext {
 /// before it sends a message and after it receives one, but its clock and its timers run on. Such a
 /// member is dangerous, because its suspicions expire and its probes fail. Probing, gossip and
 /// syncs each stop at their first send, like a thread, and continue from there. A probe that waits
-/// for a blocked send still has the same deadline, so later answers come too late.
+/// for a blocked send still has the same deadline, so later acks come too late.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedTimers {
     stopped: Option<Vec<SwimTimer>>,

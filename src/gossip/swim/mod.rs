@@ -11,29 +11,29 @@
 //!
 //! | part | files | owns |
 //! |---|---|---|
-//! | `MembershipView` | `state::view` | this node's view of all members; it consists of the next four parts |
-//! | `LocalRecord` | `state::local_record` | this node's own record, and its refutations |
-//! | `MemberTable` | `state::members`, `state::intern` | the other members, including tombstones |
-//! | `Suspicions` | `state::suspicion` | the accusers of each suspect, and when each suspicion ends |
-//! | `Untrusted` | `state::untrusted` | members that other nodes trust and this node does not |
-//! | `ProbeOrder` | `probe::order` | the live members that this node has reached, and which one to probe next |
-//! | `UnvalidatedMembers` | `probe::unvalidated` | the live members that it has not reached yet |
-//! | `Prober` | `probe::prober`, `probe::in_flight`, `probe::relay`, `probe::awareness`, `probe::rtt` | this node's probes, those for others, and local health |
-//! | `PortChecks` | `probe::port_check` | the evidence that the process of a member has ended |
-//! | `ProbeBurst` | `probe::burst` | a test of many members at once, which shows whether they are gone or this node is at fault |
-//! | `Dissemination` | `spread::dissemination`, `spread::queue` | the updates that wait to be sent |
-//! | `SyncScheduler` | `spread::sync` | the schedule of syncs |
-//! | `LeaveAnnouncer` | `spread::leave` | the goodbye of this node |
+//! | `MembershipView` | `state/view` | this node's view of all members; it consists of the next four parts |
+//! | `LocalRecord` | `state/local_record` | this node's own record, and its refutations |
+//! | `MemberTable` | `state/members`, `state/intern` | the other members, including tombstones |
+//! | `Suspicions` | `state/suspicion` | the accusers of each suspect, and when each suspicion ends |
+//! | `UntrustedMembers` | `state/untrusted` | members that other nodes trust and this node does not |
+//! | `ProbeOrder` | `probe/order` | the validated live members, and which one to probe next |
+//! | `UnvalidatedMembers` | `probe/unvalidated` | the live members whose address is not validated yet |
+//! | `Prober` | `probe/{prober,in_flight,relay,awareness,rtt}` | this node's probes, relayed probes, and local health |
+//! | `PortChecks` | `probe/port_check` | the evidence that the process of a member has ended |
+//! | `ProbeBurst` | `probe/burst` | pings to many members at once, which show whether they are gone or this node is at fault |
+//! | `Dissemination` | `spread/dissemination`, `spread/queue` | the updates that wait to be sent |
+//! | `SyncScheduler` | `spread/sync` | the schedule of syncs |
+//! | `LeaveAnnouncer` | `spread/leave` | the announcement that this node leaves |
 //! | `SwimContext` | `context`, `config`, `output` | settings, randomness, counters, and the actions for the caller |
 //!
 //! | handler | file | does |
 //! |---|---|---|
-//! | `UpdateHandler` | `state::apply` | applies an update about another member |
-//! | `ProbeHandler` | `probe::prober` | starts, relays and concludes probes |
-//! | `MessageSender` | `spread::dissemination` | composes the body of every message that this node sends |
+//! | `UpdateHandler` | `state/apply` | applies an update about another member |
+//! | `ProbeHandler` | `probe/prober` | starts, relays and concludes probes |
+//! | `MessageSender` | `spread/dissemination` | composes the body of every message that this node sends |
 //!
-//! The file `commands` has the commands of [`Swim`]. The file `transitions` has the steps that several
-//! parts take after a change.
+//! The file `commands` has the commands of [`Swim`]. The file `transitions` has the steps that
+//! involve several parts.
 //!
 //! Sources: SWIM (Das, Gupta, Motivala, DSN 2002); Lifeguard (Dadgar, Phillips, Currey,
 //! arXiv:1707.00788).
@@ -44,12 +44,12 @@
 //! * Only the member itself raises its incarnation. If this node is accused, it raises its
 //!   incarnation above the accused one in the same step.
 //! * A member becomes suspect after a failed probe of this node, or after an accusation of exactly
-//!   its known version. This node declares a member that it has reached dead only at the end of a
-//!   suspicion, after three pings.
+//!   its known version. This node declares a validated member dead only at the end of a suspicion,
+//!   after three pings.
 //! * This node never probes, suspects or writes to itself. If its own accusation comes back through
 //!   other members, it confirms nothing.
-//! * Gossip, syncs and requests to relays go only to members that this node has reached itself. So
-//!   do all messages to random members.
+//! * Gossip, syncs and ping-reqs go only to members that this node has validated itself. So do all
+//!   messages to random members.
 //! * The same inputs and the same seed give the same outputs. For this reason, no map with a random
 //!   order is iterated.
 
@@ -106,7 +106,7 @@ pub const BROADCAST_FANOUT: usize = 8;
 
 /// The state machine for failure detection and gossip.
 ///
-/// Inputs (`handle_*`) report what has happened. Commands are the wishes of the layers above.
+/// Inputs (`handle_*`) report what has happened. Commands are requests from the layers above.
 /// [`Swim::poll`] returns the next action. `now` never goes back. After every input and command,
 /// drain [`Swim::poll`], then wait until [`Swim::next_timeout`].
 #[derive(Debug)]
@@ -161,14 +161,14 @@ impl Swim {
         self.view.local.set_signer(signer);
     }
 
-    /// Breaks this node in one way, for tests.
+    /// Injects a fault into this node, for tests.
     #[cfg(feature = "fault-injection")]
     #[doc(hidden)]
     pub fn inject_fault(&mut self, fault: FaultSwitch) {
         self.context.fault_switch = Some(fault);
     }
 
-    /// Returns whether this node is broken in this way.
+    /// Returns whether this fault was injected.
     #[cfg(feature = "fault-injection")]
     #[doc(hidden)]
     pub fn has_fault(&self, fault: FaultSwitch) -> bool {
@@ -197,7 +197,7 @@ impl Swim {
         while let Some(result) = self.probes(now).advance() {
             self.handle_probe_result(now, Some(result));
         }
-        // Gossip comes before the next probe, so that a suspect is the first to hear of the
+        // Gossip comes before the next probe, so that a suspect is the first to learn of the
         // suspicion.
         let has_peers = !self.order.is_empty();
         let is_due = self.dissemination.is_due(now, &self.context, has_peers);
@@ -236,11 +236,12 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Takes a body. The header of its datagram, or a proven connection, names the sender.
+    /// Handles a body. The header of its datagram, or an authenticated connection, names the
+    /// sender.
     ///
     /// It applies the updates before the message, so that the answer to the message contains their
-    /// effects. For example, a member that hears of a suspicion refutes it in the ack. If an update
-    /// is broken, the message still counts.
+    /// effects. For example, a member that learns of a suspicion refutes it in the ack. If an
+    /// update is broken, the message still counts.
     ///
     /// # Errors
     ///
@@ -265,9 +266,9 @@ impl Swim {
         outcome
     }
 
-    /// Begins a body whose records the caller checks one by one. Call [`Swim::next_new_update`] for each
-    /// update, [`Swim::handle_update`] for each one that you trust, and [`Swim::close_body`] at the
-    /// end. Call nothing else in between.
+    /// Begins a body whose records the caller checks one by one. Call [`Swim::next_new_update`] for
+    /// each update, [`Swim::handle_update`] for each one that you trust, and [`Swim::close_body`]
+    /// at the end. Call nothing else in between.
     ///
     /// # Errors
     ///
@@ -291,12 +292,12 @@ impl Swim {
         Ok(BodySender(index, got))
     }
 
-    /// Returns the next update of a body that is news, and skips the others. If the queue is long
-    /// and a skipped update also waits in it, the update counts as sent once more.
+    /// Returns the next update of a body that this node does not know yet. If the queue is long and
+    /// a skipped update is also queued, the update counts as sent once more.
     ///
     /// # Errors
     ///
-    /// [`BodyError::Malformed`] if an update cannot be read. No further updates follow.
+    /// [`BodyError::Malformed`] if an update cannot be decoded. No further updates follow.
     pub fn next_new_update<'a>(
         &mut self,
         updates: &mut UpdateIter<'a>,
@@ -339,8 +340,8 @@ impl Swim {
         self.context.stats.updates_new += u64::from(is_new);
     }
 
-    /// Takes the message of a body, which ends the body. If a third member has asked for the ping
-    /// that this message is or answers, `mac` is passed on to that member.
+    /// Handles the message of a body, which ends the body. If the message is a relayed ping or its
+    /// ack, `mac` is forwarded to the member that requested the probe.
     pub fn close_body(
         &mut self,
         now: Timestamp,
@@ -375,9 +376,9 @@ impl Swim {
                 self.syncs
                     .compare_hash(now, &mut self.context, &self.view, from, view);
             }
-            // If a dead member sends something, this node tells it that it is dead, so that it can
-            // refute. Gossip gets no answer at once, because two members that see each other as
-            // dead would answer each other without end.
+            // A dead sender is notified of its death, so that it can refute. Gossip gets no
+            // immediate reply, because two members that see each other as dead would reply to each
+            // other forever.
             GossipMessage::Gossip if !is_live => self.messages().notify_on_next_tick(from),
             GossipMessage::Nack { .. } | GossipMessage::PingReq { .. } if !is_live => {
                 self.messages().send(from, &GossipMessage::Gossip);
@@ -395,9 +396,9 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Reports that a member has sent a probe frame or started a sync on a proven connection. If
-    /// this node sees the member as suspect or dead, it tells the member at once, so that the
-    /// member can refute.
+    /// Reports that a member has sent a probe frame or started a sync on an authenticated
+    /// connection. If this node sees the member as suspect or dead, it notifies the member at once,
+    /// so that the member can refute.
     pub fn handle_contact(&mut self, now: Timestamp, from: &str, from_generation: Generation) {
         let Ok(BodySender(from, _)) = self.open_body(from, from_generation) else {
             return;
@@ -406,7 +407,7 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Takes the result of [`SwimAction::FallbackProbe`], a probe over a connection.
+    /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackOutcome) {
         let target = self.prober.probes.handle_fallback(probe, outcome);
         if let (Some(target), FallbackOutcome::Acked { view }) = (target, outcome) {
@@ -416,7 +417,7 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Takes the result of [`SwimAction::StartSync`], a sync.
+    /// Handles the result of [`SwimAction::StartSync`], a sync.
     pub fn handle_sync_end(&mut self, now: Timestamp, with: &MemberId, outcome: SyncOutcome) {
         if let Some(index) = self.view.members.find(with.as_str()) {
             self.syncs.end(index, outcome == SyncOutcome::Done);
@@ -486,14 +487,14 @@ impl Swim {
         Some(members.member(members.find(id)?))
     }
 
-    /// Returns the voice of a member: see [`Swim::set_key`].
+    /// Returns the key group of a member: see [`Swim::set_key`].
     #[must_use]
     pub fn key_group(&self, id: &str) -> Option<KeyGroup> {
         Some(self.order.key_group(self.view.members.find(id)?))
     }
 
-    /// Returns up to `count` different live members at random, from those that this node has
-    /// reached. Two of them share a voice only if there are fewer voices than `count`.
+    /// Returns up to `count` distinct validated live members at random. Two of them share a key
+    /// group only if there are fewer groups than `count`.
     pub fn sample(&mut self, count: usize) -> Vec<MemberId> {
         let sampled = self.order.sample(&mut self.context.rng, count);
         let id = |index| self.view.members.member(index).id().clone();

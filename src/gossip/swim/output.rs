@@ -1,5 +1,5 @@
-//! The types of the state machine's inputs and outputs, such as [`SwimAction`], [`Event`], [`SwimTimer`]
-//! and [`SwimStats`].
+//! The types of the state machine's inputs and outputs, such as [`SwimAction`], [`Event`],
+//! [`SwimTimer`] and [`SwimStats`].
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ pub enum SwimAction {
         /// The number of the check.
         check: u64,
         /// True if the only reason for this check is an accusation of death by another member. Then
-        /// you may answer [`PortState::Open`] if a proven connection with `to` is open, because the
-        /// host closes it when the process ends.
+        /// you may answer [`PortState::Open`] if an authenticated connection with `to` is open,
+        /// because the host closes it when the process ends.
         is_remote_accusation: bool,
     },
-    /// Open a connection to `to` if there is none and there is room for one. When it closes, the
+    /// Open a connection to `to` if there is none and the limit allows one. When it closes, the
     /// process has probably ended. Report that with [`super::Swim::handle_link_lost`].
     Connect {
         /// The other end of the connection.
@@ -40,15 +40,15 @@ pub enum SwimAction {
     FallbackProbe {
         /// The member to probe.
         to: MemberId,
-        /// The number of the probe. The probe frame has the same number.
+        /// The sequence number of the probe. The probe frame has the same number.
         probe: u64,
     },
-    /// The tombstone of this member was dropped, because an operator ordered it. The node no longer
-    /// knows the member. Do not look for it.
+    /// The tombstone of this member was removed at an operator's request. The node no longer knows
+    /// the member. Do not try to rejoin it.
     TombstoneRemoved(MemberId),
     /// The tombstone of this member has expired. The node no longer knows the member.
     TombstoneExpired(MemberId),
-    /// This node has said goodbye, and `acks` members have acknowledged it.
+    /// This node has finished announcing its leave.
     LeaveFinished {
         /// The number of members that have acknowledged it.
         acks: usize,
@@ -70,7 +70,7 @@ pub enum SwimAction {
         /// The other member.
         with: MemberId,
     },
-    /// This node has reached this member at its address for the first time.
+    /// This node has validated the address of this member for the first time.
     Validated(MemberId),
     /// Send one datagram, or a frame if either end has no datagram socket. Including header and
     /// tag, the datagram is at most `datagram_len_max` bytes long.
@@ -95,13 +95,13 @@ pub enum SwimAction {
 pub enum SwimTimer {
     /// The next gossip tick is due.
     Gossip,
-    /// The goodbye is repeated or ends.
+    /// The leave announcement is repeated or ends.
     Leave,
-    /// A probe asks relays, or it ends.
+    /// A probe starts its indirect phase, or ends.
     Probe,
     /// The next probe starts.
     ProbeInterval,
-    /// This node must send a nack as a relay, or stops waiting for an answer as a relay.
+    /// A relayed probe needs a nack, or expires.
     Relay,
     /// A suspicion ends, or its final check sends a ping.
     Suspicion,
@@ -114,7 +114,7 @@ pub enum SwimTimer {
 /// The time after which a driver gives up an [`SwimAction::CheckPort`].
 pub const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The answer of a member's host to a TCP connection, for [`super::Swim::handle_port`].
+/// The result of a TCP connection attempt to a member's port, for [`super::Swim::handle_port`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortState {
     /// The host accepted the connection, so a process listens there.
@@ -122,11 +122,11 @@ pub enum PortState {
     /// The host refused the connection (`ECONNREFUSED`), so no process listens there. A connection
     /// that is reset later does not count as refused.
     Refused,
-    /// Any other result, such as no answer in time, or no route.
+    /// Any other result, such as no ack in time, or no route.
     NoResponse,
 }
 
-/// The way in which a proven connection with a member has ended without a goodbye, for
+/// The way in which an authenticated connection with a member has ended without a `Bye` frame, for
 /// [`super::Swim::handle_link_lost`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEnd {
@@ -139,7 +139,7 @@ pub enum LinkEnd {
 /// The outcome of a probe over a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FallbackOutcome {
-    /// The member answered.
+    /// The member sent an ack.
     Acked {
         /// The view hash of the member.
         view: u64,
@@ -147,7 +147,7 @@ pub enum FallbackOutcome {
     /// The member could not be reached, or did not answer.
     Failed,
     /// The member is up, but refused the connection, because it does not know this node or has no
-    /// room.
+    /// capacity.
     Refused,
 }
 
@@ -208,9 +208,9 @@ pub struct SwimStats {
     pub contested: u64,
     /// Suspicions after a failed probe of this node that were refuted.
     pub false_alarms: u64,
-    /// Members not added because there was no room.
+    /// Members not added because there was no capacity.
     pub members_refused: u64,
-    /// Probes that ended without an answer.
+    /// Probes that ended without an ack.
     pub probes_failed: u64,
     /// Probes started.
     pub probes_started: u64,

@@ -51,7 +51,7 @@ impl Swim {
 
 // Steps of several parts.
 impl Swim {
-    /// Applies one update and updates the other parts. Returns whether it was news.
+    /// Applies one update and updates the other parts. Returns whether it changed anything.
     pub(crate) fn apply(&mut self, now: Timestamp, update: &UpdateRef<'_>) -> bool {
         let about = update.member_id();
         if about != self.view.local.id().as_str() {
@@ -60,7 +60,7 @@ impl Swim {
                 && members.find(about).is_none()
                 && let Some(index) = self.prober.unvalidated.eviction_candidate()
             {
-                // The table is full, so a member that this node has never reached is removed.
+                // The table is full, so an unvalidated member is evicted.
                 let change = self.updates(now).declare_dead(index, false);
                 self.handle_change(now, Some((index, change)));
             }
@@ -92,8 +92,8 @@ impl Swim {
         has_refuted
     }
 
-    /// Updates the other parts after a change of a member, as the table at [`MemberChange`] says. Returns
-    /// whether there was a change.
+    /// Updates the other parts after a change of a member, as the table at [`MemberChange`] says.
+    /// Returns whether there was a change.
     pub(crate) fn handle_change(
         &mut self,
         now: Timestamp,
@@ -107,7 +107,7 @@ impl Swim {
             return true;
         }
         self.dissemination.drop_remote_accusation(index);
-        // If it does not count as reached any more, its address has changed.
+        // A member that is no longer validated has changed its address.
         if change.has_ended() || !self.view.members.member(index).is_validated() {
             self.order.remove(index);
         }
@@ -164,7 +164,7 @@ impl Swim {
         self.dissemination.queue.push(MemberIndex::LOCAL, record);
     }
 
-    /// Says goodbye to the members for which that is due.
+    /// Runs the next step of this node's leave, if it is due.
     pub(crate) fn advance_leave(&mut self, now: Timestamp) {
         match self.leave.step(now, self.context.config.probe_timeout) {
             LeaveStep::NotDue => {}
@@ -213,14 +213,14 @@ impl Swim {
         }
     }
 
-    /// Acts upon the finding of a probe or a port check.
+    /// Handles the result of a probe or a port check.
     pub(crate) fn handle_probe_result(&mut self, now: Timestamp, result: Option<ProbeResult>) {
         match result {
             None => {}
             Some(ProbeResult::NoAck { target, .. })
                 if !self.view.members.member(target).is_validated() =>
             {
-                // The member was never reached. It is declared dead, and the others are not told.
+                // The member failed address validation. It is declared dead without gossip.
                 let change = self.updates(now).declare_dead(target, false);
                 self.handle_change(now, Some((target, change)));
             }
@@ -249,7 +249,7 @@ impl Swim {
         if self.view.members.live_len() == 0 {
             // This node is alone. When it meets another member later, its old accusations must not
             // look like new ones. This does not affect a node that joins, because its view has live
-            // members before it has reached any.
+            // members before it has validated any.
             self.dissemination.clear();
         }
         while let (config, queue) = (&self.context.config, &self.dissemination.queue)

@@ -5,7 +5,7 @@
 //! this reason, the limit is a multiple of [`FRAME_LEN_MAX`](super::frame::FRAME_LEN_MAX).
 //!
 //! One value can have several encodings, because a number can have a longer form than necessary.
-//! For this reason, always hash, compare and pass on the received bytes, and never encode a
+//! For this reason, always hash, compare and forward the received bytes, and never encode a
 //! received value again.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};

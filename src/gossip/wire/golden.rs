@@ -1,9 +1,9 @@
 //! Compares the bytes of all messages with `golden.txt`, so that each change of the wire format
 //! is noticed.
 //!
-//! There was no release yet, so a change may update the file: `UPDATE_BYTES=1 cargo test -p
-//! phalanx-gossip recorded`. After the first release, its lines must not change, and a new layout
-//! needs a new protocol version.
+//! There was no release yet, so a change may update the file:
+//! `UPDATE_BYTES=1 cargo test -p phalanx-gossip golden`. After the first release, its lines must
+//! not change, and a new layout needs a new protocol version.
 
 use std::fmt::Write;
 use std::path::Path;

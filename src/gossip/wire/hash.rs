@@ -1,7 +1,7 @@
 //! The hashes that all nodes must calculate in the same way. A 64-bit hash is the first eight bytes
 //! of SHA-256, big endian.
 //!
-//! A faster hash would not be safe, because a hostile member can choose ids. If the hashes of two
+//! A faster hash would not be safe, because a Byzantine member can choose ids. If the hashes of two
 //! ids or two views were equal, a sync would miss the difference.
 
 use aws_lc_rs::digest::{Context, SHA256, digest};

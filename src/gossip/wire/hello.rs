@@ -1,5 +1,5 @@
-//! [`Hello`] and [`SignedIdentity`], with which the two ends of a connection say who they are, and
-//! the statements that they sign.
+//! The messages of the handshake, [`Hello`] and [`SignedIdentity`], and the statements that the two
+//! ends sign.
 
 use bincode::{BorrowDecode, Encode};
 
@@ -8,7 +8,7 @@ use super::correlation_id::CorrelationId;
 use super::hash::sha256;
 use crate::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, ProtocolRange};
 
-/// The most certificates in an introduction.
+/// The most certificates in a signed identity.
 pub const CHAIN_LEN_MAX: usize = 16;
 /// The most ids of gossip keys in a hello.
 pub const KEY_IDS_MAX: usize = 2;
@@ -19,7 +19,7 @@ pub const CLUSTER_NAME_LEN_MAX: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct JoinId(pub [u8; 16]);
 
-/// The hash that stands for an introduction. It is SHA-256 over fields, chain and signature.
+/// The hash of a signed identity. It is SHA-256 over claims, chain and signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct IdentityHash(pub [u8; 32]);
 
@@ -72,14 +72,14 @@ pub struct Hello {
     pub id: MemberId,
     /// The generation of the sender.
     pub generation: Generation,
-    /// The hash of the sender's introduction, or `None` without TLS.
+    /// The hash of the sender's signed identity, or `None` without TLS.
     pub identity: Option<IdentityHash>,
     /// The ids of the sender's gossip keys.
     pub key_ids: Vec<u64>,
     /// New random bytes.
     pub nonce: [u8; 32],
     /// The nonce of another hello, only without TLS. When the contact point connects back, it
-    /// repeats the nonce of the joining node, and the answer repeats the nonce of the contact
+    /// repeats the nonce of the joining node, and the response repeats the nonce of the contact
     /// point.
     pub echo: Option<[u8; 32]>,
     /// The purpose of the connection. The listener repeats it.
@@ -124,7 +124,7 @@ impl Hello {
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// The end that dialled.
+    /// The end that dialed.
     Dialer,
     /// The end that listened.
     Listener,
@@ -167,8 +167,9 @@ pub enum LinkSecurity {
     },
 }
 
-/// Returns the bytes that a node signs with its gossip key pair to prove itself on one connection.
-/// They contain the side of the node, the exporter value and the hash of the node's own hello.
+/// Returns the bytes that a node signs with its gossip key pair to authenticate itself on one
+/// connection. They contain the side of the node, the exporter value and the hash of the node's own
+/// hello.
 #[must_use]
 pub fn proof_statement(side: Side, exporter: &[u8; 32], hello: &[u8]) -> Vec<u8> {
     let mut statement = Vec::with_capacity(96);
@@ -204,7 +205,7 @@ pub fn token_statement(
     statement
 }
 
-/// The content of an introduction. It is signed with the key of the member's certificate.
+/// The claims of a [`SignedIdentity`]. They are signed with the key of the member's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct IdentityClaims {
     /// The cluster's name.
@@ -253,7 +254,7 @@ impl IdentityClaims {
     }
 }
 
-/// The signed message in which a member says who it is. It is public. To prove itself on a
+/// A member's claims, signed with its certificate key. It is public. To authenticate on a
 /// connection, the member also needs a signature over [`proof_statement`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct SignedIdentity {

@@ -19,10 +19,10 @@ use super::codec::{self, DecodeError};
 use super::update::{RECORD, UpdateRef, decode_update, validate_id};
 use crate::member::Generation;
 
-/// The length of a [`AckMac`] in bytes.
+/// The length of an [`AckMac`] in bytes.
 pub const ACK_MAC_LEN: usize = 16;
-/// A proof that the target of a probe has received the number of the probe. A relay cannot forge
-/// it.
+/// A MAC which proves that the target of an indirect probe has received its nonce. A relay cannot
+/// forge it.
 pub type AckMac = [u8; ACK_MAC_LEN];
 
 /// The member for which a relay probes.
@@ -37,21 +37,21 @@ pub struct ProbeOrigin<'a> {
 /// The message of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GossipMessage<'a> {
-    /// The answer to a ping.
+    /// The ack to a ping.
     Ack {
-        /// The number of the ping.
+        /// The sequence number of the ping.
         probe: u64,
         /// The generation of the prober, from the header of the ping. The prober ignores an ack for
         /// an earlier generation.
         generation: Generation,
         /// The view hash of the sender.
         view: u64,
-        /// The target's proof for the member that asked a relay. It exists only with TLS.
+        /// The target's MAC for the member that sent the ping-req. It exists only with TLS.
         mac: Option<AckMac>,
     },
     /// No message, only updates.
     Gossip,
-    /// A relay tells the prober that it has no answer from the target so far.
+    /// A relay tells the prober that it has no ack from the target so far.
     Nack {
         /// The number from the prober's request.
         probe: u64,
@@ -60,8 +60,8 @@ pub enum GossipMessage<'a> {
     },
     /// A ping.
     Ping {
-        /// The number of the ping. No number is used twice in a generation. If the ping validates
-        /// an address, the number has 64 bits that nobody can guess.
+        /// The sequence number of the ping. No number is used twice in a generation. If the ping
+        /// validates an address, the number has 64 bits that nobody can guess.
         probe: u64,
         /// The view hash of the sender.
         view: u64,
@@ -70,7 +70,7 @@ pub enum GossipMessage<'a> {
     },
     /// A request to ping another member.
     PingReq {
-        /// The number for the answer. It has 64 bits that nobody can guess.
+        /// The number for the ack. It has 64 bits that nobody can guess.
         probe: u64,
         /// The member id of the target.
         target: &'a str,
@@ -84,11 +84,11 @@ pub enum MessageKind {
     Gossip,
     /// A ping.
     Ping,
-    /// The answer to a ping.
+    /// The ack to a ping.
     Ack,
     /// A request to ping another member.
     PingReq,
-    /// A relay tells the prober that it has no answer from the target so far.
+    /// A relay tells the prober that it has no ack from the target so far.
     Nack,
 }
 

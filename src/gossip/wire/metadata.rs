@@ -3,8 +3,8 @@
 //!
 //! Everybody can read records, because gossip is not encrypted. For this reason, a record has only
 //! the first half of SHA-256 over a random salt and the content. Without the salt, nobody can check
-//! a guess at the content. Salt and content are sent only over proven connections. Nodes request
-//! the content by this hash, so they can check the answer of any member.
+//! a guess at the content. Salt and content are sent only over authenticated connections. Nodes
+//! request the content by this hash, so they can check the response of any member.
 
 use bincode::{BorrowDecode, Encode};
 
@@ -56,7 +56,7 @@ impl SaltedMetadata {
         }
         let mut metadata = Metadata::default();
         for (key, value) in entries {
-            // Nodes store and pass on the bytes. A replaced value would not count for the limit.
+            // Nodes store and forward the bytes. A replaced value would not count for the limit.
             if metadata.get(key).is_some() {
                 return Err(malformed);
             }

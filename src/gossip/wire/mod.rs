@@ -10,13 +10,13 @@
 //! | [`frame`] | the messages of a connection, each with a length |
 //! | [`correlation_id`] | the id of a connection in the logs of both ends |
 //! | [`hello`] | the messages in which the two ends of a connection say who they are |
-//! | [`refusal_help`] | the meaning of each refusal code for people, and a remedy |
+//! | [`refusal_help`] | the meaning of each refusal code for humans, and a remedy |
 //! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
 //! | [`hash`] | the hashes that all nodes must calculate in the same way |
 //!
 //! Decoding never panics, allocates memory only in proportion to the input, and refuses additional
-//! bytes at the end. Datagrams have no field for data of the application. `docs/reference/protocol.md`
-//! specifies every byte.
+//! bytes at the end. Datagrams have no field for data of the application.
+//! `docs/reference/protocol.md` specifies every byte.
 
 pub mod codec;
 pub mod correlation_id;

@@ -1,5 +1,5 @@
-//! [`RefusalCode`] is the reason for a refusal of a connection, a join or a message. It has the same name
-//! in logs, JSON, metrics, exit messages and docs.
+//! [`RefusalCode`] is the reason for a refusal of a connection, a join or a message. It has the
+//! same name in logs, JSON, metrics, exit messages and docs.
 
 use std::fmt;
 
@@ -24,8 +24,8 @@ macro_rules! codes {
                 match self { $( Self::$name => $number, )+ }
             }
 
-            /// Returns the code with this number, or [`RefusalCode::Unspecified`] if this version does not
-            /// know it.
+            /// Returns the code with this number, or [`RefusalCode::Unspecified`] if this version
+            /// does not know it.
             #[must_use]
             pub const fn from_number(number: u16) -> Self {
                 match number { $( $number => Self::$name, )+ _ => Self::Unspecified }

@@ -34,7 +34,7 @@ impl RefusalHelp {
 }
 
 impl RefusalCode {
-    /// Returns the meaning of the code for people, and a remedy.
+    /// Returns the meaning of the code for humans, and a remedy.
     #[must_use]
     pub const fn help(self) -> RefusalHelp {
         let (meaning, remedy, command) = row(self);

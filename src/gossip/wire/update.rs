@@ -1,8 +1,8 @@
-//! An update is news about a member. A record comes from the member itself, and an accusation from
-//! another one.
+//! An update is a statement about a member. A record comes from the member itself, and an
+//! accusation from another one.
 //!
 //! Decoded updates borrow the received bytes, so that they need no allocation. This matters,
-//! because most updates are known already. The bytes of a record are stored and passed on
+//! because most updates are known already. The bytes of a record are stored and forwarded
 //! unchanged, because its signature covers them.
 
 use std::net::SocketAddr;
@@ -68,13 +68,13 @@ pub struct RecordRef<'a> {
     pub protocols: ProtocolRange,
     /// The version and hash of the member's metadata.
     pub metadata: MetadataVersion,
-    /// The hash of the member's introduction, or `None` without TLS.
+    /// The hash of the member's signed identity, or `None` without TLS.
     pub identity: Option<IdentityDigest>,
     /// The signed bytes.
     pub body: &'a [u8],
     /// The member's signature over `body`. It is empty or has [`SIGNATURE_LEN`] bytes.
     pub signature: &'a [u8],
-    /// The whole received update. Store these bytes and pass them on.
+    /// The whole received update. Store these bytes and forward them.
     pub encoded: &'a [u8],
 }
 
@@ -119,7 +119,7 @@ pub enum AccusationKind {
     Suspect,
     /// The member did not refute a suspicion in time, or its process has ended.
     Dead,
-    /// An operator orders all nodes to forget the tombstone of the member.
+    /// An operator requests all nodes to forget the tombstone of the member.
     Forgotten,
 }
 

@@ -9,15 +9,15 @@
 //! | the same, for each relay that this node asked | +1 |
 //! | this node had to refute, for the first time in a `failure_timeout` | +1 |
 //! | this node woke late | +1 |
-//! | members answered late, two or more in a row | +1, up to 2 |
+//! | members responded late, two or more in a row | +1, up to 2 |
 //!
 //! The paper counts each refutation, each failed probe and each missing nack. Here, most
 //! refutations do not count, because others can accuse this node as often as they like. A failed
 //! probe does not count if a relay has sent a nack. The nack shows that this node is connected, and
-//! that the target does not answer others either. Without these two exceptions, one hostile member
-//! could slow down the probes of all others.
+//! that the target does not respond to others either. Without these two exceptions, one Byzantine
+//! member could slow down the probes of all others.
 //!
-//! The score stays between 0 and `awareness_max`. The probe interval and the probe time-out are
+//! The score stays between 0 and `awareness_max`. The probe interval and the probe timeout are
 //! multiplied by the score plus one. The length of suspicions does not depend on the score.
 
 use std::time::Duration;
@@ -37,12 +37,12 @@ impl Awareness {
         }
     }
 
-    /// Raises the score, because this node seems to work worse.
+    /// Raises the score.
     pub(crate) fn worsen(&mut self, by: u32) {
         self.score = self.score.saturating_add(by).min(self.score_max);
     }
 
-    /// Lowers the score, because this node seems to work better.
+    /// Lowers the score.
     pub(crate) fn improve(&mut self, by: u32) {
         self.score = self.score.saturating_sub(by);
     }

@@ -1,17 +1,17 @@
-//! [`ProbeBurst`] finds out whether many members are gone, or whether this node itself is at fault.
+//! [`ProbeBurst`] distinguishes a mass failure from a problem of this node.
 //!
-//! A node probes one member at a time, and after several probes without an answer it assumes that
-//! it is itself at fault. So it would need minutes to notice that most members are gone. For this
-//! reason, it pings several members at once when two pings in a row got no answer:
+//! A node probes one member at a time, and after several failed probes it assumes that it is itself
+//! at fault. It would therefore need minutes to notice that most members are gone. To avoid this,
+//! it pings several members at once when two pings in a row have timed out:
 //!
-//! * If no member answers, this node is at fault, and nothing follows.
-//! * If a member answers, this node probes each silent member at once, through a member that has
-//!   just answered.
-//! * If most of them are still silent after half a probe interval, a larger call follows. The first
-//!   call is small, because its answers would keep a slow node busy for seconds.
+//! * If no member acks, this node is at fault, and nothing follows.
+//! * If a member acks, this node immediately probes each silent member, with a recent responder as
+//!   relay.
+//! * If most of them are still silent after half a probe interval, a larger burst follows. The
+//!   first burst is small, because its acks would keep a slow node busy for seconds.
 //!
-//! A roll call itself causes no accusation. A probe that follows it causes one, if it fails and a
-//! relay got no answer from the member either.
+//! A burst itself causes no accusation. A probe that follows it does, if it fails and a relay got
+//! no ack from the member either.
 
 use std::time::Duration;
 
@@ -20,36 +20,36 @@ use crate::member::MemberState;
 use crate::swim::state::members::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The number of members in the first call.
+/// The number of members in the first burst.
 const BURST_SIZE_MIN: usize = 4;
-/// The number of members in the calls that follow it.
+/// The number of members in each following burst.
 const BURST_SIZE_MAX: usize = 32;
 /// The number of pings to each of them.
 const PINGS: u32 = 3;
-/// The number of unanswered pings that cause a roll call.
+/// The number of ping timeouts that triggers a burst.
 const TIMEOUTS_THRESHOLD: u32 = 2;
-/// The highest count of unanswered pings.
+/// The cap of the timeout counter.
 const TIMEOUTS_MAX: u32 = 4;
-/// A roll call starts only if a probe has failed within this many probe intervals, and if no call
-/// has misled this node within the same time.
+/// A burst starts only if a probe has failed within this many probe intervals, and if no burst was
+/// a false alarm within the same time.
 pub(crate) const FAILURE_WINDOW_INTERVALS: u32 = 10;
 
-/// The conditions for the next roll call, and the running one.
+/// The conditions for the next probe burst, and the running one.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeBurst {
-    /// The number of pings of probes without an answer in time. Each answer reduces it by one.
+    /// The number of direct pings that timed out. Each ack reduces it by one.
     timeouts: u32,
     failed_at: Option<Timestamp>,
-    /// The earliest time of the next call, because a member that seemed to be silent has answered.
+    /// The earliest start of the next burst. It moves when a member that seemed silent acks.
     pub(crate) not_before: Timestamp,
     running: Option<ActiveBurst>,
 }
 
 #[derive(Debug)]
 struct ActiveBurst {
-    /// The probe number of its pings.
+    /// The sequence number of its pings.
     seq: u64,
-    /// The number of members that it should have.
+    /// The intended number of members.
     size: usize,
     start: Timestamp,
     unacked: Vec<MemberIndex>,
@@ -59,12 +59,12 @@ struct ActiveBurst {
 }
 
 impl ProbeBurst {
-    /// Counts a ping of a probe without an answer in time.
+    /// Counts a direct ping that timed out.
     pub(crate) fn record_timeout(&mut self) {
         self.timeouts = (self.timeouts + 1).min(TIMEOUTS_MAX);
     }
 
-    /// Counts an answer to a probe.
+    /// Counts an ack to a probe.
     pub(crate) const fn record_ack(&mut self) {
         self.timeouts = self.timeouts.saturating_sub(1);
     }
@@ -74,7 +74,7 @@ impl ProbeBurst {
         self.failed_at = Some(now);
     }
 
-    /// Takes an answer to a ping. Returns whether the ping belongs to the running roll call.
+    /// Handles an ack to a ping. Returns whether the ping belongs to the running probe burst.
     pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> bool {
         let Some(burst) = self.running.as_mut().filter(|burst| burst.seq == seq) else {
             return false;
@@ -109,7 +109,7 @@ impl ProbeBurst {
 }
 
 impl ProbeHandler<'_> {
-    /// Starts a roll call if the last pings got no answer.
+    /// Starts a burst if the last pings timed out.
     pub(crate) fn start_burst_if_needed(&mut self) {
         let interval = self.sender.context.config.effective_probe_interval();
         if self.prober.burst.is_needed(self.now, interval) {
@@ -135,7 +135,7 @@ impl ProbeHandler<'_> {
         });
     }
 
-    /// Takes the next step of the roll call, if it is due.
+    /// Runs the next step of the probe burst, if it is due.
     pub(crate) fn advance_burst(&mut self) {
         let running = &mut self.prober.burst.running;
         let Some(mut burst) = running.take_if(|burst| burst.next_at <= self.now) else {
@@ -144,7 +144,7 @@ impl ProbeHandler<'_> {
         let config = &self.sender.context.config;
         let timeout = config.probe_timeout;
         let interval = config.effective_probe_interval();
-        // If this node was late or could not send, the missing answers prove nothing.
+        // If this node was late or could not send, the missing acks prove nothing.
         let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
         if is_late || self.sender.context.blocked_timers.is_blocked() {
             return;
@@ -163,7 +163,7 @@ impl ProbeHandler<'_> {
             }
             burst.next_at = self.now + interval / 2;
         } else {
-            // Answers to older pings show that this node is slow.
+            // Acks to older pings show that this node is slow.
             let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);
             let is_useful = burst.has_acks || (!is_late && burst.size < BURST_SIZE_MAX);
             if 2 * burst.unacked.len() > burst.size && is_useful {

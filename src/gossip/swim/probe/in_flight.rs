@@ -9,10 +9,10 @@
 //!   |                                             and a process listens
 //! ```
 //!
-//! Both times are multiplied by the local health score plus one when the probe starts. An answer
-//! from the target itself ends the probe at once. After an answer through a relay or over a
-//! connection, the target counts as alive. But the probe still waits for the direct answer, to find
-//! out whether datagrams get lost or are only slow.
+//! Both times are multiplied by the local health score plus one when the probe starts. An ack from
+//! the target itself ends the probe at once. After an ack through a relay or over a connection, the
+//! target counts as alive. But the probe still waits for the direct ack, to find out whether
+//! datagrams get lost or are only slow.
 
 use std::time::Duration;
 
@@ -24,14 +24,13 @@ use phalanx_time::Timestamp;
 /// One probe of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {
-    /// The number of the probe. No number is used twice in a generation.
+    /// The sequence number of the probe. It is unique within a generation.
     pub(crate) seq: u64,
     pub(crate) target: MemberIndex,
     pub(crate) target_id: MemberId,
     /// The target's version when the probe started. An accusation is about this version.
     pub(crate) version: MemberVersion,
-    /// The members that were asked to probe the target. The next field has the number of that
-    /// request.
+    /// The members that got a ping-req. The next field has its nonce.
     pub(crate) relays: Vec<MemberIndex>,
     relay_nonce: Option<u64>,
     nacks: Vec<MemberIndex>,
@@ -42,16 +41,16 @@ pub(crate) struct Probe {
     is_paused: bool,
     fallback: FallbackState,
     /// The check of the target's port, until it shows that a process listens there. While this is
-    /// set, the probe does not wait for the fallback after the verdict is due.
+    /// set, the probe does not wait for the fallback after the end of the probe is due.
     port_check: Option<u64>,
-    /// True if it follows a roll call.
+    /// True if it follows a probe burst.
     pub(crate) follows_burst: bool,
     indirect_at: Timestamp,
     ends_at: Timestamp,
-    /// The time from the request to relays until the verdict. It stays the same if the request is
-    /// late. If it is `None`, the verdict is not delayed.
+    /// The time from the ping-req until the end of the probe. It stays the same if the request is
+    /// late. If it is `None`, the end of the probe is not delayed.
     indirect_timeout: Option<Duration>,
-    /// The time after the verdict for which the probe waits for the fallback.
+    /// The time after the end of the probe for which the probe waits for the fallback.
     interval: Duration,
 }
 
@@ -67,9 +66,9 @@ enum FallbackState {
 /// A step that is due.
 #[derive(Debug)]
 pub(crate) enum ProbeStep {
-    /// Ask relays, and start a probe over a connection.
+    /// Send ping-reqs, and start a fallback probe over a connection.
     StartIndirect {
-        /// The number of the probe.
+        /// The sequence number of the probe.
         seq: u64,
         /// The target of the probe.
         target: MemberIndex,
@@ -81,18 +80,18 @@ pub(crate) enum ProbeStep {
 /// The outcome of a probe that is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeOutcome {
-    /// The target did not answer in any way.
+    /// The target did not respond in any way.
     Failed {
         /// The number of relays that did not send a nack either.
         nacks_missing: u32,
     },
-    /// The target is up, but does not know this node. This happens while the news that this node
-    /// has joined spreads.
+    /// The target is up, but does not know this node. This happens while the record of a node that
+    /// has just joined spreads.
     Refused,
-    /// A relay reached the target, or the target answered over a connection.
+    /// A relay reached the target, or the target responded over a connection.
     Indirect {
-        /// True if the target answered over a connection, which shows that datagrams between it and
-        /// this node get lost.
+        /// True if the target responded over a connection, which shows that datagrams between it
+        /// and this node get lost.
         udp_unreachable: bool,
     },
 }
@@ -126,7 +125,7 @@ impl Probe {
         }
     }
 
-    /// Returns the outcome. Call this only if the target itself did not answer by datagram.
+    /// Returns the outcome. Call this only if the target itself did not respond by datagram.
     pub(crate) fn outcome(&self) -> ProbeOutcome {
         if self.has_indirect_ack() {
             return ProbeOutcome::Indirect {
@@ -142,13 +141,12 @@ impl Probe {
         }
     }
 
-    /// Returns whether a relay has sent a nack, because the target did not answer it either.
+    /// Returns whether a relay has sent a nack, because the target did not respond to it either.
     pub(crate) fn has_nack(&self) -> bool {
         !self.nacks.is_empty()
     }
 
-    /// Returns whether other members were asked to probe the target, because it did not answer in
-    /// time.
+    /// Returns whether the direct ping timed out, so that the indirect phase has started.
     pub(crate) fn has_started_indirect(&self) -> bool {
         self.fallback != FallbackState::NotStarted
     }
@@ -191,8 +189,8 @@ impl InFlightProbes {
         self.in_flight.push(probe);
     }
 
-    /// Takes an ack with this number. If it comes from the target itself, the probe ends and is
-    /// returned. If it comes from a relay of the probe, the target counts as alive.
+    /// Handles an ack with this sequence number. If it comes from the target itself, the probe ends
+    /// and is returned. If it comes from a relay of the probe, the target counts as alive.
     pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<Probe> {
         if let Some(probe) = self.find_by_relay_nonce(seq) {
             probe.has_relayed_ack |= probe.relays.contains(&from);
@@ -203,7 +201,7 @@ impl InFlightProbes {
         is_target.then(|| self.in_flight.remove(index))
     }
 
-    /// Takes a nack. It shows that a relay is alive, but has no answer from the target so far.
+    /// Handles a nack. It shows that a relay is alive, but has no ack from the target so far.
     pub(crate) fn handle_nack(&mut self, seq: u64, from: MemberIndex) {
         if let Some(probe) = self.find_by_relay_nonce(seq)
             && probe.relays.contains(&from)
@@ -213,7 +211,8 @@ impl InFlightProbes {
         }
     }
 
-    /// Takes the outcome of the probe over a connection. Returns the target if the outcome counts.
+    /// Handles the outcome of the probe over a connection. Returns the target if the outcome
+    /// counts.
     pub(crate) fn handle_fallback(
         &mut self,
         seq: u64,
@@ -239,7 +238,7 @@ impl InFlightProbes {
         }
     }
 
-    /// Takes the result of a port check. If a process listens, the probe waits for the fallback.
+    /// Handles the result of a port check. If a process listens, the probe waits for the fallback.
     pub(crate) fn handle_port(&mut self, check: u64, state: PortState) {
         let probe = self
             .in_flight
@@ -255,8 +254,8 @@ impl InFlightProbes {
         self.in_flight.iter().any(|probe| probe.target == target)
     }
 
-    /// Records the relays that were asked, and the number of the request. If the request was late,
-    /// the verdict is delayed by the same time.
+    /// Records the chosen relays and the nonce of the ping-req. If the ping-req was late, the end
+    /// of the probe is delayed by the same time.
     pub(crate) fn set_relays(
         &mut self,
         now: Timestamp,
@@ -305,7 +304,7 @@ impl InFlightProbes {
         Some(ProbeStep::Finished(self.in_flight.remove(index)))
     }
 
-    /// Returns the target of the probe whose request to relays has this number.
+    /// Returns the target of the probe whose ping-req has this nonce.
     pub(crate) fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
         let probe = self
             .in_flight
@@ -364,7 +363,7 @@ mod tests {
         Timestamp::from_millis(millis)
     }
 
-    /// A probe that started at 0 with Zeebe's times, and asked its relays on time.
+    /// Returns a probe that started at 0 with Zeebe's timeouts, and sent its ping-reqs on time.
     fn indirect_probe() -> InFlightProbes {
         let version = MemberVersion {
             generation: Generation::new(1),

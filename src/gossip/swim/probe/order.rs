@@ -1,12 +1,12 @@
-//! [`ProbeOrder`] has the live members that this node has reached, and decides which one to probe
-//! next. It uses shuffled round robin (SWIM, DSN 2002, section 4.3).
+//! [`ProbeOrder`] has the validated live members, and decides which one to probe next. It uses
+//! shuffled round robin (SWIM, DSN 2002, section 4.3).
 //!
 //! ```text
 //! round   [ a  c  f | e  b  d ]        probed | still to be probed in this round
 //! ```
 //!
 //! Each round probes every member once, in a new random order. So the time between two probes of
-//! one member is at most 2n − 1 periods. A new member gets a random place among those that this
+//! one member is at most 2n − 1 periods. A new member gets a random slot among those that this
 //! round has not probed yet. If a member was probed, removed and added again, it waits for the next
 //! round. Otherwise, members that come and go could prevent the end of a round. For the same
 //! reason, two probes out of turn never follow each other. To insert, remove or bring forward a
@@ -14,17 +14,17 @@
 //!
 //! Random members are chosen from the same list.
 //!
-//! # Voices
+//! # Key groups
 //!
-//! The holder of a certificate can invent any number of members, and answer for them. For this
-//! reason, members whose certificates have the same key share one *voice*. They share one place in
-//! the list. When one of them has been probed, the next one takes the place. Members with the same
-//! key as this node have a voice each, because the holder of that key can act as this node anyway.
-//! Without TLS, each member has its own voice.
+//! The holder of a certificate can create any number of Sybil members, and answer for them. For
+//! this reason, members whose certificates have the same key form one *key group*. They share one
+//! slot in the list. When one of them has been probed, the next one takes the slot. Members with
+//! the same key as this node each form their own group, because the holder of that key can act as
+//! this node anyway. Without TLS, each member is its own group.
 //!
 //! ```text
 //! keys     own  own  K   K   K   L
-//! round  [  a    b   c           f ]        d and e wait for the place of c
+//! round  [  a    b   c           f ]        d and e wait for the slot of c
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,14 +36,14 @@ use rand_pcg::Pcg64;
 use crate::swim::state::members::MemberIndex;
 use crate::swim::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX};
 
-/// The most members that can wait for a probe out of turn. Further ones wait for their turn.
+/// The most members that can wait for a priority probe. Further ones wait for their turn.
 pub(crate) const PRIORITY_PROBES_MAX: usize = 64;
 
-/// The place of a member that is not in the list.
+/// The slot of a member that is not in the list.
 const UNLISTED: u32 = u32::MAX;
-/// The place of a member that was probed in this round and then removed.
+/// The slot of a member that was probed in this round and then removed.
 const PROBED: u32 = UNLISTED - 1;
-/// The place of a member that waits, because another one with the same voice has the place in the
+/// The slot of a member that waits, because another one of the same key group has the slot in the
 /// list.
 const WAITING: u32 = PROBED - 1;
 
@@ -60,24 +60,24 @@ pub enum KeyGroup {
     Member(u32),
 }
 
-/// The live members that this node has reached, in the order in which it probes them.
+/// The validated live members, in the order in which it probes them.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeOrder {
     round: Vec<MemberIndex>,
     probed: usize,
-    /// The place of each member in `round`, by row, or one of the constants above.
+    /// The slot of each member in `round`, by row, or one of the constants above.
     slots: Vec<u32>,
     priority: VecDeque<MemberIndex>,
     /// True if the last probe was out of turn.
     was_extra: bool,
     /// The keys of the members whose key is not this node's own.
     keys: BTreeMap<MemberIndex, PublicKeyHash>,
-    /// The members that share each key. The first one has the place in `round`.
+    /// The members that share each key. The first one has the slot in `round`.
     groups: BTreeMap<PublicKeyHash, VecDeque<MemberIndex>>,
 }
 
 impl ProbeOrder {
-    /// Adds a member at a random place in the rest of the round. If this round has probed it
+    /// Adds a member at a random slot in the rest of the round. If this round has probed it
     /// already, it waits for the next round.
     pub(crate) fn insert(&mut self, rng: &mut Pcg64, index: MemberIndex) {
         let row = index.0 as usize;
@@ -158,7 +158,7 @@ impl ProbeOrder {
     }
 
     /// Makes a member the next one to be probed, once. If this round has probed it already, it is
-    /// probed again. At most one such probe waits for each voice.
+    /// probed again. Each key group has at most one pending priority probe.
     pub(crate) fn prioritize(&mut self, index: MemberIndex) {
         let key_group = self.key_group(index);
         let waits = self
@@ -193,7 +193,7 @@ impl ProbeOrder {
         Some(index)
     }
 
-    /// Returns a member at the mirrored place of the one probed last. The one probed last is as far
+    /// Returns a member at the mirrored slot of the one probed last. The one probed last is as far
     /// from the beginning of the round as this one is from the end. So half a round is enough to
     /// handle all members.
     pub(crate) fn opposite(&self) -> Option<MemberIndex> {
@@ -201,7 +201,7 @@ impl ProbeOrder {
         self.round.get(slot).copied()
     }
 
-    /// Gives the place of a member to the next one with the same voice.
+    /// Gives the slot of a member to the next one of the same key group.
     fn rotate_group(&mut self, index: MemberIndex) {
         if let Some(slot) = self.slot(index)
             && let Some(key) = self.keys.get(&index)
@@ -215,7 +215,7 @@ impl ProbeOrder {
     }
 
     /// Returns `count` different members at random, or all if there are fewer. Two of them share a
-    /// voice only if there are fewer voices than `count`.
+    /// key group only if there are fewer key groups than `count`.
     ///
     /// It uses R. Floyd's method (Bentley, Programming Pearls, CACM 30:9, 1987), which needs one
     /// random number for each returned member.
@@ -227,7 +227,7 @@ impl ProbeOrder {
             let is_taken = slots.contains(&slot);
             slots.push(if is_taken { upper } else { slot });
         }
-        // The shuffle is necessary, because the method returns later places more often at the end.
+        // The shuffle is necessary, because the method returns later slots more often at the end.
         slots.shuffle(rng);
         let mut sampled: Vec<_> = slots.into_iter().map(|slot| self.round[slot]).collect();
         if sampled.len() < count {
@@ -251,7 +251,7 @@ impl ProbeOrder {
         self.sample(rng, count)
     }
 
-    /// Returns the voice of a member.
+    /// Returns the key group of a member.
     pub(crate) fn key_group(&self, index: MemberIndex) -> KeyGroup {
         self.keys
             .get(&index)
@@ -259,7 +259,7 @@ impl ProbeOrder {
             .map_or(KeyGroup::Member(index.0), KeyGroup::Key)
     }
 
-    /// Returns the number of voices.
+    /// Returns the number of key groups.
     pub(crate) const fn len(&self) -> usize {
         self.round.len()
     }

@@ -7,17 +7,17 @@
 //!
 //! ```text
 //! this node                          host of X
-//!   |<-- FIN of a proven connection ----|   nobody has said goodbye
+//!   |<-- FIN of an authenticated connection ----|   no Bye frame came before
 //!   |--- connect ---------------------->|
 //!   |<-- refused -----------------------|
 //! ```
 //!
-//! Then this node tells the others that X is dead, and begins its final check (see
+//! Then this node gossips that X is dead, and begins its final check (see
 //! [`crate::swim::state::suspicion`]).
 //!
 //! | this node knows | then a refused port |
 //! |---|---|
-//! | that a connection with X was closed without a goodbye | proves the death |
+//! | that a connection with X was closed without a `Bye` frame | proves the death |
 //! | that the last connection with X was reset or lost | proves nothing |
 //! | no connection with X, and another member says that X is dead | proves the death |
 //! | none of this | proves nothing |
@@ -37,7 +37,7 @@ use crate::swim::{LinkEnd, PortState, Swim, SwimAction};
 use phalanx_time::Timestamp;
 
 /// The most port checks that run at the same time. At most a quarter of them are for members of one
-/// voice.
+/// key group.
 const PORT_CHECKS_MAX: usize = 256;
 
 /// The running port checks, and the evidence about each member.
@@ -48,15 +48,15 @@ pub(crate) struct PortChecks {
     evidence: BTreeMap<MemberIndex, ExitEvidence>,
 }
 
-/// The meaning of a refused port for a member.
+/// Evidence that decides whether a refused port proves the exit of a process.
 #[derive(Clone, Copy, Debug)]
 struct ExitEvidence {
     generation: Generation,
     /// True if a refused port proves that the process has ended.
     is_proof: bool,
     until: Timestamp,
-    /// The last probe number given out before. Only an answer to a later number shows that the
-    /// member still runs.
+    /// The latest sequence number at the time of the evidence. Only an ack with a higher one shows
+    /// that the member still runs.
     seq: u64,
 }
 
@@ -70,15 +70,15 @@ impl PortChecks {
 
 // Inputs.
 impl Swim {
-    /// Takes the result of [`SwimAction::CheckPort`].
+    /// Handles the result of [`SwimAction::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
         let result = self.probes(now).handle_port(check, state);
         self.handle_probe_result(now, result);
         self.finish(now);
     }
 
-    /// Reports that a proven connection with this generation of a member has ended without a
-    /// goodbye. This node checks the port of the member, and probes the member next. `end` is
+    /// Reports that an authenticated connection with this generation of a member has ended without
+    /// a `Bye` frame. This node checks the port of the member, and probes the member next. `end` is
     /// `None` if it is not known how the connection ended.
     pub fn handle_link_lost(
         &mut self,
@@ -138,7 +138,7 @@ impl ProbeHandler<'_> {
         self.start_port_check(member, false)
     }
 
-    /// Takes the result of a check.
+    /// Handles the result of a check.
     pub(crate) fn handle_port(&mut self, seq: u64, state: PortState) -> Option<ProbeResult> {
         self.prober.probes.handle_port(seq, state);
         let member = self.prober.ports.running.remove(&seq)?;
@@ -153,8 +153,8 @@ impl ProbeHandler<'_> {
         has_ended.then_some(ProbeResult::ProcessEnded(member))
     }
 
-    /// Records that a member still runs, because it has answered a message with this number. The
-    /// number must come from the counter, because it is compared by size.
+    /// Records that a member still runs, because it has responded to this sequence number. Do not
+    /// pass a nonce, because the numbers are compared by size.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, seq: u64) {
         let evidence = self.prober.ports.evidence.get(&member);
         if evidence.is_some_and(|evidence| evidence.is_proof && evidence.seq < seq) {

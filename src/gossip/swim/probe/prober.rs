@@ -1,22 +1,22 @@
 //! [`Prober`] finds out whether members answer, and how well this node itself works.
 //! [`ProbeHandler`] executes its steps.
 //!
-//! A member does not answer datagrams from nodes that it does not know. So a new member gets no
-//! answer from members that have not heard of it yet. Over a connection, such a member answers with
+//! A member does not respond to datagrams from nodes that it does not know. So a new member gets no
+//! ack from members that have not learned of it yet. Over a connection, such a member answers with
 //! a refusal. This shows that it is up, so the probe causes no accusation.
 //!
 //! # Private accusations
 //!
 //! A node with a bad network gets no answers, and would accuse all others. For this reason, an
-//! accusation stays private if one of these is true, unless a relay got no answer from the target
+//! accusation stays private if one of these is true, unless a relay got no ack from the target
 //! either:
 //!
-//! * no member has answered a ping since the probe began,
+//! * no member has responded to a ping since the probe began,
 //! * its local health score was [`UNHEALTHY_SCORE`] or more before this failure,
-//! * the probe follows a roll call.
+//! * the probe follows a probe burst.
 //!
 //! After a private accusation, this node probes the target again soon, because no other member
-//! tells the target about the suspicion. A death can be private too, for similar reasons (see
+//! notifies the target of the suspicion. A death can be private too, for similar reasons (see
 //! [`Prober::may_accuse`]).
 
 use std::time::Duration;
@@ -45,7 +45,7 @@ const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
 
-/// This node's own probes, those for others, and the local health that follows from them.
+/// The failure detector: this node's own probes, relayed probes, and local health.
 #[derive(Debug)]
 pub struct Prober {
     pub(crate) probes: InFlightProbes,
@@ -55,21 +55,21 @@ pub struct Prober {
     pub(crate) ports: PortChecks,
     pub(crate) unvalidated: UnvalidatedMembers,
     pub(crate) burst: ProbeBurst,
-    /// When this node received the last answer to a ping, or the last nack of a relay.
+    /// When this node received the last ack to a ping, or the last nack of a relay.
     last_response_at: Timestamp,
-    /// When this node received the last answer to a ping that it no longer waited for.
+    /// When this node received the last ack to a ping that it no longer waited for.
     pub(crate) late_ack_at: Option<Timestamp>,
-    /// Up to two voices that have answered late since the last answer in time.
+    /// Up to two key groups that have responded late since the last ack in time.
     late_groups: Vec<KeyGroup>,
     /// When a refutation last made local health worse.
     refuted_at: Option<Timestamp>,
-    /// The members that answered a ping most recently, the latest one first.
+    /// The members that responded to a ping most recently, the latest one first.
     responders: Vec<MemberIndex>,
-    /// The last probe number that was used.
+    /// The last sequence number that was used.
     last_seq: u64,
-    /// The numbers of requests to relays.
+    /// The nonces of ping-reqs.
     relay_nonces: ProbeNonces,
-    /// The numbers of pings that validate an address.
+    /// The nonces of pings that validate an address.
     pub(crate) challenge_nonces: ProbeNonces,
     /// When the next probe starts, if there is a member to probe.
     next_at: Timestamp,
@@ -110,21 +110,21 @@ impl Prober {
         self.next_at = at;
     }
 
-    /// Returns a new probe number. All kinds of probes and checks take their numbers from here, so
-    /// no number is used twice.
+    /// Returns a new sequence number. All kinds of probes and checks share this counter, so no
+    /// number is used twice.
     pub(crate) const fn next_seq(&mut self) -> u64 {
         self.last_seq += 1;
         self.last_seq
     }
 
-    /// Returns the position of an answered message among the probe numbers, if it has one. Secret
-    /// numbers are random, so their size does not tell when they were sent.
+    /// Returns the sequence number that an ack refers to, if there is one. A nonce is random, so
+    /// its value does not show when it was sent.
     fn sequence_of(&self, seq: u64, from: MemberIndex) -> Option<u64> {
         let counted = (seq <= self.last_seq).then_some(seq);
         self.unvalidated.sequence_of(seq, from).or(counted)
     }
 
-    /// Returns the target of the probe in flight whose request to relays has this number.
+    /// Returns the target of the probe in flight whose ping-req has this nonce.
     #[must_use]
     pub fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
         self.probes.relayed_target(seq)
@@ -148,12 +148,13 @@ impl Prober {
         self.burst = ProbeBurst::default();
     }
 
-    /// Returns whether this node itself is probably slow, because two voices in a row answered late.
+    /// Returns whether this node itself is probably slow, because two key groups in a row responded
+    /// late.
     pub(crate) const fn is_slow(&self) -> bool {
         self.late_groups.len() > 1
     }
 
-    /// Records that a member has answered a ping, or that a relay has sent a nack.
+    /// Records that a member has responded to a ping, or that a relay has sent a nack.
     pub(crate) const fn record_response(&mut self, now: Timestamp) {
         self.last_response_at = now;
     }
@@ -168,13 +169,13 @@ impl Prober {
         }
     }
 
-    /// Returns whether this node may tell others about an accusation. That is the case if its local
-    /// health is good and a member has answered it since this time.
+    /// Returns whether this node may gossip an accusation. It may if its local health is good and
+    /// it has received a response since this time.
     pub(crate) fn may_accuse(&self, since: Timestamp) -> bool {
         self.awareness.score() < UNHEALTHY_SCORE && self.last_response_at >= since
     }
 
-    /// Returns when the next step of a probe or a roll call is due.
+    /// Returns when the next step of a probe or a probe burst is due.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let timeouts = [
             self.probes.next_timeout(),
@@ -215,9 +216,8 @@ impl Prober {
     }
 }
 
-/// Makes numbers that nobody can guess from the earlier ones. Otherwise, a relay could collect
-/// answers for later numbers in advance, and use them when the target is dead. And a member could
-/// answer a ping that went to a third party.
+/// Generates unpredictable nonces. With predictable ones, a relay could collect acks in advance and
+/// replay them when the target is dead. A member could also ack a ping that went to a third party.
 #[derive(Debug)]
 pub(crate) struct ProbeNonces {
     /// Separates the sequences that have the same seed.
@@ -249,7 +249,7 @@ impl ProbeNonces {
 /// A result of probes. [`Swim`](crate::swim::Swim) acts upon it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
-    /// No node got an answer from this member. `is_public` is false if this node itself may be at
+    /// No node got an ack from this member. `is_public` is false if this node itself may be at
     /// fault.
     NoAck {
         target: MemberIndex,
@@ -288,9 +288,9 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Probes a member out of turn, because it did not answer a roll call (`follows_burst`), or because
-    /// this node has not reached it yet. Local health does not change the times of this probe,
-    /// because the silence of the member is probably not this node's fault.
+    /// Probes a member out of turn, because it did not ack a burst (`follows_burst`), or because
+    /// its address is not validated yet. Local health does not scale this probe, because the
+    /// silence of the member is probably not this node's fault.
     pub(crate) fn probe_out_of_turn(&mut self, target: MemberIndex, follows_burst: bool) {
         let config = &self.sender.context.config;
         let times = (config.probe_timeout, config.effective_probe_interval());
@@ -312,8 +312,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Takes all steps that are due, such as nacks and requests to relays. Stops at the first probe
-    /// with a finding, and returns the finding.
+    /// Runs all steps that are due, such as nacks and ping-reqs. Stops at the first probe that has
+    /// a result, and returns it.
     pub(crate) fn advance(&mut self) -> Option<ProbeResult> {
         while let Some(relay) = self.prober.relays.poll_nack(self.now) {
             let RelayRequest {
@@ -338,8 +338,8 @@ impl ProbeHandler<'_> {
         None
     }
 
-    /// Takes an ack. Returns whether it ends a probe of this node, because the target itself has
-    /// answered.
+    /// Handles an ack. Returns whether it ends a probe of this node, because the target itself has
+    /// responded.
     pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex, mac: Option<AckMac>) -> bool {
         self.prober.record_response(self.now);
         if let Some(sequence) = self.prober.sequence_of(seq, from) {
@@ -373,7 +373,7 @@ impl ProbeHandler<'_> {
         false
     }
 
-    /// Counts the answer to a probe for local health.
+    /// Updates local health according to whether an ack was on time.
     fn record_ack_timing(&mut self, from: MemberIndex, is_late: bool) {
         let key_group = self.order.key_group(from);
         let late_groups = &mut self.prober.late_groups;
@@ -383,7 +383,7 @@ impl ProbeHandler<'_> {
         } else if !late_groups.contains(&key_group) && !self.prober.is_slow() {
             self.prober.late_groups.push(key_group);
         }
-        // Distant members answer late too. So late answers alone do not make accusations private.
+        // Distant members respond late too. So late acks alone do not make accusations private.
         if self.prober.is_slow() && self.prober.awareness.score() + 1 < UNHEALTHY_SCORE {
             self.prober.awareness.worsen(1);
         }
@@ -429,10 +429,10 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Asks relays, starts a probe over a connection, and checks the port of the target.
+    /// Sends ping-reqs, starts a fallback probe over a connection, and checks the port of the
+    /// target.
     fn start_indirect(&mut self, seq: u64, target: MemberIndex) {
-        // If this node has never reached the target, its silence tells nothing about other members
-        // or about this node.
+        // The silence of an unvalidated target says nothing about other members or about this node.
         if self.sender.view.members.member(target).is_validated() {
             let check = self.check_port(target);
             self.prober.probes.set_port_check(seq, check);
@@ -460,9 +460,9 @@ impl ProbeHandler<'_> {
         context.push(SwimAction::FallbackProbe { to, probe: seq });
     }
 
-    /// Chooses relays. The first one is the member that has answered most recently, because a
+    /// Chooses relays. The first one is the member that has responded most recently, because a
     /// missing nack means something only if the relay is known to be up. The others are random.
-    /// Alive members come before suspects, and members that answer by datagram come before others.
+    /// Alive members come before suspects, and members that respond by datagram come before others.
     fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
         let context = &mut *self.sender.context;
         let count = context.config.suspect_probes.get() - 1;
@@ -484,7 +484,7 @@ impl ProbeHandler<'_> {
         relays
     }
 
-    /// Evaluates a probe whose target did not answer by datagram.
+    /// Evaluates a probe whose target did not respond by datagram.
     fn conclude(&mut self, probe: &Probe) -> Option<ProbeResult> {
         let target = probe.target;
         let current = self.sender.view.members.version(target);
@@ -507,7 +507,7 @@ impl ProbeHandler<'_> {
                 self.prober.burst.record_failure(self.now);
                 let may_accuse = self.prober.may_accuse(probe.started()) && !probe.follows_burst;
                 let is_public = may_accuse || probe.has_nack();
-                // If a relay got no answer from the target either, this node is not at fault.
+                // If a relay got no ack from the target either, this node is not at fault.
                 if !probe.has_nack() {
                     let by = nacks_missing.saturating_add(1);
                     self.prober.awareness.worsen(by);

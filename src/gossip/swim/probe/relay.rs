@@ -1,9 +1,10 @@
-//! [`RelayedProbes`] has the probes that this node does for others (SWIM, DSN 2002, section 3.1).
+//! [`RelayedProbes`] has the indirect probes that this node runs for others (SWIM, DSN 2002,
+//! section 3.1).
 //!
-//! Each of these probes has a number of its own. If there is no answer after 80 % of the probe
-//! time-out, the asker gets a nack. It proves that the relay is alive (Lifeguard, arXiv:1707.00788,
-//! section IV-A). Local health does not change this time. A later answer is still passed on, as
-//! long as the asker may wait for it.
+//! Each of these probes has its own sequence number. If there is no ack after 80 % of the probe
+//! timeout, the requester gets a nack, which proves that the relay is alive (Lifeguard,
+//! arXiv:1707.00788, section IV-A). Local health does not scale this time. A later ack is still
+//! forwarded, as long as the requester may wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,29 +14,29 @@ use crate::member::Generation;
 use crate::swim::state::members::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The most probes for others that run at the same time. Further requests are dropped, so the asker
-/// gets no nack.
+/// The most probes for others that run at the same time. Further requests are dropped, so the
+/// requester gets no nack.
 pub const RELAYS_MAX: usize = 256;
-/// The most of these probes for one voice, so that one voice cannot use up all places. A roll call
-/// needs half of them.
+/// The most relayed probes for one key group, so that no group can use up the capacity. A probe
+/// burst needs half of them.
 const RELAYS_PER_GROUP_MAX: usize = 64;
 
-/// A probe for another member.
+/// A ping-req from another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RelayRequest {
-    /// The member that asked.
+    /// The member that sent the ping-req.
     pub(crate) requester: MemberIndex,
-    /// The voice of the asker.
+    /// The key group of the requester.
     pub(crate) key_group: KeyGroup,
-    /// The generation of the asker. The answer repeats it.
+    /// The generation of the requester. The ack repeats it.
     pub(crate) generation: Generation,
-    /// The number in the request. The answer repeats it.
+    /// The number in the request. The ack repeats it.
     pub(crate) probe: u64,
     pub(crate) target: MemberIndex,
 }
 
-/// A running probe for another member. Even after an answer, it keeps its place until the next
-/// deadline. Otherwise, a member could start any number of them.
+/// A running relayed probe. Even after an ack, it keeps its slot until the next deadline.
+/// Otherwise, a member could start any number of them.
 #[derive(Debug)]
 struct RelayedProbe {
     relay: RelayRequest,
@@ -43,7 +44,7 @@ struct RelayedProbe {
     is_acked: bool,
 }
 
-/// The probes that this node does for others, by this node's own numbers.
+/// The relayed probes, by this node's own sequence numbers.
 #[derive(Debug, Default)]
 pub(crate) struct RelayedProbes {
     running: BTreeMap<u64, RelayedProbe>,
@@ -51,7 +52,7 @@ pub(crate) struct RelayedProbes {
 }
 
 impl RelayedProbes {
-    /// Starts a probe for another member. Returns whether there was room for it.
+    /// Starts a probe for another member. Returns whether there was capacity for it.
     pub(crate) fn start(
         &mut self,
         now: Timestamp,
@@ -74,7 +75,7 @@ impl RelayedProbes {
         true
     }
 
-    /// Takes an answer. If it is the first one from the target, returns the request to which it
+    /// Handles an ack. If it is the first one from the target, returns the request to which it
     /// belongs.
     pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<RelayRequest> {
         let running = self.running.get_mut(&seq)?;
@@ -173,7 +174,7 @@ mod tests {
                 has_capacity,
                 "{seq}"
             );
-            // An answer does not free the place of its probe at once.
+            // An ack does not free the slot of its probe at once.
             relays.handle_ack(seq as u64, MemberIndex(99));
             relays.running.remove(&u64::MAX);
             relays.deadlines.retain(|(_, seq)| *seq != u64::MAX);

@@ -1,4 +1,4 @@
-//! [`RttHistogram`] and [`PeerProbeStats`] measure how long answers to this node's probes take. These
+//! [`RttHistogram`] and [`PeerProbeStats`] measure how long acks to this node's probes take. These
 //! figures are for operators only and have no effect on the protocol.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::member::MemberId;
 
-/// The upper bounds of the classes of [`RttHistogram`]. One more class is for longer round trips.
+/// The upper bounds of the buckets of [`RttHistogram`]. One more bucket is for longer round trips.
 pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_micros(100),
     Duration::from_micros(250),
@@ -24,13 +24,13 @@ pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_millis(2_500),
 ];
 
-/// A histogram of round trips since the start. It counts either probes that their targets answered
+/// A histogram of round trips since the start. It counts either probes that their targets responded
 /// by datagram, or requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RttHistogram {
-    /// The number of round trips in each class. A class goes from the bound before it up to and
-    /// including the bound at the same index of [`RTT_BUCKET_BOUNDS`]. The last class is for round
+    /// The number of round trips in each bucket. A bucket goes from the bound before it up to and
+    /// including the bound at the same index of [`RTT_BUCKET_BOUNDS`]. The last bucket is for round
     /// trips longer than all bounds.
     pub counts: [u64; RTT_BUCKET_BOUNDS.len() + 1],
     /// The sum of all round trips.
@@ -57,9 +57,9 @@ impl RttHistogram {
 pub struct PeerProbeStats {
     /// The number of probes that have ended.
     pub probes: u64,
-    /// The number of these that the member itself did not answer by datagram.
+    /// The number of these that the member itself did not respond by datagram.
     pub lost: u64,
-    /// The round trip of the last probe that it answered by datagram.
+    /// The round trip of the last probe that it responded by datagram.
     pub round_trip: Option<Duration>,
 }
 
@@ -68,8 +68,8 @@ pub struct PeerProbeStats {
 pub(crate) struct ProbeStats(BTreeMap<MemberId, PeerProbeStats>);
 
 impl ProbeStats {
-    /// Counts a probe that has ended. `round_trip` is `None` if the target itself did not answer by
-    /// datagram.
+    /// Counts a probe that has ended. `round_trip` is `None` if the target itself did not respond
+    /// by datagram.
     pub(crate) fn record(&mut self, target: &MemberId, round_trip: Option<Duration>) {
         let peer = self.0.entry(target.clone()).or_default();
         peer.probes += 1;

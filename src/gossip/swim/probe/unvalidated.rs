@@ -1,15 +1,15 @@
-//! [`UnvalidatedMembers`] has the live members that this node has not reached yet, and decides when to ping
-//! them.
+//! [`UnvalidatedMembers`] has the live members whose address this node has not validated yet, and
+//! decides when to ping them.
 //!
-//! Each holder of a certificate can invent members, and give them the addresses of others. For this
-//! reason, a member counts as *reached* only when this node itself has a proof that it is at its
-//! address. The proof is an answer to a ping, or a proven connection to that address. The ping is a
-//! datagram with a secret number, which only a receiver at that address learns.
+//! Each holder of a certificate can create Sybil members, and give them the addresses of others.
+//! For this reason, a member counts as *validated* only when this node itself has a proof that it
+//! is at its address. The proof is an ack to a ping, or an authenticated connection to that
+//! address. The ping is a datagram with a nonce, which only a receiver at that address learns.
 //!
-//! The application sees the members that are not reached yet, and this node passes on news about
-//! them. But they are not in the [`ProbeOrder`](super::order::ProbeOrder), so they get no gossip
-//! and no sync. If they do not answer, this node draws no conclusion about its own health or about
-//! others. It checks accusations of them like any others.
+//! The application sees the members that are not validated yet, and this node forwards updates
+//! about them. But they are not in the [`ProbeOrder`](super::order::ProbeOrder), so they get no
+//! gossip and no sync. If they do not answer, this node draws no conclusion about its own health or
+//! about others. It checks accusations of them like any others.
 //!
 //! ```text
 //! heard of   P      T        2T            4T                        doubled each time
@@ -17,10 +17,10 @@
 //!                                                through relays, and over a connection
 //! ```
 //!
-//! If the probe fails too, this node declares the member dead at once, and does not tell the
-//! others. If a relay reaches the member, the member stays, because only the path from this node
-//! may be broken. If the member pings this node, this node pings it back at once. So two nodes that
-//! have heard of each other reach each other within a round trip.
+//! If the probe fails too, this node declares the member dead at once, and does not gossip this. If
+//! a relay reaches the member, the member stays, because only the path from this node may be
+//! broken. If the member pings this node, this node pings it back at once. So two nodes that have
+//! learned of each other validate each other within a round trip.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ const PROBES_MAX: u32 = 8;
 /// The most times that the pause between two steps doubles.
 const DOUBLINGS_MAX: u32 = 6;
 
-/// Live members that this node has not reached.
+/// The live members whose address this node has not validated.
 #[derive(Debug, Default)]
 pub(crate) struct UnvalidatedMembers {
     /// It is never iterated.
@@ -61,16 +61,16 @@ struct UnvalidatedMember {
     pinged_at: Option<Timestamp>,
 }
 
-/// The numbers of the pings that validate an address.
+/// The challenge that validates an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct AddressChallenge {
-    /// The number in the pings. It is sent only to that address, and never to a relay.
+    /// The nonce in the pings. It is sent only to that address, and never to a relay.
     nonce: u64,
-    /// The position of the first ping among this node's probe numbers.
+    /// The sequence number at the time of the first ping.
     sequence: u64,
 }
 
-/// The next step to reach a newcomer.
+/// The next step of an address validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValidationStep {
     /// Ping it.
@@ -98,31 +98,31 @@ impl UnvalidatedMembers {
         self.waiting.insert(index, entry);
     }
 
-    /// Removes a member that was reached or is no longer live.
+    /// Removes a member that is validated or no longer live.
     pub(crate) fn remove(&mut self, index: MemberIndex) {
         if let Some(entry) = self.waiting.remove(&index) {
             self.due.remove(&(entry.next_at, index));
             if self.due.is_empty() {
-                // This frees the memory that many newcomers took.
+                // This frees the memory of a large join wave.
                 self.waiting = HashMap::default();
             }
         }
     }
 
-    /// Returns whether an answer proves that a member is at its address.
+    /// Returns whether an ack proves that a member is at its address.
     pub(crate) fn validates(&self, nonce: u64, from: MemberIndex) -> bool {
         self.sequence_of(nonce, from).is_some()
     }
 
-    /// Returns the position of a ping among this node's probe numbers, if `nonce` is the secret of
-    /// the pings to this member.
+    /// Returns the sequence number of the first ping to this member, if `nonce` matches its
+    /// challenge.
     pub(crate) fn sequence_of(&self, nonce: u64, from: MemberIndex) -> Option<u64> {
         let challenge = self.waiting.get(&from)?.challenge?;
         (challenge.nonce == nonce).then_some(challenge.sequence)
     }
 
     /// Returns whether to ping back a member that has pinged this node. That is the case if the
-    /// member is not reached yet and was not pinged within the last probe time-out.
+    /// member is not validated yet and was not pinged within the last probe timeout.
     pub(crate) fn should_ping_back(
         &mut self,
         now: Timestamp,
@@ -140,14 +140,14 @@ impl UnvalidatedMembers {
         is_due
     }
 
-    /// Returns the number for pings to a member. Before the first ping, it takes `next` as the
+    /// Returns the nonce for pings to a member. Before the first ping, `next` becomes the
     /// challenge.
     fn nonce(&mut self, index: MemberIndex, next: AddressChallenge) -> Option<u64> {
         let entry = self.waiting.get_mut(&index)?;
         Some(entry.challenge.get_or_insert(next).nonce)
     }
 
-    /// Takes the next step that is due by `now`.
+    /// Runs the next step that is due by `now`.
     pub(crate) fn step(
         &mut self,
         now: Timestamp,
@@ -180,8 +180,8 @@ impl UnvalidatedMembers {
         members.into_iter()
     }
 
-    /// Returns the member that this node has tried to reach most often. It is removed if another
-    /// member needs its place.
+    /// Returns the member with the most failed validation steps. It is evicted if the member table
+    /// is full.
     pub(crate) fn eviction_candidate(&self) -> Option<MemberIndex> {
         self.due
             .iter()
@@ -196,8 +196,8 @@ impl UnvalidatedMembers {
 }
 
 impl ProbeHandler<'_> {
-    /// Updates the place of a member after a change. A reached member goes into the order of
-    /// probes, and another live member goes among the newcomers.
+    /// Enrolls a member after a change. A validated member goes into the probe order, and any other
+    /// live member starts address validation.
     pub(crate) fn enroll(&mut self, index: MemberIndex) {
         let now = self.now;
         let view = self.sender.view;
@@ -214,8 +214,8 @@ impl ProbeHandler<'_> {
             }
             self.order.insert(&mut self.sender.context.rng, index);
         } else if !view.local.has_left() {
-            // If this node has reached no member, it is joining, and the others do not know it yet.
-            // So it waits until they have heard of it and ping it.
+            // A node without validated members is joining, and the others do not know it yet. So it
+            // waits until they have learned of it and ping it.
             let at = if self.order.is_empty() {
                 now + self.sender.context.config.effective_probe_interval()
             } else {
@@ -226,7 +226,7 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Takes all steps that are due to reach newcomers.
+    /// Runs all validation steps that are due.
     pub(crate) fn advance_validation(&mut self) {
         let now = self.now;
         while let config = &self.sender.context.config
@@ -239,7 +239,7 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Pings back a member that has pinged this node, if this node has not reached it yet.
+    /// Pings back an unvalidated member that has pinged this node.
     pub(crate) fn ping_back(&mut self, from: MemberIndex) {
         let config = &self.sender.context.config;
         let is_validated = self.sender.view.members.member(from).is_validated();
@@ -258,7 +258,7 @@ impl ProbeHandler<'_> {
         let view = self.sender.view;
         if !(view.local.member().record().udp && view.members.member(index).record().udp) {
             // This ping goes over a connection, which the member may have opened from anywhere. So
-            // it must not carry the secret. A dial to the address validates such a member.
+            // it must not carry the nonce. A dial to the address validates such a member.
             self.sender.ping(index, sequence);
             return;
         }

@@ -1,8 +1,8 @@
-//! [`Dissemination`] keeps the updates that this node passes on, and the members that it tells
-//! about accusations first. [`MessageSender`] composes the body of every message.
+//! [`Dissemination`] keeps the updates that this node forwards, and the members that it notifies of
+//! accusations first. [`MessageSender`] composes the body of every message.
 //!
 //! A body to a member that is suspect, dead or has left begins with the accusation. So the member
-//! hears of it from the next member that sends it anything (Lifeguard's buddy system,
+//! learns of it from the next member that sends it anything (Lifeguard's buddy system,
 //! arXiv:1707.00788, section IV-C). Other updates follow, as many as fit.
 
 use std::collections::BTreeMap;
@@ -24,24 +24,24 @@ use phalanx_time::Timestamp;
 
 /// The most datagrams one gossip tick sends to one member.
 pub const GOSSIP_DATAGRAMS_MAX: usize = 8;
-/// The most members that a gossip tick tells about an accusation before it sends other updates.
+/// The most members that a gossip tick notifies of an accusation before it sends other updates.
 const NOTIFICATIONS_MAX: usize = 8;
-/// The time within which all members have heard that a member has started.
+/// The time within which all members have learned that a member has started.
 const NEW_MEMBER_WINDOW: Duration = Duration::from_secs(5);
-/// The most members that a gossip tick tells about accusations from syncs.
+/// The most members that a gossip tick notifies of accusations from syncs.
 pub const REMOTE_ACCUSATIONS_MAX: usize = 64;
 
-/// Room for the message at the start of a body, and for header and tag of the datagram.
+/// The capacity for the message at the start of a body, and for header and tag of the datagram.
 const BODY_CAPACITY_MIN: usize = 128;
 
 /// The updates and accusations that wait to be sent, and the time of the next gossip tick.
 #[derive(Debug)]
 pub(crate) struct Dissemination {
     pub(crate) queue: UpdateQueue,
-    /// The members that the next gossip tick tells about an accusation first.
+    /// The members that the next gossip tick notifies of an accusation first.
     to_notify: Vec<MemberIndex>,
     /// The members that are alive in this view and were accused in a sync, each with its accuser.
-    /// Gossip ticks tell them about the accusation.
+    /// Gossip ticks notify them.
     remote_accusations: BTreeMap<MemberIndex, MemberId>,
     next_at: Timestamp,
     /// True if something waited to be sent when the last input ended.
@@ -87,12 +87,13 @@ impl Dissemination {
         self.queue.retain_about(&kept);
     }
 
-    /// Records that `by` accuses a member, so that a gossip tick tells the member.
+    /// Records that `by` accuses a member, so that a gossip tick notifies the member.
     pub(crate) fn add_remote_accusation(&mut self, about: MemberIndex, by: MemberId) {
         self.remote_accusations.insert(about, by);
     }
 
-    /// Drops the accusation of a member from a sync, because there is newer news about the member.
+    /// Drops the accusation of a member from a sync, because there is a newer update about the
+    /// member.
     pub(crate) fn drop_remote_accusation(&mut self, about: MemberIndex) {
         self.remote_accusations.remove(&about);
     }
@@ -108,7 +109,7 @@ impl Dissemination {
         self.cancel_notification(index);
     }
 
-    /// Removes a member that is no longer live from those to tell first.
+    /// Cancels the notification of a member that is no longer live.
     pub(crate) fn cancel_notification(&mut self, index: MemberIndex) {
         self.to_notify.retain(|to_notify| *to_notify != index);
     }
@@ -128,8 +129,8 @@ impl Dissemination {
         ticks && self.has_pending(has_peers) && self.next_at <= now
     }
 
-    /// Returns when the next gossip tick is due. Without news, or without members to tell, there is
-    /// none.
+    /// Returns when the next gossip tick is due, or `None` if there is nothing to send or no
+    /// recipient.
     pub(crate) fn next_timeout(&self, has_peers: bool) -> Option<Timestamp> {
         self.has_pending(has_peers).then_some(self.next_at)
     }
@@ -160,15 +161,15 @@ pub(crate) struct MessageSender<'a> {
 }
 
 impl MessageSender<'_> {
-    /// Sends a message. Updates follow it if this node has reached the member before.
+    /// Sends a message. Updates are piggybacked on it if the recipient is validated.
     pub(crate) fn send(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
         let mut bodies = vec![self.start_body(to, message)];
         let is_validated = self.view.members.member(to).is_validated();
         if is_validated && !self.dissemination.queue.is_empty() {
             let mut budget = self.update_budget(to, 1);
             if matches!(message, GossipMessage::Ack { .. }) {
-                // A new member pings all others, and gets an answer from each. If these answers
-                // used up the transmissions of an update, the other members would miss it.
+                // A new member pings all others, and gets an ack from each. If these acks used up
+                // the transmissions of an update, the other members would miss it.
                 budget.sent_max = budget.transmissions_max / 2;
             }
             self.dissemination.queue.fill(&mut bodies, &[], budget);
@@ -179,12 +180,12 @@ impl MessageSender<'_> {
         self.push_bodies(to, bodies, by_frame);
     }
 
-    /// Sends a ping with this number.
+    /// Sends a ping with this sequence number.
     pub(crate) fn ping(&mut self, to: MemberIndex, probe: u64) {
         self.ping_for(None, to, probe);
     }
 
-    /// Sends a ping. `origin` names the member that has asked for it, if there is one.
+    /// Sends a ping. `origin` names the requester if this node is a relay.
     pub(crate) fn ping_for(
         &mut self,
         origin: Option<ProbeOrigin<'_>>,
@@ -202,7 +203,7 @@ impl MessageSender<'_> {
         );
     }
 
-    /// Answers a ping with this number.
+    /// Sends the ack for the ping with this sequence number.
     pub(crate) fn send_ack(
         &mut self,
         to: MemberIndex,
@@ -222,7 +223,8 @@ impl MessageSender<'_> {
         );
     }
 
-    /// Says goodbye to one member. The ack proves that this node's `left` record has arrived.
+    /// Announces this node's leave to one member. The ack proves that the `left` record has
+    /// arrived.
     pub(crate) fn send_leave(&mut self, to: MemberIndex, probe: u64) {
         let view = self.view.hash();
         let origin = None;
@@ -287,8 +289,8 @@ impl MessageSender<'_> {
         }
     }
 
-    /// Does one gossip tick. It tells accused members about the accusations, then sends updates to
-    /// the `targets`. Returns whether some updates did not fit.
+    /// Runs one gossip tick. It notifies accused members, then sends updates to the `targets`.
+    /// Returns whether some updates did not fit.
     pub(crate) fn gossip(&mut self, now: Timestamp, targets: &[MemberIndex]) -> bool {
         let dissemination = &mut *self.dissemination;
         dissemination.next_at = now + self.context.config.gossip_interval;
@@ -303,7 +305,7 @@ impl MessageSender<'_> {
             self.send(to, &GossipMessage::Gossip);
             self.dissemination.drop_remote_accusation(to);
             if self.view.suspicions.is_private(to) {
-                // No other member knows of the suspicion. So this node tells the suspect again
+                // No other member knows of the suspicion. So this node notifies the suspect again
                 // until the suspicion ends.
                 self.dissemination.to_notify.push(to);
                 if self.is_udp_unreachable(to) {
@@ -319,8 +321,8 @@ impl MessageSender<'_> {
         is_left_over
     }
 
-    /// Tells a suspect about the suspicion at once, with the next gossip tick, or not at all. This
-    /// depends on [`Params`](crate::swim::Params).
+    /// Notifies a suspect at once, with the next gossip tick, or not at all. This depends on
+    /// [`SwimConfig`](crate::swim::SwimConfig).
     pub(crate) fn notify_suspect(&mut self, index: MemberIndex) {
         if self.context.config.notify_suspect {
             self.send(index, &GossipMessage::Gossip);
@@ -329,8 +331,8 @@ impl MessageSender<'_> {
         }
     }
 
-    /// Puts a member among those that the next gossip tick tells about an accusation first. Does
-    /// nothing if this node has left.
+    /// Makes the next gossip tick notify a member of its accusation first. Does nothing if this
+    /// node has left.
     pub(crate) fn notify_on_next_tick(&mut self, index: MemberIndex) {
         let to_notify = &mut self.dissemination.to_notify;
         let has_capacity = to_notify.len() < NOTIFICATIONS_MAX && !to_notify.contains(&index);
@@ -398,7 +400,7 @@ impl MessageSender<'_> {
         }
     }
 
-    /// Returns the room for updates in messages to a member.
+    /// Returns the budget for updates in messages to a member.
     fn update_budget(&self, to: MemberIndex, bodies_max: usize) -> UpdateBudget {
         let local = self.view.local.id();
         let to = self.view.members.member(to).id();

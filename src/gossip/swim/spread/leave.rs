@@ -1,9 +1,9 @@
-//! [`LeaveAnnouncer`] says goodbye until enough members have acknowledged it.
+//! [`LeaveAnnouncer`] announces this node's leave until enough members have acknowledged it.
 //!
-//! The goodbye is a ping, followed by this node's `left` record. So the ack proves that the record
-//! has arrived. In a small cluster it goes to every member. In a larger one it goes to some
-//! members, and gossip spreads it. Members that do not answer get it again, [`LEAVE_ATTEMPTS_MAX`] times
-//! in total.
+//! The announcement is a ping, followed by this node's `left` record, so the ack proves that the
+//! record has arrived. In a small cluster it goes to every member. In a larger one it goes to some
+//! members, and gossip spreads it. Members that do not ack get it again, [`LEAVE_ATTEMPTS_MAX`]
+//! times in total.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use std::time::Duration;
 use crate::swim::state::members::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The most times that this node says goodbye to one member.
+/// The most times that this node announces its leave to one member.
 pub const LEAVE_ATTEMPTS_MAX: u32 = 5;
-/// The number of acknowledgements that are enough. A smaller cluster needs one from each member.
+/// The number of acks that finishes a leave. A smaller cluster needs one from each member.
 pub const LEAVE_ACKS: usize = 3;
 
-/// The goodbye of this node. The default value has nothing to do, like a goodbye that is over.
+/// The progress of this node's leave. The default value is idle, like a finished leave.
 #[derive(Debug, Default)]
 pub(crate) struct LeaveAnnouncer {
-    /// The probe number of all its pings.
+    /// The sequence number of all its pings.
     probe: u64,
     unacked: BTreeSet<MemberIndex>,
     acks: usize,
@@ -29,7 +29,7 @@ pub(crate) struct LeaveAnnouncer {
 }
 
 impl LeaveAnnouncer {
-    /// Begins a goodbye to these members. The first round is due at once.
+    /// Starts announcing the leave to these members. The first round is due at once.
     pub(crate) fn new(now: Timestamp, probe: u64, to: &[MemberIndex]) -> Self {
         Self {
             probe,
@@ -55,7 +55,7 @@ impl LeaveAnnouncer {
         })
     }
 
-    /// Returns the next step, with the members that get the goodbye now.
+    /// Returns the step that is due by `now`.
     pub(crate) fn step(&mut self, now: Timestamp, interval: Duration) -> LeaveStep {
         if self.next_at.is_none_or(|next_at| next_at > now) {
             return LeaveStep::NotDue;
@@ -82,14 +82,14 @@ impl LeaveAnnouncer {
     }
 }
 
-/// The next step of a goodbye.
+/// The next step of a leave.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LeaveStep {
-    /// The next round is not due yet, or the goodbye is over.
+    /// The next round is not due yet, or the leave has finished.
     NotDue,
-    /// The goodbye has just ended. `acks` is the number of members that have acknowledged it.
+    /// The leave has just finished. `acks` members have acknowledged it.
     Finished { acks: usize },
-    /// Say goodbye to these members, with a ping of this number.
+    /// Announce the leave to these members, in a ping with this sequence number.
     Announce {
         probe: u64,
         members: Vec<MemberIndex>,

@@ -1,16 +1,16 @@
-//! [`SyncScheduler`] decides when this node starts a sync, and with which member. Some names in the
-//! code use the older term *push-pull* for a sync.
+//! [`SyncScheduler`] decides when this node starts a sync, and with which member. memberlist calls
+//! a sync *push-pull*.
 //!
 //! | cause | time |
 //! |---|---|
 //! | by schedule | every `sync_interval`, with a random member |
 //! | sooner | one probe interval after a gossip tick that could not send all updates |
-//! | on a difference | the answer to a probe has a different view hash, and this node's view has not changed for the time that news takes to spread |
+//! | on a difference | the ack to a probe has a different view hash, and this node's view has not changed for the time that an update takes to spread |
 //!
 //! If the hashes differ, only the node that has probed starts a sync. Otherwise, each sync would
-//! run twice. It waits first, because views always differ for a short time while news spreads. If a
-//! sync has not made two hashes equal, this node does not start another one for the same pair of
-//! hashes.
+//! run twice. It waits first, because views always differ for a short time while an update spreads.
+//! If a sync has not made two hashes equal, this node does not start another one for the same pair
+//! of hashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,8 +29,8 @@ use phalanx_time::Timestamp;
 /// The most syncs that run at the same time because views differ.
 pub const SYNCS_MAX: usize = 4;
 
-/// Returns how long news takes to reach `n` members. This is ⌈log2 n⌉ gossip ticks, because in each
-/// tick every member that has the news tells it to one that does not.
+/// Returns how long an update takes to reach `n` members. This is ⌈log2 n⌉ gossip ticks, because
+/// each tick doubles the number of members that have it.
 fn spread_time(n: usize, gossip_interval: Duration) -> Duration {
     let members = u64::try_from(n).unwrap_or(u64::MAX);
     let ticks = (ln(members) / std::f64::consts::LN_2 - 1e-9).ceil();

@@ -3,36 +3,36 @@
 //! | update | in the view | effect |
 //! |---|---|---|
 //! | alive record | nothing | a new member |
-//! | `left` record | nothing | none, because a goodbye adds no member |
+//! | `left` record | nothing | none, because a leave adds no member |
 //! | any record | an older version | it replaces the older one; a suspicion ends, and a dead member is back |
 //! | accusation | exactly the accused generation and incarnation | suspicion or confirmation |
-//! | order to forget | a tombstone, at most as new as the order says | this node passes the order on, and drops the tombstone when the id is free |
-//! | order to forget | a live member in exactly the version of the order | the same as an accusation |
+//! | forget request | a tombstone, at most as new as the request says | this node forwards the request, and drops the tombstone when the id is free |
+//! | forget request | a live member in exactly the version of the request | the same as an accusation |
 //! | accusation | anything else, or nothing | none |
 //! | a record with the last possible generation | anything | none, because nothing could supersede it |
 //! | anything else | | none, because it is known already |
 //!
-//! This node passes on each update that has changed something. For updates about this node itself,
+//! This node forwards each update that has changed something. For updates about this node itself,
 //! see [`super::local_record`].
 //!
 //! This node never sees a member as dead only because another member says so. Otherwise, one member
 //! with a bad network could remove healthy members everywhere. An accusation of death counts as one
 //! suspicion, and this node looks for a proof of its own (see [`crate::swim::probe::port_check`]).
 //!
-//! If a member passes on the record of an unknown member, this node adds that member. It can be a
+//! If a member forwards the record of an unknown member, this node adds that member. It can be a
 //! dead member whose tombstone has expired here. This node soon removes it again, because it cannot
 //! reach it (see [`crate::swim::probe::unvalidated`]).
 //!
 //! A tombstone prevents an older generation from coming back, and it reserves the member id for the
-//! key of the dead member. An operator can order all nodes to forget a tombstone, for example
-//! because the successor of the member has another key. The order is an update of its own kind. A
-//! member passes the order on only if it has the tombstone, and then drops the tombstone. So the
-//! order does not circulate for ever.
+//! key of the dead member. An operator can request all nodes to forget a tombstone, for example
+//! because the successor of the member has another key. The request is an update of its own kind. A
+//! member forwards the request only if it has the tombstone, and then drops the tombstone. So the
+//! request does not circulate for ever.
 //!
-//! A hostile member can give this order too, to get the id of another member. For this reason, an
-//! order from another node does not free an id early. The tombstone stays until the member has been
-//! gone for [`Params::id_reservation_time`](crate::swim::Params::id_reservation_time). If the order is about a live
-//! member, that member refutes it like an accusation.
+//! A Byzantine member can send this request too, to get the id of another member. For this reason,
+//! a request from another node does not free an id early. The tombstone stays until the member has
+//! been gone for [`SwimConfig::id_reservation_time`](crate::swim::SwimConfig::id_reservation_time).
+//! If the request is about a live member, that member refutes it like an accusation.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -48,17 +48,17 @@ use crate::wire::frame::PageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, UpdateRef, encode_accusation};
 use phalanx_time::Timestamp;
 
-/// A change of another member. [`Swim`](crate::swim::Swim) then updates the other parts, as this table
-/// says.
+/// A change of another member. [`Swim`](crate::swim::Swim) then updates the other parts, as this
+/// table says.
 ///
-/// | change | probes and messages to the member | what this node passes on | event |
+/// | change | probes and messages to the member | what this node forwards | event |
 /// |---|---|---|---|
 /// | `Accused` | as before | the accusation, only to the member itself | |
-/// | `AccusedDead` | as before | the accusation, to some members at once | `Suspected`, if it is `new` |
+/// | `AccusedDead` | as before | the accusation, to some members at once | `Suspected`, if `is_new` |
 /// | `Confirmed` | as before | the accusation, if it is public | |
 /// | `Died` | end | the accusation, if it is public | `Died` |
 /// | `Distrusted` | end | nothing, and a waiting update is dropped | `Died` |
-/// | `Forgotten` | ended before | the order | |
+/// | `Forgotten` | ended before | the request | |
 /// | `Joined` | begin | the record | `Joined` |
 /// | `Left` | end | the record | `Left` |
 /// | `Refuted` | as before | the record | `Alive` |
@@ -72,7 +72,7 @@ use phalanx_time::Timestamp;
 pub(crate) enum MemberChange {
     /// It is alive in this view, but a sync showed that another member sees it as suspect or dead.
     Accused { by: MemberId },
-    /// This node knows that its process has ended. `new` is true if the member was alive in the
+    /// This node knows that its process has ended. `is_new` is true if the member was alive in the
     /// view until now.
     AccusedDead { by: MemberId, is_new: bool },
     /// Another member has confirmed the suspicion.
@@ -85,15 +85,15 @@ pub(crate) enum MemberChange {
     },
     /// This node no longer trusts its certificate.
     Distrusted,
-    /// An operator has ordered to forget its tombstone.
+    /// An operator has requested to forget its tombstone.
     Forgotten { request: Arc<[u8]> },
     /// It is new, or it is back after it died or left.
     Joined,
-    /// It has said goodbye.
+    /// It has left gracefully.
     Left,
     /// It has refuted a suspicion.
     Refuted,
-    /// A later generation has replaced it. `former` is the last record of the earlier generation.
+    /// A later generation has replaced it. `previous` is the last record of the earlier generation.
     Replaced { previous: MemberRecord },
     /// It is still dead or has still left, but its record is newer.
     StillGone,
@@ -123,7 +123,7 @@ impl MemberChange {
         )
     }
 
-    /// Returns the update to pass on.
+    /// Returns the update to forward.
     pub(crate) fn queue_effect(&self, index: MemberIndex, members: &MemberTable) -> QueueEffect {
         let (kind, by) = match self {
             Self::Distrusted
@@ -179,14 +179,14 @@ impl MemberChange {
     }
 }
 
-/// Applies updates about other members. It borrows the parts of [`Swim`](crate::swim::Swim) that such an
-/// update changes.
+/// Applies updates about other members. It borrows the parts of [`Swim`](crate::swim::Swim) that
+/// such an update changes.
 #[derive(Debug)]
 pub(crate) struct UpdateHandler<'a> {
     pub(crate) now: Timestamp,
     pub(crate) context: &'a mut SwimContext,
     pub(crate) local: &'a Member,
-    /// The number of voices, including this node's own.
+    /// The number of key groups, including this node's own.
     pub(crate) key_groups: usize,
     pub(crate) members: &'a mut MemberTable,
     pub(crate) suspicions: &'a mut Suspicions,
@@ -256,10 +256,9 @@ impl UpdateHandler<'_> {
     }
 
     /// Applies an accusation that the other side of a sync has sent. If the accused member is alive
-    /// in this view, it stays alive. This node only tells it about the accusation, so that it can
-    /// refute. If the member is suspect in this view, an accusation of death counts as a
-    /// confirmation. A suspicion does not count, because it may have come from this node
-    /// originally.
+    /// in this view, it stays alive. This node only notifies it, so that it can refute. If the
+    /// member is suspect in this view, an accusation of death counts as a confirmation. A suspicion
+    /// does not count, because it may have come from this node originally.
     pub(crate) fn apply_remote_accusation(
         &mut self,
         from: &MemberId,
@@ -317,7 +316,7 @@ impl UpdateHandler<'_> {
 
     /// Changes a member from alive to suspect.
     fn suspect(&mut self, index: MemberIndex, by: MemberId) {
-        // The size counts voices instead of members, because invented members must not make
+        // The size counts key groups instead of members, because Sybil members must not make
         // suspicions longer.
         let timeout = SuspicionTimeout::new(&self.context.config, self.key_groups);
         self.members
@@ -325,7 +324,7 @@ impl UpdateHandler<'_> {
         self.suspicions.start(self.now, index, by, timeout);
     }
 
-    /// Declares a member dead, because it did not refute a suspicion or was never reached.
+    /// Declares a member dead, because it did not refute a suspicion or failed address validation.
     pub(crate) fn declare_dead(&mut self, index: MemberIndex, is_public: bool) -> MemberChange {
         let by = self.local.id().clone();
         let is_proven = self.suspicions.is_proven(index);
@@ -338,7 +337,7 @@ impl UpdateHandler<'_> {
         }
     }
 
-    /// Records that this node has reached a member, and reports it if that is news.
+    /// Marks the address of a member as validated, and reports a change.
     pub(crate) fn set_validated(&mut self, index: MemberIndex) {
         if self.members.set_validated(index) {
             let id = self.members.member(index).id().clone();
@@ -359,7 +358,7 @@ impl UpdateHandler<'_> {
         }
     }
 
-    /// Removes a live member that this node no longer trusts. It does not tell the other members,
+    /// Removes a live member that this node no longer trusts. It does not notify the other members,
     /// because they may still trust the member. A tombstone stays. If this node trusts the member
     /// again later, the member must refute its death like any other.
     pub(crate) fn distrust(&mut self, id: &str) -> Option<(MemberIndex, MemberChange)> {
@@ -374,7 +373,7 @@ impl UpdateHandler<'_> {
         Some((index, MemberChange::Distrusted))
     }
 
-    /// Orders all nodes to forget the tombstone of a member. See
+    /// Requests all nodes to forget the tombstone of a member. See
     /// [`Swim::forget`](crate::swim::Swim::forget).
     pub(crate) fn request_forget(
         &mut self,
@@ -472,7 +471,7 @@ impl UpdateHandler<'_> {
         Some((index, MemberChange::Joined))
     }
 
-    /// Takes over a newer record of a known member.
+    /// Applies a newer record of a known member.
     fn apply_newer_record(
         &mut self,
         index: MemberIndex,

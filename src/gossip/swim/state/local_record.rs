@@ -4,7 +4,7 @@
 //! | update about this node | answer |
 //! |---|---|
 //! | an accusation of the current version | a higher incarnation, in the same step |
-//! | an accusation of a later version of this generation | a higher incarnation; but none if records are signed, because then the version is invented |
+//! | an accusation of a later version of this generation | a higher incarnation; but none if records are signed, because then the version is forged |
 //! | a newer record of this generation, or a different record of the current version | a higher incarnation |
 //! | the same, but more than [`INCARNATION_JUMP_MAX`] above the current incarnation, or at the last possible one | [`SwimAction::NeedsGeneration`] |
 //! | a record of a later generation | [`SwimAction::NeedsGeneration`] |
@@ -28,11 +28,11 @@ use crate::wire::update::{
 };
 use phalanx_time::Timestamp;
 
-/// The most by which a foreign incarnation can be above this node's own, so that this node still
-/// exceeds it.
+/// The largest distance above its own incarnation that this node still refutes with a higher
+/// incarnation.
 pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;
 
-/// The record of this node, and whether this node has said goodbye.
+/// The record of this node, and whether this node has left.
 #[derive(Debug)]
 pub(crate) struct LocalRecord {
     member: Member,
@@ -57,7 +57,7 @@ impl LocalRecord {
         self.signer = signer;
     }
 
-    /// Takes over a changed record. Returns whether there is a new version to publish. See
+    /// Applies a changed record. Returns whether there is a new version to publish. See
     /// [`Swim::set_local`](crate::swim::Swim::set_local).
     pub(crate) fn update(
         &mut self,
@@ -98,7 +98,7 @@ impl LocalRecord {
         self.has_left = true;
     }
 
-    /// Answers an update about this node. Returns whether this node has issued a newer record.
+    /// Handles an update about this node. Returns whether this node has issued a newer record.
     pub(crate) fn handle_update(
         &mut self,
         now: Timestamp,
@@ -162,7 +162,7 @@ impl LocalRecord {
         self.member.id()
     }
 
-    /// Returns whether this node has said goodbye.
+    /// Returns whether this node has started to leave.
     pub(crate) const fn has_left(&self) -> bool {
         self.has_left
     }

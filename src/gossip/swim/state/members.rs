@@ -1,7 +1,7 @@
 //! [`MemberTable`] has the other members, including tombstones, and the hash of the live ones.
 //!
-//! The parts of [`Swim`](crate::swim::Swim) refer to a member by its [`MemberIndex`]. The nodes of one
-//! process can share the records.
+//! The parts of [`Swim`](crate::swim::Swim) refer to a member by its [`MemberIndex`]. The nodes of
+//! one process can share the records.
 //!
 //! The local member is not in the table, because this node never probes itself, writes to itself or
 //! declares itself dead.
@@ -82,7 +82,7 @@ impl Member {
         &self.stored.record.id
     }
 
-    /// Returns the record in the bytes of its owner. Pass them on unchanged.
+    /// Returns the record in the bytes of its owner. Forward them unchanged.
     #[must_use]
     pub fn encoded(&self) -> &Arc<[u8]> {
         &self.stored.encoded
@@ -115,14 +115,14 @@ impl Member {
         self.is_udp_unreachable
     }
 
-    /// Returns whether this node itself has reached the member at its address. The proof is an
-    /// answer to a ping, or a connection to that address.
+    /// Returns whether this node itself has validated the member's address, by an ack to a ping or
+    /// by a connection to that address.
     #[must_use]
     pub fn is_validated(&self) -> bool {
         self.is_validated
     }
 
-    /// Returns whether it is marked as unstable, because it has died repeatedly although its
+    /// Returns whether it is marked as flapping, because it has died repeatedly although its
     /// process continues. For its current state, see [`Member::state`].
     #[must_use]
     pub fn is_flapping(&self) -> bool {
@@ -157,11 +157,12 @@ pub(crate) struct MemberTable {
     free: Vec<MemberIndex>,
     store: Option<RecordStore>,
     live_len: usize,
-    /// The number of live members that this node has reached.
+    /// The number of validated live members.
     validated_len: usize,
     live_hash: u64,
     tombstones: BTreeSet<(Timestamp, MemberIndex)>,
-    /// The tombstones that an operator has ordered to forget, each with the earliest time for that.
+    /// The tombstones that an operator has requested to forget, each with the earliest time for
+    /// that.
     forgetting: BTreeMap<MemberIndex, Timestamp>,
 }
 
@@ -194,8 +195,8 @@ impl MemberTable {
         Some(index)
     }
 
-    /// Takes over a newer record. If the member has a later generation or comes back, its state
-    /// begins again.
+    /// Applies a newer record. If the member has a later generation or comes back, its state begins
+    /// again.
     pub(crate) fn replace_record(
         &mut self,
         now: Timestamp,
@@ -206,7 +207,7 @@ impl MemberTable {
         self.set_record(now, index, record);
     }
 
-    /// Takes over a newer record of a member that stays dead.
+    /// Applies a newer record of a member that stays dead.
     pub(crate) fn replace_dead_record(
         &mut self,
         now: Timestamp,
@@ -223,7 +224,7 @@ impl MemberTable {
             let is_same_generation =
                 member.state().is_live() && member.record().generation == stored.record.generation;
             let is_udp_unreachable = member.is_udp_unreachable() && is_same_generation;
-            // At a new address, the member must be reached again.
+            // A new address must be validated again.
             let is_validated = member.is_validated() && member.record().addr == stored.record.addr;
             let state = stored.record.version().state;
             if state != member.state {
@@ -245,12 +246,12 @@ impl MemberTable {
         self.set_flag(index, unreachable, |member| &mut member.is_udp_unreachable)
     }
 
-    /// Marks a member as unstable, or removes the mark. Returns whether that is a change.
+    /// Marks a member as flapping, or removes the mark. Returns whether that is a change.
     pub(crate) fn set_flapping(&mut self, index: MemberIndex, flapping: bool) -> bool {
         self.set_flag(index, flapping, |member| &mut member.is_flapping)
     }
 
-    /// Records that this node has reached a member. Returns whether that is news.
+    /// Marks the address of a member as validated. Returns whether that is a change.
     pub(crate) fn set_validated(&mut self, index: MemberIndex) -> bool {
         let is_changed = self.set_flag(index, true, |member| &mut member.is_validated);
         self.validated_len += usize::from(is_changed && self.version(index).state.is_live());
@@ -268,8 +269,8 @@ impl MemberTable {
         member.is_some_and(|member| std::mem::replace(flag(member), is_set) != is_set)
     }
 
-    /// Marks a tombstone to be forgotten. This happens after `not_before`, when this node has told the
-    /// others to forget it too.
+    /// Marks a tombstone to be forgotten. This happens after `not_before`, when this node has
+    /// requested the others to forget it too.
     pub(crate) fn schedule_forget(&mut self, index: MemberIndex, not_before: Timestamp) {
         self.forgetting.insert(index, not_before);
     }
@@ -280,9 +281,9 @@ impl MemberTable {
     }
 
     /// Forgets one tombstone, if one is due. A tombstone is due if it has expired, or if it is the
-    /// oldest of too many. It is also due if an operator has ordered to forget it, and the order no
-    /// longer waits in the `queue`. If there are too many tombstones, the oldest still stays while
-    /// its member may be restarting.
+    /// oldest of too many. It is also due if an operator has requested to forget it, and the
+    /// request no longer waits in the `queue`. If there are too many tombstones, the oldest still
+    /// stays while its member may be restarting.
     pub(crate) fn forget_next(
         &mut self,
         now: Timestamp,
@@ -332,7 +333,7 @@ impl MemberTable {
         self.by_id.find(hash, is_match).copied()
     }
 
-    /// Returns the row of the member with this id if `intern_record` has exactly the bytes of its record.
+    /// Returns the row of the member with this id if `record` has exactly the bytes of its record.
     pub(crate) fn find_by_encoding(&self, id: &[u8], record: &[u8]) -> Option<MemberIndex> {
         let is_match = |index: &MemberIndex| **self.member(*index).encoded() == *record;
         self.by_id.find(self.hasher.hash_one(id), is_match).copied()
@@ -405,7 +406,7 @@ impl MemberTable {
         self.live_len
     }
 
-    /// Returns the number of live members that this node has reached, without the local one.
+    /// Returns the number of validated live members, without the local one.
     pub(crate) fn validated_len(&self) -> usize {
         self.validated_len
     }
@@ -464,9 +465,9 @@ impl MemberTable {
 /// A member that this node has just forgotten.
 #[derive(Debug)]
 pub(crate) struct ForgottenMember {
-    /// Its former row.
+    /// The row that it had.
     pub(crate) index: MemberIndex,
     pub(crate) id: MemberId,
-    /// True if its tombstone has expired, false if an operator has ordered to forget it.
+    /// True if its tombstone has expired, false if an operator has requested to forget it.
     pub(crate) is_expired: bool,
 }

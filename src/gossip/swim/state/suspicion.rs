@@ -1,8 +1,8 @@
 //! [`Suspicions`] has the running suspicions and their timers. Confirmations shorten a suspicion
 //! (Lifeguard, arXiv:1707.00788, section IV-B), and a final check precedes its end.
 //!
-//! A suspicion lasts for `timeout(c)` after c confirmations. n is the number of live voices when it
-//! starts, including this node's own:
+//! A suspicion lasts for `timeout(c)` after c confirmations. n is the number of live key groups
+//! when it starts, including this node's own:
 //!
 //! ```text
 //! ceiling    = failure_timeout
@@ -15,15 +15,15 @@
 //!
 //! A confirmation is an accusation of the same version by another member. It can only shorten a
 //! suspicion. Apart from the accuser and the suspect, n − 2 members can confirm it. One of them may
-//! be hostile and never confirm, so k is one less if there are several.
+//! be Byzantine and never confirm, so k is one less if there are several.
 //!
 //! # Final check
 //!
 //! Before this node declares a suspect dead, it pings the suspect three times itself, with one
 //! `probe_timeout` between the pings. The pings are sent just before the suspicion ends. If this
-//! node has a proof that the process of the suspect has ended (see [`crate::swim::probe::port_check`]), it sends the
-//! pings at once, and the suspicion ends after them. An answer to a ping does not end the
-//! suspicion. Only a refutation does.
+//! node has a proof that the process of the suspect has ended (see
+//! [`crate::swim::probe::port_check`]), it sends the pings at once, and the suspicion ends after
+//! them. An ack to a ping does not end the suspicion. Only a refutation does.
 //!
 //! ```text
 //! start                                  end − 3P     − 2P      − P       end
@@ -55,7 +55,7 @@ pub(crate) struct SuspicionTimeout {
 }
 
 impl SuspicionTimeout {
-    /// Returns the curve for `n` live voices, including this node's own.
+    /// Returns the timeout for `n` live key groups, including this node's own.
     pub(crate) fn new(config: &SwimConfig, n: usize) -> Self {
         let ceiling = config.failure_timeout;
         let members = u64::try_from(n).unwrap_or(u64::MAX);
@@ -217,7 +217,7 @@ impl Suspicions {
         true
     }
 
-    /// Records that this node does not tell others about a suspicion.
+    /// Records that this node does not gossip a suspicion.
     pub(crate) fn set_private(&mut self, index: MemberIndex) {
         self.change(index, |suspicion| suspicion.is_private = true);
     }
@@ -228,7 +228,7 @@ impl Suspicions {
             .is_some_and(|suspicion| suspicion.is_private)
     }
 
-    /// Records that the process of a suspect has ended. Returns whether that was news.
+    /// Records that the process of a suspect has ended. Returns whether that is a change.
     pub(crate) fn set_proven(&mut self, index: MemberIndex) -> bool {
         let is_changed = !self.is_proven(index);
         self.change(index, |suspicion| suspicion.is_proven = true);
@@ -252,8 +252,8 @@ impl Suspicions {
         *self = Self::default();
     }
 
-    /// Returns the next step that is due by `now`. If it is [`SuspicionStep::DeclareDead`], the caller must cancel
-    /// the suspicion.
+    /// Returns the next step that is due by `now`. If it is [`SuspicionStep::DeclareDead`], the
+    /// caller must cancel the suspicion.
     pub(crate) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
         let &(deadline, index) = self.deadlines.first()?;
         if deadline > now {
@@ -355,7 +355,7 @@ mod tests {
         MemberId::new(text).unwrap()
     }
 
-    /// Returns the curve of a cluster in which a suspicion counts `k` confirmations.
+    /// Returns the timeout of a cluster in which a suspicion counts `k` confirmations.
     fn timeout_for(k: usize) -> SuspicionTimeout {
         SuspicionTimeout::new(&SwimConfig::lan(), if k < 2 { k + 2 } else { k + 3 })
     }
@@ -439,7 +439,7 @@ mod tests {
         );
     }
 
-    /// Takes all further steps on time, and returns each with its time in ms.
+    /// Runs all further steps on time, and returns each with its time in ms.
     fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
         let mut steps = Vec::new();
         while let Some(at) = suspicions.next_timeout() {

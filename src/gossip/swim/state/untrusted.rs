@@ -1,5 +1,5 @@
-//! [`UntrustedMembers`] has the members that other nodes trust and this node does not. They are in no
-//! member list, get no messages and cause no events. But they count in this node's view hash and
+//! [`UntrustedMembers`] has the members that other nodes trust and this node does not. They are in
+//! no member list, get no messages and cause no events. But they count in this node's view hash and
 //! are in its digests. Otherwise, each comparison with a node that trusts them would find a
 //! difference, and no sync could remove it.
 
@@ -64,7 +64,7 @@ impl UntrustedMembers {
         }
     }
 
-    /// Takes over the record of an untrusted member, if it is newer than the known one and than the
+    /// Applies the record of an untrusted member, if it is newer than the known one and than the
     /// version `current` in the member table.
     pub(crate) fn update(&mut self, record: MemberRecord, current: Option<MemberVersion>) {
         let version = record.version();

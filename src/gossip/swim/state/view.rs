@@ -1,5 +1,5 @@
-//! [`MembershipView`] is this node's view of the cluster. It tells which updates are news, and how the views
-//! of two members differ.
+//! [`MembershipView`] is this node's view of the cluster. It decides which updates are new, and how
+//! the views of two members differ.
 //!
 //! # Sync
 //!
@@ -12,7 +12,7 @@
 //! ```
 //!
 //! A node sends a tombstone only in answer to a record that the tombstone supersedes. The receiver
-//! does not suspect the member because of it, but tells the member about it, so that it can refute.
+//! does not suspect the member because of it, but notifies the member of it, so that it can refute.
 //! After a partition, each side sees all members of the other side as dead. If tombstones counted
 //! as suspicions, a sync would cause a false event about each of these members. A member that is
 //! really dead is still found, because it does not answer its next probe.
@@ -67,7 +67,7 @@ impl MembershipView {
         self.members.live_len() + 1
     }
 
-    /// Returns the number of live members that this node has reached, including itself. See
+    /// Returns the number of validated live members, including this node. See
     /// [`Member::is_validated`].
     #[must_use]
     pub fn validated_len(&self) -> usize {
@@ -98,7 +98,7 @@ impl MembershipView {
     }
 
     /// Compares this view with the digest of another one. Only the first entry for each member
-    /// counts, so the answer is never larger than this view. It wants at most
+    /// counts, so the response is never larger than this view. It wants at most
     /// [`WANTED_MEMBERS_MAX`] members, and the next sync gets the rest.
     #[must_use]
     pub fn compare(&self, theirs: &[DigestEntry]) -> ViewDiff {
@@ -198,7 +198,7 @@ impl MembershipView {
         Some(index)
     }
 
-    /// Returns whether an update has no news about the member in this row.
+    /// Returns whether this view already reflects an update about the member in this row.
     pub(crate) fn is_known(&self, update: &UpdateRef<'_>, index: Option<MemberIndex>) -> bool {
         match (update, index) {
             (UpdateRef::Record(record), _) => {
@@ -212,7 +212,7 @@ impl MembershipView {
     }
 
     /// Returns whether another member's update has exactly the version in this view. Then the other
-    /// member probably passes it on too.
+    /// member probably forwards it too.
     pub(crate) fn is_current_version(&self, index: MemberIndex, version: MemberVersion) -> bool {
         // While further confirmations count, each one must reach the other members.
         let is_final = version.state != MemberState::Suspect || self.suspicions.is_full(index);
@@ -241,7 +241,7 @@ impl MembershipView {
     fn is_known_accusation(&self, accusation: &AccusationRef<'_>, index: MemberIndex) -> bool {
         let current = self.members.version(index);
         let remote = accusation.version();
-        // An order to forget can also concern members that are dead or have left.
+        // A forget request can also concern members that are dead or have left.
         let is_forget_request = accusation.kind == AccusationKind::Forgotten;
         if is_forget_request || !self.untrusted.is_empty() {
             return false;

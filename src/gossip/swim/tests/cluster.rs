@@ -1,4 +1,5 @@
-//! [`SwimCluster`] runs several members on a virtual network, and checks invariants after every step.
+//! [`SwimCluster`] runs several members on a virtual network, and checks invariants after every
+//! step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -8,7 +9,7 @@ use crate::wire::datagram;
 
 /// The latency from any member to any other.
 const LATENCY: Duration = Duration::from_millis(1);
-/// The time after which a dial without an answer fails.
+/// The time after which a dial without an ack fails.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 enum NetworkEvent {

@@ -5,8 +5,8 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns `me`, which has reached the members `a` to `d` and starts its first probe. Also returns
-/// the time, the target and the number of this probe.
+/// Returns `me`, which has validated the members `a` to `d` and starts its first probe. Also
+/// returns the time, the target and the sequence number of this probe.
 fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     let names = ["a", "b", "c", "d"];
     let others = names.map(|name| record(name, 1, 0));
@@ -25,7 +25,7 @@ fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     (swim, start, to.to_owned(), probe)
 }
 
-/// Returns the relays that `me` asks after the time-out, and the number of the request.
+/// Returns the relays that get a ping-req after the timeout, and its nonce.
 fn requested_relays(swim: &mut Swim, at: Timestamp) -> (Vec<String>, u64) {
     swim.handle_timeout(at);
     let actions = drain(swim);
@@ -159,8 +159,8 @@ fn failed_probe_without_nack_worsens_local_health() {
 
 #[test]
 fn unhealthy_node_does_not_gossip_suspicions() {
-    // Each row says whether a member has answered since the probe began, the local health score,
-    // whether a relay has sent a nack, and whether the others hear of the suspicion.
+    // Each row says whether a member has responded since the probe began, the local health score,
+    // whether a relay has sent a nack, and whether the others learn of the suspicion.
     for (has_response, score, has_nack, is_public) in [
         (true, 0, false, true),
         (false, 0, false, false),
@@ -278,7 +278,7 @@ fn rtt_above_probe_timeout_causes_no_suspicion() {
         cluster.events.iter().filter(|(at, ..)| *at > START).count(),
         0
     );
-    // All members answer late, which raises the score to 2 and no further.
+    // All members respond late, which raises the score to 2 and no further.
     assert_eq!(cluster.swim(0).prober().awareness(), 2);
 }
 

@@ -1,4 +1,4 @@
-//! Updates about this node itself, and its answers.
+//! Tests of refutations, changes of the local record, and leaving.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The evidence of one member that the process of another has ended.
+//! Tests of the port checks that detect the exit of a process.
 
 use super::*;
 use LinkEnd::{Closed, Lost};
@@ -214,7 +214,7 @@ fn validation_ack_clears_only_older_exit_evidence() {
     }
 }
 
-/// A relay's ack repeats a secret number, and may have been sent before the relay was killed.
+/// A relay's ack repeats a nonce, and may have been sent before the relay was killed.
 #[test]
 fn relayed_ack_keeps_evidence_of_death() {
     let mut swim = swim_with_four_peers();

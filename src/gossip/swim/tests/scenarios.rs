@@ -6,8 +6,8 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns the longest time until all members see a crash. At most 2n − 1 intervals pass between
-/// two probes of a member. One more passes until the verdict, and one for an open dial. Then the
-/// suspicion begins.
+/// two probes of a member. One more passes until the end of the probe, and one for an open dial.
+/// Then the suspicion begins.
 fn detected_by(config: &SwimConfig, n: u32) -> Duration {
     config.probe_interval * (2 * n + 1) + config.failure_timeout
 }
@@ -39,8 +39,8 @@ fn three_node_cluster_uses_minimum_suspicion_timeout() {
             });
         }
         let took = cluster.run_until(6 * SECOND, |cluster| cluster.all_see(2, MemberState::Dead));
-        // This is one interval until the probe, one until its verdict, the floor of the suspicion,
-        // and the time for the news.
+        // This is one interval until the probe, one until its end, the floor of the suspicion, and
+        // the time for dissemination.
         assert!(
             took >= 3 * SECOND && took < Duration::from_millis(5_500),
             "{took:?}"
@@ -158,7 +158,7 @@ fn view_hash_mismatch_repairs_missed_update() {
     let mut cluster = SwimCluster::new(8, &config, 61);
     cluster.run(15 * SECOND);
     let now = cluster.now;
-    // Only one member hears the news.
+    // Only one member receives the update.
     let newer = MemberRecord {
         metadata: MetadataVersion {
             version: 1,

@@ -1,4 +1,4 @@
-//! Tombstones that an operator orders to forget.
+//! Tests of forget requests and of the reservation of member ids.
 
 use super::cluster::{SwimCluster, name};
 use super::*;
@@ -11,7 +11,7 @@ fn cluster_with_dead_member(seed: u64) -> SwimCluster {
     cluster.run(5 * SECOND);
     cluster.crash(4, true);
     cluster.run_until(30 * SECOND, |cluster| cluster.all_see(4, MemberState::Dead));
-    // An order cannot free an id sooner.
+    // A forget request cannot free an id sooner.
     cluster.run(SwimConfig::lan().id_reservation_time());
     cluster
 }
@@ -90,8 +90,8 @@ fn remote_forget_request_respects_id_reservation() {
     assert_eq!(state(&swim, "b"), None);
 }
 
-/// Otherwise, a member could invent many members that die at once, and so remove the tombstones of
-/// others.
+/// Otherwise, a member could create many Sybil members that die at once, and so evict the
+/// tombstones of others.
 #[test]
 fn tombstone_flood_respects_id_reservation() {
     let count = TOMBSTONES_EXTRA_MAX + 100;

@@ -1,10 +1,10 @@
-//! Members that this node has heard of, but not reached itself.
+//! Tests of address validation for members that this node knows only from gossip.
 
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns a member that has reached `a`, and has heard of `b` from `a`.
+/// Returns a member that has validated `a`, and has learned of `b` from `a`.
 fn swim_with_unvalidated_b() -> Swim {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let gossiped = encode_record(&record("b", 1, 0), &[]);
@@ -12,7 +12,7 @@ fn swim_with_unvalidated_b() -> Swim {
     swim
 }
 
-/// Returns the number of the ping that `b` gets at once.
+/// Returns the nonce of the ping that `b` gets at once.
 fn ping_to_b(swim: &mut Swim) -> u64 {
     swim.handle_timeout(START);
     let actions = drain(swim);
@@ -65,7 +65,7 @@ fn unreachable_unvalidated_member_dies_without_gossip() {
     );
 }
 
-/// A process can be killed before all others have reached it.
+/// A process can be killed before all others have validated it.
 #[test]
 fn accused_unvalidated_member_gets_port_check() {
     for refutes in [false, true] {
@@ -138,7 +138,7 @@ fn unvalidated_sender_is_pinged_back() {
     ));
 }
 
-/// Returns the numbers of the pings and the requests to relays whose recipient matches.
+/// Returns the numbers in the pings and ping-reqs whose recipient matches.
 fn nonces_sent(actions: &[SwimAction], is_recipient: impl Fn(&str) -> bool) -> Vec<u64> {
     let mut nonces = Vec::new();
     for (to, body) in sends(actions) {
@@ -152,7 +152,8 @@ fn nonces_sent(actions: &[SwimAction], is_recipient: impl Fn(&str) -> bool) -> V
     nonces
 }
 
-/// `a` has invented `b`. It tries all small numbers, and those around each number that it has seen.
+/// `b` is a Sybil member of `a`. It tries all small numbers, and those around each number that it
+/// has seen.
 #[test]
 fn guessed_nonces_validate_no_address() {
     let mut swim = swim_with_unvalidated_b();
@@ -163,7 +164,7 @@ fn guessed_nonces_validate_no_address() {
     receive(&mut swim, START, "a", &request, &[]);
     let mut guesses: Vec<u64> = (0..300).collect();
     let mut has_sent_ping_req = false;
-    // This covers the pings, the probe, and its request to relays.
+    // This covers the pings, the probe, and its ping-req.
     for step in 0..75 {
         let now = START + step * SECOND / 10;
         let actions = run_until(&mut swim, now);

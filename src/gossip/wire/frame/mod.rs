@@ -43,9 +43,9 @@ pub const FRAME_HEADER_LEN: usize = 8;
 pub const FRAME_LEN_MAX: usize = 512 * 1024;
 /// The most bytes of entries in a page or digest. Further entries are sent in further frames.
 pub const PAGE_LEN_MAX: usize = 256 * 1024;
-/// The most findings in one answer.
+/// The most peer checks in one report.
 pub const PEER_CHECKS_MAX: usize = 128;
-/// The most introductions in one request.
+/// The most signed identities in one request.
 pub const WANTED_IDENTITIES_MAX: usize = 128;
 
 /// The most members that a node asks for in one [`Frame::Want`]. An id hash takes up to 9 bytes.
@@ -111,16 +111,16 @@ pub enum Frame {
     /// Asks a member to dial all live members of its view over new connections, and to report the
     /// results.
     CheckPeers {
-        /// The number of the request. The answer repeats it.
+        /// The number of the request. The response repeats it.
         request: u64,
     },
-    /// The answer to `CheckPeers` or `VerifyChain`.
+    /// The response to `CheckPeers` or `VerifyChain`.
     PeerCheckReport {
         /// The number of the request.
         request: u64,
-        /// The reason why the chain is refused, or why no member was dialled.
+        /// The reason why the chain is refused, or why no member was dialed.
         failure: Option<PeerCheckFailure>,
-        /// The result for each member that was dialled, at most [`PEER_CHECKS_MAX`].
+        /// The result for each member that was dialed, at most [`PEER_CHECKS_MAX`].
         checks: Vec<PeerCheck>,
     },
     /// The first frame from each end.
@@ -131,13 +131,13 @@ pub enum Frame {
         /// empty without TLS.
         proof: Vec<u8>,
     },
-    /// The answer to `WantIdentity`.
+    /// The response to `WantIdentity`.
     Identity(SignedIdentity),
-    /// The answer to `WantIdentities`. It has only the introductions that the sender knows.
+    /// The response to `WantIdentities`. It has only the signed identities that the sender knows.
     Identities {
-        /// The introductions.
+        /// The signed identities.
         entries: Vec<SignedIdentity>,
-        /// True if this is the last frame of the answer.
+        /// True if this is the last frame of the response.
         last: bool,
     },
     /// The contact point accepts the joining node. Pages of its view follow.
@@ -186,20 +186,20 @@ pub enum Frame {
         /// The lowest possible generation.
         generation: u64,
     },
-    /// Asks a member whether it would accept certificates that the asker does not use yet.
+    /// Asks a member whether it would accept certificates that the requester does not use yet.
     VerifyChain {
-        /// The number of the request. The answer repeats it.
+        /// The number of the request. The response repeats it.
         request: u64,
-        /// 1 to 16 certificates that the asker would present, beginning with its own.
+        /// 1 to 16 certificates that the requester would present, beginning with its own.
         chain: Vec<Vec<u8>>,
     },
     /// The gossip keys of the sender.
     Keys(WireKeyring),
-    /// The answer to `WantMetadata`. It has only the metadata that the sender knows.
+    /// The response to `WantMetadata`. It has only the metadata that the sender knows.
     Metadata {
         /// The metadata.
         entries: Vec<SaltedMetadata>,
-        /// True if this is the last frame of the answer.
+        /// True if this is the last frame of the response.
         last: bool,
     },
     /// Members that the receiver asked for with `Want`, or that its view lacks.
@@ -211,14 +211,14 @@ pub enum Frame {
     },
     /// A probe over a connection.
     Probe {
-        /// The number of the probe.
+        /// The sequence number of the probe.
         probe: u64,
         /// The view hash of the sender.
         view: u64,
     },
-    /// The answer to `Probe`.
+    /// The response to `Probe`.
     ProbeAck {
-        /// The number of the probe.
+        /// The sequence number of the probe.
         probe: u64,
         /// The view hash of the sender.
         view: u64,
@@ -242,7 +242,7 @@ pub enum Frame {
         /// The proof that the node knows the join token, if there is one.
         token: Option<[u8; 32]>,
     },
-    /// The answer to `DryRunJoin`.
+    /// The response to `DryRunJoin`.
     DryRunResult {
         /// The id of the join.
         join: JoinId,
@@ -268,9 +268,9 @@ pub enum Frame {
     },
     /// A part of a sync. It asks for members by [`super::hash::id_hash`].
     Want(Vec<u64>),
-    /// Asks for the introduction of the other end.
+    /// Asks for the signed identity of the other end.
     WantIdentity,
-    /// Asks for introductions of other members, by the hashes in their records.
+    /// Asks for signed identities of other members, by the hashes in their records.
     WantIdentities(Vec<IdentityDigest>),
     /// Asks for metadata of up to [`WANTED_METADATA_MAX`] members, by the hashes in their records.
     WantMetadata(Vec<MetadataDigest>),
@@ -392,9 +392,9 @@ impl Frame {
         codec::decode::<Self>(what, &[&[variant], payload].concat())?.validate()
     }
 
-    /// Returns whether a node may send this frame before the other end is proven. These are the
-    /// frames of the handshake, and those that end a connection. All others can contain keys or a
-    /// part of the view.
+    /// Returns whether a node may send this frame before the other end is authenticated. These are
+    /// the frames of the handshake, and those that end a connection. All others can contain keys or
+    /// a part of the view.
     #[must_use]
     pub const fn is_handshake(&self) -> bool {
         matches!(

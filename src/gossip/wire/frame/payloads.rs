@@ -59,14 +59,14 @@ impl From<AccusationKind> for WireAccusationKind {
     fn from(kind: AccusationKind) -> Self {
         match kind {
             AccusationKind::Suspect => Self::Suspect,
-            // A page cannot contain an order to forget, only the state of the member.
+            // A page cannot contain a forget request, only the state of the member.
             AccusationKind::Dead | AccusationKind::Forgotten => Self::Dead,
         }
     }
 }
 
-/// A gossip key in a frame. It is sent only over proven connections. The secret is overwritten with
-/// zeros when it is dropped.
+/// A gossip key in a frame. It is sent only over authenticated connections. The secret is
+/// overwritten with zeros when it is dropped.
 #[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct WireKey {
     /// The epoch of the key.

@@ -1,4 +1,4 @@
-//! The results of a member's tests of other members.
+//! The results of a member's connectivity checks of its peers.
 
 use bincode::{BorrowDecode, Encode};
 
@@ -8,7 +8,7 @@ use crate::wire::refusal::RefusalCode;
 /// The longest detail in a frame, in bytes.
 pub const DETAIL_LEN_MAX: usize = 400;
 
-/// The reason why a node is not trusted or not reached.
+/// The reason why a peer is untrusted or unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct PeerCheckFailure {
     /// The code of the reason.
@@ -16,12 +16,12 @@ pub struct PeerCheckFailure {
     /// True if the other end refused the sender of this frame, false if the sender itself has found
     /// the problem.
     pub by_peer: bool,
-    /// The reason for people, at most [`DETAIL_LEN_MAX`] bytes.
+    /// The reason for humans, at most [`DETAIL_LEN_MAX`] bytes.
     pub detail: String,
 }
 
 impl PeerCheckFailure {
-    /// Creates a fault that this node has found.
+    /// Creates a failure that this node has found itself.
     #[must_use]
     pub fn new(code: RefusalCode, detail: impl Into<String>) -> Self {
         Self {
@@ -31,19 +31,19 @@ impl PeerCheckFailure {
         }
     }
 
-    /// Removes control characters from a received fault. Otherwise, a peer could control the
+    /// Removes control characters from a received failure. Otherwise, a peer could control the
     /// terminal of the person who reads it.
     pub(super) fn sanitize(&mut self) {
         self.detail = truncate_detail(self.detail.replace(char::is_control, " "));
     }
 }
 
-/// The result of dialling one member.
+/// The result of dialing one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct PeerCheck {
     /// The id of the member.
     pub id: String,
-    /// The reason of a failure, or `None` if both ends are proven.
+    /// The reason of a failure, or `None` if both ends are authenticated.
     pub failure: Option<PeerCheckFailure>,
 }
 
