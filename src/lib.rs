@@ -158,7 +158,7 @@ pub mod errors {
     };
 
     #[cfg(doc)]
-    use crate::{HandlerError, JoinError, MessageError, StartError};
+    use crate::{HandlerError, MessageError, NodeStopped, StartError};
 }
 
 /// Members, and connections to them.

@@ -130,7 +130,8 @@ impl Authorizer {
     pub(super) fn authorize(
         &self,
         client: ClientInfo,
-        (method, uri): (&Method, &Uri),
+        method: &Method,
+        uri: &Uri,
         headers: &HeaderMap,
     ) -> Result<(), DenyReason> {
         let path = uri.path();
@@ -265,57 +266,80 @@ mod tests {
     use phalanx_node::TokenSource;
     use phalanx_trust::TlsConfig;
 
+    use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
     use super::*;
+    use ServerSetup::{Named, Open, Public, Token};
 
     const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
-    /// Each row has the server, the request with its headers, and the decision. The server `token`
-    /// requires a token, `public` requires one for everything except metrics, `open` requires none,
-    /// and `named` has a certificate for `node-1` and `*.phalanx.svc`.
-    const ROWS: &str = "
-        token | GET /members | Authorization: Bearer TOKEN | Ok
-        token | GET /members | Authorization: bearer TOKEN | Ok
-        token | GET /members | Authorization: Bearer TOKENx | NoToken
-        token | GET /members | Authorization: Bearer | NoToken
-        token | GET /members | Authorization: TOKEN | NoToken
-        token | GET /metrics | Authorization: Bearer nothing | NoToken
-        token | GET /ready | Authorization: Bearer nothing | Ok
-        token | GET / | Authorization: Bearer nothing | Ok
-        token | POST /ready | none | NoToken
-        public | GET /metrics | none | Ok
-        public | POST /metrics | none | NoToken
-        token | GET /metrics | Host: any.example; Authorization: Bearer TOKEN | Ok
-        token | GET /metrics | Host: any.example | NoToken
-        open | GET /metrics | Host: any.example | ForeignHost
-        open | GET /metrics | none | Ok
-        token | GET /members | Host: any.example; Authorization: Bearer TOKEN | ForeignHost
-        public | GET /metrics | Host: any.example | Ok
-        public | GET /members | Host: any.example | ForeignHost
-        named | GET /members | none | Ok
-        named | GET /members | Host: 127.0.0.1:9600 | Ok
-        named | GET /members | Host: [::1]:9600 | Ok
-        named | GET /members | Host: 10.1.2.3 | Ok
-        named | GET /members | Host: localhost:9600 | Ok
-        named | GET /members | Host: LocalHost. | Ok
-        named | GET /members | Host: node-1:9600 | Ok
-        named | GET /members | Host: a.phalanx.svc:9600 | Ok
-        named | GET /members | Host: a.b.phalanx.svc:9600 | ForeignHost
-        named | GET /members | Host: phalanx.svc | ForeignHost
-        named | GET /members | Host: rebound.example | ForeignHost
-        named | GET /members | Host: 127.0.0.1.rebound.example | ForeignHost
-        named | GET /members | Host:  | ForeignHost
-        named | GET /members | Host: localhost; Host: rebound.example | ForeignHost
-        named | GET http://rebound.example/members | Host: localhost | ForeignHost
-        open | POST /leave | Host: localhost:9600; Origin: http://localhost:9600 | Ok
-        open | POST /leave | Host: localhost:9600; Origin: https://localhost:9600 | ForeignOrigin
-        open | POST /leave | Host: localhost:9600; Origin: http://localhost:9601 | ForeignOrigin
-        open | POST /leave | Host: localhost:9600; Origin: https://example.org | ForeignOrigin
-        open | POST /leave | Host: localhost:9600; Origin: null | ForeignOrigin
-        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-origin | Ok
-        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: none | Ok
-        open | GET /doctor | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | ForeignOrigin
-        open | GET /members | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: same-site | ForeignOrigin
-        open | GET / | Sec-Fetch-Mode: navigate; Sec-Fetch-Site: cross-site | Ok";
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum ServerSetup {
+        /// Has a certificate for `node-1` and `*.phalanx.svc`.
+        Named,
+        /// Requires no token.
+        Open,
+        /// Requires a token for everything except metrics.
+        Public,
+        /// Requires a token.
+        Token,
+    }
+
+    type Headers = &'static [(&'static str, &'static str)];
+    /// The server, the method, the URI, the headers, and the expected decision.
+    type AuthCase = (
+        ServerSetup,
+        &'static str,
+        &'static str,
+        Headers,
+        Result<(), DenyReason>,
+    );
+
+    #[rustfmt::skip]
+    const CASES: &[AuthCase] = &[
+        (Token, "GET", "/members", &[("Authorization", "Bearer TOKEN")], Ok(())),
+        (Token, "GET", "/members", &[("Authorization", "bearer TOKEN")], Ok(())),
+        (Token, "GET", "/members", &[("Authorization", "Bearer TOKENx")], Err(NoToken)),
+        (Token, "GET", "/members", &[("Authorization", "Bearer")], Err(NoToken)),
+        (Token, "GET", "/members", &[("Authorization", "TOKEN")], Err(NoToken)),
+        (Token, "GET", "/metrics", &[("Authorization", "Bearer nothing")], Err(NoToken)),
+        (Token, "GET", "/ready", &[("Authorization", "Bearer nothing")], Ok(())),
+        (Token, "GET", "/", &[("Authorization", "Bearer nothing")], Ok(())),
+        (Token, "POST", "/ready", &[], Err(NoToken)),
+        (Public, "GET", "/metrics", &[], Ok(())),
+        (Public, "POST", "/metrics", &[], Err(NoToken)),
+        (Token, "GET", "/metrics", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Token, "GET", "/metrics", &[("Host", "any.example")], Err(NoToken)),
+        (Open, "GET", "/metrics", &[("Host", "any.example")], Err(ForeignHost)),
+        (Open, "GET", "/metrics", &[], Ok(())),
+        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Err(ForeignHost)),
+        (Public, "GET", "/metrics", &[("Host", "any.example")], Ok(())),
+        (Public, "GET", "/members", &[("Host", "any.example")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[], Ok(())),
+        (Named, "GET", "/members", &[("Host", "127.0.0.1:9600")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "[::1]:9600")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "10.1.2.3")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "localhost:9600")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "LocalHost.")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "node-1:9600")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "a.phalanx.svc:9600")], Ok(())),
+        (Named, "GET", "/members", &[("Host", "a.b.phalanx.svc:9600")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[("Host", "phalanx.svc")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[("Host", "rebound.example")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[("Host", "127.0.0.1.rebound.example")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[("Host", "")], Err(ForeignHost)),
+        (Named, "GET", "/members", &[("Host", "localhost"), ("Host", "rebound.example")], Err(ForeignHost)),
+        (Named, "GET", "http://rebound.example/members", &[("Host", "localhost")], Err(ForeignHost)),
+        (Open, "POST", "/leave", &[("Host", "localhost:9600"), ("Origin", "http://localhost:9600")], Ok(())),
+        (Open, "POST", "/leave", &[("Host", "localhost:9600"), ("Origin", "https://localhost:9600")], Err(ForeignOrigin)),
+        (Open, "POST", "/leave", &[("Host", "localhost:9600"), ("Origin", "http://localhost:9601")], Err(ForeignOrigin)),
+        (Open, "POST", "/leave", &[("Host", "localhost:9600"), ("Origin", "https://example.org")], Err(ForeignOrigin)),
+        (Open, "POST", "/leave", &[("Host", "localhost:9600"), ("Origin", "null")], Err(ForeignOrigin)),
+        (Open, "GET", "/doctor", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "same-origin")], Ok(())),
+        (Open, "GET", "/doctor", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "none")], Ok(())),
+        (Open, "GET", "/doctor", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "cross-site")], Err(ForeignOrigin)),
+        (Open, "GET", "/members", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "same-site")], Err(ForeignOrigin)),
+        (Open, "GET", "/", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "cross-site")], Ok(())),
+    ];
 
     fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
         AdminConfig {
@@ -357,8 +381,8 @@ mod tests {
                 };
                 let verify = |method: Method, path: &str, is_allowed: bool| {
                     let result =
-                        authorizer.authorize(client, (&method, &path.parse().unwrap()), &headers);
-                    let expected = is_allowed.then_some(()).ok_or(DenyReason::NoToken);
+                        authorizer.authorize(client, &method, &path.parse().unwrap(), &headers);
+                    let expected = is_allowed.then_some(()).ok_or(NoToken);
                     assert_eq!(result, expected, "{path} {api:?} {metrics:?} {bits:05b}");
                 };
                 let is_authenticated = has_token && sends_token;
@@ -380,34 +404,28 @@ mod tests {
 
     #[test]
     fn authorizer_checks_token_host_and_origin() {
-        for row in ROWS.trim().lines().map(str::trim) {
-            let columns: Vec<_> = row.split(" | ").collect();
-            let [server, request, headers, expected] = columns[..] else {
-                panic!("{row}");
-            };
-            let has_token = ["token", "public"].contains(&server);
+        for case @ &(server, method, uri, headers, expected) in CASES {
+            let has_token = matches!(server, Token | Public);
             let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
-            let policy = AccessPolicy::new(
-                &admin_config(has_token, false, server == "public"),
-                None,
-                None,
-            );
-            let names = ["node-1".to_owned(), "*.phalanx.svc".to_owned()];
-            let is_named = server == "named";
-            let names = names.into_iter().filter(|_| is_named);
+            let config = admin_config(has_token, false, server == Public);
+            let policy = AccessPolicy::new(&config, None, None);
+            let is_named = server == Named;
+            let names = ["node-1".to_owned(), "*.phalanx.svc".to_owned()]
+                .into_iter()
+                .filter(|_| is_named);
             let authorizer = Authorizer::new(token, policy, names, is_named);
             let mut header_map = HeaderMap::new();
-            for (name, value) in headers.split("; ").filter_map(|it| it.split_once(": ")) {
+            for &(name, value) in headers {
                 let value = value.replace("TOKEN", TOKEN);
-                let name = HeaderName::try_from(name).unwrap();
-                header_map.append(name, value.parse().unwrap());
+                header_map.append(HeaderName::try_from(name).unwrap(), value.parse().unwrap());
             }
-            let (method, uri) = request.split_once(' ').unwrap();
-            let request = (&method.parse().unwrap(), &uri.parse().unwrap());
-            let result = authorizer
-                .authorize(ClientInfo::default(), request, &header_map)
-                .map_or_else(|denied| format!("{denied:?}"), |()| "Ok".to_owned());
-            assert_eq!(result, expected, "{row}");
+            let result = authorizer.authorize(
+                ClientInfo::default(),
+                &method.parse().unwrap(),
+                &uri.parse().unwrap(),
+                &header_map,
+            );
+            assert_eq!(result, expected, "{case:?}");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::{env, fs};
 
 use schemars::generate::SchemaSettings;
-use serde_json::Value as Json;
+use serde_json::Value;
 
 use super::api;
 use crate::doc_tables::assert_doc_table;
@@ -26,7 +26,7 @@ fn openapi_document_matches_routes_and_types() {
         (LaggedView, RefusalView, ReloadView, SettingView),
         (SnapshotView, TopologyView, UntrustedMemberView),
     );
-    let found: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
+    let found: Value = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
     let mut paths = api::routes().map(|(path, _)| path);
     paths.sort_unstable();
     assert!(found["paths"].as_object().unwrap().keys().eq(paths));
@@ -53,7 +53,7 @@ fn openapi_document_matches_routes_and_types() {
 
 #[test]
 fn http_reference_lists_every_route() {
-    let document: Json = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
+    let document: Value = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
     let mut table = String::from("\n| path | answers |\n|---|---|\n");
     for (path, operations) in document["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {

@@ -186,7 +186,7 @@ impl AdminServer {
         let [api_addr, metrics_addr] =
             [&api, &metrics].map(|listener| listener.as_ref().map(|(_, addr)| *addr));
         let policy = AccessPolicy::new(config, api_addr, metrics_addr);
-        let guard = build_authorizer(config, policy, certificate.as_ref(), token.clone());
+        let authorizer = build_authorizer(config, policy, certificate.as_ref(), token.clone());
         let is_remote = |(_, addr): &(_, SocketAddr)| !addr.ip().to_canonical().is_loopback();
         if certificate.is_none() && api.as_ref().is_some_and(is_remote) {
             tracing::warn!(
@@ -196,7 +196,7 @@ impl AdminServer {
         }
         Ok(Self {
             listeners: [api, metrics],
-            authorizer: guard,
+            authorizer,
             token: config.token.clone().zip(token),
             certificate,
             base_path: config.base_path.clone(),

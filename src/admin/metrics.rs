@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::context::{AdminState, RejectionCounts};
 use crate::auth::DenyReason;
-use phalanx_node::metrics::{MetricDefinition, MetricKind, text as exposition};
+use phalanx_node::metrics::{MetricDefinition, MetricKind};
 
 /// The number of lost lines of this process's log. The writer of the log counts them.
 pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
@@ -52,7 +52,7 @@ const METRICS: &[MetricDefinition<AdminState>] = &[
 /// Returns all metrics that have a value now, in the text format of Prometheus.
 pub(super) fn text(context: &AdminState) -> String {
     let own = METRICS.iter().flat_map(|row| row.metrics(context));
-    exposition(context.node.metrics().chain(own))
+    phalanx_node::metrics::text(context.node.metrics().chain(own))
 }
 
 #[cfg(test)]
@@ -61,7 +61,6 @@ mod tests {
 
     use super::*;
     use crate::doc_tables::assert_doc_table;
-    use phalanx_node::metrics::METRICS as OF_NODES;
 
     /// After a change of the table, `UPDATE_DOCS=1 cargo test the_page_of_metrics` updates the
     /// page.
@@ -80,13 +79,13 @@ mod tests {
                 assert_eq!(row.name.ends_with("_total"), is_counter, "{}", row.name);
             }
         }
-        check(OF_NODES);
+        check(phalanx_node::metrics::METRICS);
         check(METRICS);
     }
 
     fn table() -> String {
         let mut text = String::from("\n| metric | type | labels | meaning |\n|---|---|---|---|\n");
-        add(&mut text, OF_NODES);
+        add(&mut text, phalanx_node::metrics::METRICS);
         add(&mut text, METRICS);
         text + "\n"
     }

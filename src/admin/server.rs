@@ -141,7 +141,8 @@ async fn accept(
                 Ok((stream, from)) => {
                     let permit = connections.acquire(from.ip());
                     let tls = tls.as_ref().map(|tls| tls.borrow().clone());
-                    let (router, context) = (router.clone(), Arc::clone(&context));
+                    let router = router.clone();
+                    let context = Arc::clone(&context);
                     tasks.spawn(async move {
                         let handler = async |stream| {
                             if let Err(fault) = serve_connection(stream, from.ip(), tls, router).await {

@@ -2,7 +2,6 @@
 //! else goes to standard error.
 
 mod client;
-mod clock;
 mod commands;
 mod daemon;
 #[cfg(test)]
@@ -55,7 +54,7 @@ enum CliCommand {
     Events(commands::events::EventsArgs),
     /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
     /// id.
-    Forget(commands::leave::ForgetArgs),
+    Forget(commands::forget::ForgetArgs),
     /// Run a gateway. It is a member like a broker, but its settings are in `zeebe.gateway`.
     Gateway(commands::run::RunArgs),
     /// Show or rotate the gossip keys of a running cluster.
@@ -65,7 +64,7 @@ enum CliCommand {
     /// Run a cluster on this machine, and show how its nodes see each other.
     Local(commands::local::LocalArgs),
     /// Print the manual page. With --dir: write one for each command.
-    Man(commands::completions::ManArgs),
+    Man(commands::man::ManArgs),
     /// Show the members that a running node sees.
     Members(commands::members::MembersArgs),
     /// Show the metadata of all members, or change that of one node.
@@ -85,16 +84,16 @@ impl CliCommand {
         match self {
             Self::Broker(args) => commands::run::run(Role::Broker, &args),
             Self::Certs(args) => commands::certs::run(&args),
-            Self::Completions(args) => commands::completions::completions(&args),
+            Self::Completions(args) => commands::completions::run(&args),
             Self::Config(args) => commands::config::run(args),
             Self::Doctor(args) => commands::doctor::run(&args),
             Self::Events(args) => commands::events::run(&args),
-            Self::Forget(args) => commands::leave::forget(&args),
+            Self::Forget(args) => commands::forget::run(&args),
             Self::Gateway(args) => commands::run::run(Role::Gateway, &args),
             Self::Keys(args) => commands::keys::run(&args),
-            Self::Leave(target) => commands::leave::leave(&target),
+            Self::Leave(target) => commands::leave::run(&target),
             Self::Local(args) => commands::local::run(&args),
-            Self::Man(args) => commands::completions::manual(&args),
+            Self::Man(args) => commands::man::run(&args),
             Self::Members(args) => commands::members::run(&args),
             Self::Metadata(args) => commands::metadata::run(args),
             Self::Ready(target) => commands::ready::run(&target),

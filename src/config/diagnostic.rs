@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::{fmt, io};
 
 use super::schema::SettingKey;
-use crate::lint::tls_typos::TlsTypo;
 use crate::source::origin::{FilePosition, SettingSource};
 
 /// The reason why there is no configuration. Nothing was started.
@@ -108,4 +107,15 @@ pub(super) struct Diagnostics {
     pub(super) has_own_section: bool,
     /// A setting for the other kind of node.
     pub(super) other_section: Option<SettingSource>,
+}
+
+/// A name that asks for TLS.
+#[derive(Debug)]
+pub(crate) struct TlsTypo {
+    pub(crate) diagnostic: Diagnostic,
+    /// True if it stops the node, unless the switch is set. Otherwise, it may be for other software
+    /// or for clients.
+    pub(crate) is_fatal: bool,
+    /// True if it can only be for Phalanx, so that it always causes a warning.
+    pub(crate) is_for_phalanx: bool,
 }

@@ -1,312 +1,48 @@
-//! The settings of a node, from a YAML file and the environment. Names and defaults are Zeebe's.
+//! Loads the settings of a node from a YAML file and the environment. Names and defaults are
+//! Zeebe's.
 //!
-//! [`load`] reads both. It returns a [`NodeConfig`], all [`Settings`] with their [`SettingSource`]s, and
-//! warnings, or a [`ConfigError`] with all problems. [`schema`] lists all names. This package does
-//! not open the files that a setting names.
+//! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig), all [`Settings`] with their
+//! [`SettingSource`]s, and warnings. If it fails, the [`ConfigError`] lists all problems. This
+//! package does not open the files that a setting names.
 //!
-//! A text takes three steps. `source` binds it to its key with Spring Boot's relaxed binding, and
-//! `settings` makes a [`SettingValue`] of it. Then the key's row in `schema` writes the value into the
-//! options of the part that uses it. `validate` compares the options. Therefore the configuration
-//! needs no types of its own for them. The only exception is [`AdminConfig`], because the management
-//! port belongs to another package.
+//! | module | owns |
+//! |---|---|
+//! | `spelling`, `value` | the spellings of keys; the types of values and their parsers |
+//! | `admin`, `draft` | the configuration types that the settings fill |
+//! | [`schema`] | every key with its type, default and aliases |
+//! | `diagnostic`, `lint` | errors and warnings; detection of likely mistakes |
+//! | [`source`] | raw values from YAML and the environment, with Spring's relaxed binding |
+//! | `settings` | precedence between sources, and the parsed values |
+//! | `validate` | checks that involve several settings |
+//! | `load`, `reload` | the entry points; start here |
 //!
-//! As an invariant, [`load`] returns no value outside its documented range.
+//! As an invariant, [`load()`] returns no value outside its documented range.
 //!
 //! Run the tests with `cargo test -p phalanx-config`.
 
+mod admin;
 mod diagnostic;
+mod draft;
 mod lint;
-mod options;
+mod load;
 mod reload;
 pub mod schema;
 mod settings;
 pub mod source;
+mod spelling;
+#[cfg(test)]
+mod tests;
 mod validate;
 mod value;
 
-use std::path::{self, Path, PathBuf};
-use std::sync::Arc;
-
+pub use admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 pub use diagnostic::{ConfigError, Diagnostic};
+pub use load::{LoadedConfig, environment, load, load_file_only, load_mappings};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
-pub use settings::{DisplayValue, MASK, Setting, SettingEntry, Settings};
+pub use schema::Setting;
+pub use settings::{DisplayValue, SettingEntry, Settings};
 pub use source::origin::{FilePosition, SettingSource};
+pub use value::MASK;
 pub use value::contact_point::{ContactScheme, ContactUrl};
 pub use value::kind::{SettingValue, ValueError, ValueKind};
-
-use diagnostic::Diagnostics;
-use phalanx_gossip::member::Role;
-use phalanx_node::NodeConfig;
-use phalanx_node::TokenSource;
-use phalanx_trust::TlsConfig;
-use source::placeholder::{EnvVars, PlaceholderResolver};
-use source::reader::{RawValue, SourceReader};
-use source::yaml::YamlNode;
-
-/// The management port.
-///
-/// Build it with `..AdminConfig::default()`, because later versions add fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AdminConfig {
-    /// The host name or IP address on which it listens, without brackets.
-    pub address: String,
-    /// The port, or 0 for a free one. `None` if there is only the port for metrics.
-    pub port: Option<u16>,
-    /// Another port for `/metrics` only. With it, machines that read metrics need not reach the
-    /// rest.
-    pub metrics: Option<MetricsPort>,
-    /// The token that requests must have, if there is one.
-    pub token: Option<TokenSource>,
-    /// A prefix such as `/phalanx` that is allowed before all paths.
-    pub base_path: Option<String>,
-    /// True if metrics need no token.
-    pub metrics_public: bool,
-    /// TLS 1.3 for every connection, or `None` for plain HTTP.
-    pub tls: Option<AdminTlsConfig>,
-}
-
-/// The port for metrics only.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MetricsPort {
-    /// The host name or IP address on which it listens, without brackets.
-    pub address: String,
-    /// The port, or 0 for a free one.
-    pub port: u16,
-}
-
-impl Default for AdminConfig {
-    /// Returns port 9600 on loopback, without a token.
-    fn default() -> Self {
-        Self {
-            address: "127.0.0.1".to_owned(),
-            port: Some(9_600),
-            metrics: None,
-            token: None,
-            base_path: None,
-            metrics_public: false,
-            tls: None,
-        }
-    }
-}
-
-/// The certificate of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AdminTlsConfig {
-    /// The paths of the certificate and its key.
-    pub trust: TlsConfig,
-    /// The clients that can read metrics with a certificate instead of the token. Without this, no
-    /// client is asked for a certificate.
-    pub clients: Option<ClientCertConfig>,
-}
-
-/// The certificates of clients of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientCertConfig {
-    /// The PEM file with their CAs.
-    pub authorities: PathBuf,
-    /// True if every client needs a certificate.
-    pub is_required: bool,
-}
-
-/// The result of [`load`].
-#[derive(Clone, Debug)]
-pub struct LoadedConfig {
-    /// The configuration of the node.
-    pub node: NodeConfig,
-    /// The management port, unless it is off.
-    pub admin: Option<AdminConfig>,
-    /// Every value with its source.
-    pub settings: Settings,
-    /// The warnings for the operator.
-    pub warnings: Vec<Diagnostic>,
-}
-
-impl LoadedConfig {
-    /// Returns warnings about files in the settings that do not exist on this machine. The node may
-    /// be meant for another one.
-    #[must_use]
-    pub fn missing_files(&self) -> Vec<Diagnostic> {
-        let has_tls = self.node.security.is_some();
-        let missing = |setting: &Setting| {
-            let key = setting.key;
-            let is_effective = has_tls || !key.path.contains(".security.");
-            if key.spec.kind != ValueKind::Path || !is_effective || !setting.is_set() {
-                return None;
-            }
-            let file = path::absolute(setting.text()).unwrap_or_else(|_| setting.path());
-            let text = format!("the file {} does not exist", file.display());
-            (!file.exists()).then(|| Diagnostic::new(Some(key), &setting.source, text, ""))
-        };
-        self.settings.iter().filter_map(missing).collect()
-    }
-}
-
-/// Reads the configuration of a node of `section` from `file` and `environment`. The environment
-/// overrides the file.
-///
-/// Settings of the other section are ignored, but unknown names are errors in both.
-///
-/// # Errors
-///
-/// [`ConfigError`] if the file cannot be read or is not YAML, or with all wrong settings.
-///
-/// # Examples
-///
-/// ```
-/// use phalanx_gossip::member::Role;
-///
-/// let environment = [("ZEEBE_BROKER_CLUSTER_NODEID".to_owned(), "2".to_owned())];
-/// let loaded = phalanx_config::load(Role::Broker, None, environment.into_iter())?;
-/// assert_eq!(loaded.node.id.unwrap().as_str(), "2");
-/// assert_eq!(loaded.node.bind_port, 26_502);
-/// # Ok::<(), phalanx_config::ConfigError>(())
-/// ```
-pub fn load(
-    section: Role,
-    file: Option<&Path>,
-    environment: impl Iterator<Item = (String, String)>,
-) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
-    let variables = environment.collect();
-    let from_file = match file {
-        Some(file) => read_file(section, file, &variables, &mut diagnostics)?,
-        None => Vec::new(),
-    };
-    resolve(section, &from_file, &variables, diagnostics)
-}
-
-/// Like [`load`], but from the file only. The environment of this process has only the values for
-/// placeholders.
-///
-/// # Errors
-///
-/// As [`load`].
-pub fn load_file_only(section: Role, file: &Path) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
-    let from_file = read_file(section, file, &environment().collect(), &mut diagnostics)?;
-    resolve(section, &from_file, &EnvVars::new(), diagnostics)
-}
-
-/// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
-pub fn load_mappings(
-    section: Role,
-    file: &Path,
-    mappings: &[&YamlNode],
-    environment: impl Iterator<Item = (String, String)>,
-) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
-    let variables = environment.collect();
-    let file = Arc::from(file);
-    let files: Vec<_> = mappings.iter().map(|root| (&file, *root)).collect();
-    let from_file = read_trees(section, &files, &variables, &mut diagnostics);
-    resolve(section, &from_file, &variables, diagnostics)
-}
-
-fn resolve(
-    section: Role,
-    from_file: &[RawValue],
-    variables: &EnvVars,
-    mut diagnostics: Diagnostics,
-) -> Result<LoadedConfig, ConfigError> {
-    let from_variables = source::reader::read_variables(variables, section, &mut diagnostics);
-    let from_json = read_json(section, variables, &mut diagnostics);
-    let from_environment = source::reader::overlay(from_json, from_variables);
-    let settings = Settings::resolve(section, from_file, &from_environment, &mut diagnostics);
-    lint::tls_typos::report_typos(&settings, &mut diagnostics);
-    validate::check_sources(section, &mut diagnostics);
-    let source_warnings = diagnostics.warnings.len();
-    let (node, admin) = validate::build_config(section, &settings, &mut diagnostics);
-    let Diagnostics {
-        errors,
-        mut warnings,
-        ..
-    } = diagnostics;
-    if errors.is_empty() {
-        return Ok(LoadedConfig {
-            node,
-            admin,
-            settings,
-            warnings,
-        });
-    }
-    // If a value is wrong, the checks used its default, so their warnings mean nothing.
-    warnings.truncate(source_warnings);
-    Err(ConfigError::Settings {
-        problems: errors,
-        warnings,
-    })
-}
-
-/// Returns the environment of this process. Bytes that are not UTF-8 are replaced.
-pub fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os().map(|(name, value)| {
-        let text = |part: std::ffi::OsString| part.to_string_lossy().into_owned();
-        (text(name), text(value))
-    })
-}
-
-/// Reads a file and the files that it imports.
-fn read_file(
-    section: Role,
-    file: &Path,
-    variables: &EnvVars,
-    diagnostics: &mut Diagnostics,
-) -> Result<Vec<RawValue>, ConfigError> {
-    let mut files = Vec::new();
-    source::spring::read(file, variables, &mut files)?;
-    let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
-    let leaves = source::flatten::leaves(&files[0].1);
-    let source = SettingSource::file(&files[0].0, FilePosition { line: 1, column: 1 });
-    let wrong_file = |text: &str, remedy: &str| ConfigError::Settings {
-        problems: vec![Diagnostic::new(None, &source, text, remedy)],
-        warnings: Vec::new(),
-    };
-    if source::flatten::is_helm_or_manifest(&leaves) {
-        return Err(wrong_file(
-            "this is a file of values for Helm, or a manifest for Kubernetes",
-            "use the file that the node gets, such as application.yaml in the ConfigMap",
-        ));
-    }
-    let values = read_trees(section, &read, variables, diagnostics);
-    let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_typos.is_empty();
-    if let Some(names) = source::flatten::names_if_unknown(&leaves).filter(|_| !is_reported) {
-        let text = format!("it has no settings of Phalanx or Zeebe ({names})");
-        return Err(wrong_file(&text, "is it the right file?"));
-    }
-    Ok(values)
-}
-
-/// Returns the settings of several trees. Later ones override earlier ones.
-fn read_trees(
-    section: Role,
-    files: &[(&Arc<Path>, &YamlNode)],
-    variables: &EnvVars,
-    diagnostics: &mut Diagnostics,
-) -> Vec<RawValue> {
-    let placeholders = PlaceholderResolver::new(variables, files.iter().map(|(_, root)| *root));
-    files.iter().fold(Vec::new(), |base, (file, root)| {
-        let source = |at| SettingSource::file(file, at);
-        let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
-        source::reader::overlay(reader.read_tree(root, source), base)
-    })
-}
-
-/// Returns the settings in the variable with JSON, which overrides other variables, as in Spring.
-fn read_json(section: Role, variables: &EnvVars, diagnostics: &mut Diagnostics) -> Vec<RawValue> {
-    let Some((name, root)) = source::spring::json(variables) else {
-        return Vec::new();
-    };
-    let source = SettingSource::environment(name);
-    let Ok(root) = root else {
-        let problem = Diagnostic::new(None, &source, "not valid JSON", "");
-        diagnostics.errors.push(problem);
-        return Vec::new();
-    };
-    let placeholders = PlaceholderResolver::new(variables, []);
-    let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
-    reader.read_tree(&root, |_| source.clone())
-}
-
-#[cfg(test)]
-mod tests;

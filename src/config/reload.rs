@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{ConfigError, LoadedConfig, Settings, environment, load};
+use crate::diagnostic::ConfigError;
+use crate::load::{LoadedConfig, environment, load};
+use crate::settings::Settings;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeSecurity;
 use phalanx_node::{Node, ReloadError, ReloadOutcome};

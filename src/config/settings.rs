@@ -1,24 +1,17 @@
 //! [`Settings`]: the value of every setting, with its source.
 
-use std::num::NonZeroUsize;
-use std::path::PathBuf;
-use std::time::Duration;
-
 use serde::Serialize;
 
-use super::schema::{self, SettingKey};
+use super::schema::{self, Setting, SettingKey};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
 use crate::source::reader::{RawValue, ValueSyntax};
-use crate::value::contact_point::{self, ContactUrl};
 use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
 use crate::value::parse::boolean;
+use crate::value::{MASK, contact_point};
 use phalanx_gossip::member::Role;
-use phalanx_trust::Secret;
 
-/// The text that is printed instead of a secret.
-pub const MASK: &str = "******";
 /// The longest value in an error, in characters. Longer ones are shortened.
 const SHOWN_LEN_MAX: usize = 80;
 
@@ -29,17 +22,6 @@ pub struct Settings {
     settings: Vec<Setting>,
     /// The keys that reject empty texts and are written without a value, each with its place.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
-}
-
-/// A key, its value, and the source of the value.
-#[derive(Clone, Debug)]
-pub struct Setting {
-    /// The key.
-    pub key: &'static SettingKey,
-    /// The value, or the elements of a list, each with its own source. It may be empty.
-    pub values: Vec<(SettingValue, SettingSource)>,
-    /// The source. For a list, it is that of the first element.
-    pub source: SettingSource,
 }
 
 /// A line of `phalanx config show`: a scalar, an element of a list, or an empty list.
@@ -237,12 +219,6 @@ impl Setting {
         }
     }
 
-    /// Returns whether there is a value.
-    #[must_use]
-    pub fn is_set(&self) -> bool {
-        !self.values.is_empty()
-    }
-
     fn entries(&self) -> Vec<SettingEntry> {
         let path = &self.key.path;
         let entry = |key: String, value, source: &SettingSource| SettingEntry {
@@ -283,97 +259,6 @@ impl Setting {
         } else {
             DisplayValue::Value(value.clone())
         }
-    }
-}
-
-/// Typed access for the options. The kinds of the schema make the other cases impossible.
-impl Setting {
-    pub(super) fn bool(&self) -> bool {
-        matches!(self.values[..], [(SettingValue::Bool(true), _)])
-    }
-
-    /// Returns the element of `all` at the place of the word in the kind.
-    pub(super) fn one_of<T, const N: usize>(&self, all: [T; N]) -> T {
-        let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
-            unreachable!("{self:?}")
-        };
-        words
-            .iter()
-            .zip(all)
-            .filter_map(|(word, value)| (*word == text).then_some(value))
-            .next()
-            .expect("there is a value for each word")
-    }
-
-    pub(super) fn duration(&self) -> Duration {
-        match self.values[..] {
-            [(SettingValue::Duration(duration), _)] => duration,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    pub(super) fn int(&self) -> i64 {
-        match self.values[..] {
-            [(SettingValue::Int(number), _)] => number,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    pub(super) fn count(&self) -> NonZeroUsize {
-        let number = usize::try_from(self.int()).ok().and_then(NonZeroUsize::new);
-        number.expect("the schema bounds the counts")
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.port_unless_off().expect("the schema bounds the ports")
-    }
-
-    /// Returns the port, or `None` for -1.
-    pub(super) fn port_unless_off(&self) -> Option<u16> {
-        u16::try_from(self.int()).ok()
-    }
-
-    pub(super) fn size(&self) -> u64 {
-        match self.values[..] {
-            [(SettingValue::Size(bytes), _)] => bytes,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    /// Returns a size in memory. Sizes above the address space become the largest possible one.
-    pub(super) fn bytes(&self) -> usize {
-        usize::try_from(self.size()).unwrap_or(usize::MAX)
-    }
-
-    pub(super) fn secret(&self) -> Secret {
-        match &self.values[..] {
-            [(SettingValue::Secret(secret), _)] => secret.clone(),
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    /// Returns the text of any value. It is empty if there is none.
-    pub(super) fn text(&self) -> String {
-        self.texts().pop().unwrap_or_default()
-    }
-
-    pub(super) fn texts(&self) -> Vec<String> {
-        self.values
-            .iter()
-            .map(|(value, _)| value.to_string())
-            .collect()
-    }
-
-    pub(super) fn path(&self) -> PathBuf {
-        self.text().into()
-    }
-
-    /// Returns the contact points, each with its source.
-    pub(super) fn contacts(&self) -> impl Iterator<Item = (&ContactUrl, &SettingSource)> {
-        self.values.iter().map(move |(value, source)| match value {
-            SettingValue::ContactPoint(contact) => (contact, source),
-            _ => unreachable!("{self:?}"),
-        })
     }
 }
 

@@ -1,12 +1,11 @@
 //! All checks that need more than one setting.
 
-use std::net::IpAddr;
-
-use super::options::ConfigDraft;
-use super::schema;
-use super::settings::{Setting, Settings};
-use super::{AdminConfig, AdminTlsConfig, ContactScheme};
+use super::draft::ConfigDraft;
+use super::schema::{self, Setting};
+use super::settings::Settings;
+use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::value::contact_point::ContactScheme;
 use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
@@ -452,32 +451,5 @@ impl<'a> ConfigValidator<'a> {
                 self.error(self.setting(suffix), text, "give each its own port");
             }
         }
-    }
-}
-
-impl AdminConfig {
-    /// Returns whether there are CAs for client certificates. Then metrics need a certificate or
-    /// the token on every address, unless they are public.
-    #[must_use]
-    pub fn has_client_ca(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
-    }
-
-    /// Returns the setting that is missing before the management port may use `ip`, or `None`.
-    /// Loopback needs nothing.
-    #[must_use]
-    pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
-        let is_protected = self.token.is_some() || ip.to_canonical().is_loopback();
-        (!is_protected).then_some("management.server.token")
-    }
-
-    /// Returns the setting that is missing before the port for metrics may use `ip`, or `None`.
-    /// Metrics need a token or a certificate, unless they are public.
-    #[must_use]
-    pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
-        let is_open = !self.metrics_public && !self.has_client_ca();
-        self.missing_auth(ip)
-            .filter(|_| is_open)
-            .map(|_| "management.server.metricsPublic")
     }
 }

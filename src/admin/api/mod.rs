@@ -116,8 +116,7 @@ async fn authorize(
     next: Next,
 ) -> Response {
     let client: ClientInfo = request.extensions().get().copied().unwrap_or_default();
-    let request_line = (request.method(), request.uri());
-    match authorizer.authorize(client, request_line, request.headers()) {
+    match authorizer.authorize(client, request.method(), request.uri(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(denied) => {
             let (status, _, fault) = denied.details();

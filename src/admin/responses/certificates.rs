@@ -213,12 +213,12 @@ impl MemberCertificateView {
             .certificate_status()
             .and_then(|status| {
                 let end = status.not_after;
-                Self::new(node, (node.local().id(), own.first()?, end), now)
+                Self::new(node, node.local().id(), own.first()?, end, now)
             });
-        let others = identities.iter().filter_map(|identities| {
-            let leaf = identities.signed().chain.first()?;
-            let end = identities.not_after();
-            Self::new(node, (&identities.claims().id, leaf, end), now)
+        let others = identities.iter().filter_map(|identity| {
+            let leaf = identity.signed().chain.first()?;
+            let end = identity.not_after();
+            Self::new(node, &identity.claims().id, leaf, end, now)
         });
         own.into_iter().chain(others).collect()
     }
@@ -227,7 +227,9 @@ impl MemberCertificateView {
     /// verified.
     fn new(
         node: &Node,
-        (id, leaf, not_after): (&MemberId, &[u8], Timestamp),
+        id: &MemberId,
+        leaf: &[u8],
+        not_after: Timestamp,
         now: Timestamp,
     ) -> Option<Self> {
         let info = CertificateInfo::of(leaf)?;

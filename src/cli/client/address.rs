@@ -1,4 +1,4 @@
-//! Reads the address of a management port.
+//! Parses the URL of a management port, and encodes path segments.
 
 use hyper::Uri;
 use hyper::http::uri::Scheme;
@@ -27,9 +27,28 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     }
 }
 
+/// Writes a text as one segment of a path.
+pub(crate) fn percent_encode(id: &str) -> String {
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    let escape = |byte: u8| {
+        if is_unreserved(byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    id.bytes().map(escape).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn path_segments_are_percent_encoded() {
+        assert_eq!(percent_encode("gateway-1"), "gateway-1");
+        assert_eq!(percent_encode("a/b?c%"), "a%2Fb%3Fc%25");
+    }
 
     #[test]
     fn admin_url_scheme_defaults_to_http() {

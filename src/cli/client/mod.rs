@@ -12,7 +12,7 @@ mod connection;
 mod events;
 mod sse_parser;
 
-pub(crate) use address::parse_admin_url;
+pub(crate) use address::{parse_admin_url, percent_encode};
 pub(crate) use events::SseClient;
 pub(crate) use sse_parser::SseMessage;
 

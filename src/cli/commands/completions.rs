@@ -1,12 +1,7 @@
-//! `phalanx completions` and `phalanx man`: scripts for shells, and manual pages.
-
-use std::fs;
-use std::io;
-use std::path::PathBuf;
+//! `phalanx completions`: generates a completion script for a shell.
 
 use clap::CommandFactory;
 use clap_complete::Shell;
-use clap_mangen::Man;
 
 use crate::cli::term::output::print;
 use crate::cli::{Cli, ExitStatus};
@@ -18,40 +13,9 @@ pub(crate) struct CompletionsArgs {
     shell: Shell,
 }
 
-/// Arguments of `phalanx man`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ManArgs {
-    /// Write a page for each command into this directory.
-    #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-}
-
 /// Runs `phalanx completions`.
-pub(crate) fn completions(args: &CompletionsArgs) -> ExitStatus {
+pub(crate) fn run(args: &CompletionsArgs) -> ExitStatus {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "phalanx", &mut script);
     print(&String::from_utf8_lossy(&script))
-}
-
-/// Runs `phalanx man`.
-pub(crate) fn manual(args: &ManArgs) -> ExitStatus {
-    match pages(args) {
-        Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
-        Err(error) => {
-            eprintln!("error: cannot write: {error}");
-            ExitStatus::CheckFailed
-        }
-    }
-}
-
-/// Writes all pages, or returns the one to print.
-fn pages(args: &ManArgs) -> io::Result<Option<String>> {
-    if let Some(dir) = &args.dir {
-        fs::create_dir_all(dir)?;
-        clap_mangen::generate_to(Cli::command(), dir)?;
-        return Ok(None);
-    }
-    let mut page = Vec::new();
-    Man::new(Cli::command()).render(&mut page)?;
-    Ok(Some(String::from_utf8_lossy(&page).into_owned()))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
-use crate::cli::ExitStatus;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{
     OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
 };

@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
 use crate::cli::term::escape;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print_result, stdout_closed};
 use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 

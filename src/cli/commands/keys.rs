@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print_result;
 use phalanx_admin::GossipKeysView;
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::topology::{loss, round_trip};
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs, ClientError};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, print_json};
 use crate::cli::term::terminal::{ProgressLine, colour_by_state};
 use phalanx_admin::{MemberView, TopologyView};
@@ -119,11 +119,11 @@ impl FromStr for MemberCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        use MemberState as S;
+        use MemberState::{Alive, Dead, Left, Suspect};
         // An id may contain the sign, but a state does not.
         let (id, state) = text.rsplit_once('=').ok_or("write it as ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
-        let found = [S::Alive, S::Suspect, S::Dead, S::Left]
+        let found = [Alive, Suspect, Dead, Left]
             .into_iter()
             .find(|one| one.as_str() == state);
         if found.is_none() && state != "unknown" {

@@ -3,8 +3,8 @@
 use hyper::Method;
 use serde_json::json;
 
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print_result;
 
 /// Runs `phalanx ready`. It needs no token.

@@ -15,11 +15,11 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tracing::field::display;
 
-use crate::cli::ExitStatus;
 use crate::cli::daemon::log::{LogFormat, Logger};
 use crate::cli::daemon::signals::{Signal, SignalListener};
 use crate::cli::daemon::{start_failure, systemd};
 use crate::cli::term::exit::CommandError;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{error_lines, warnings};
 use phalanx_admin::AdminServer;
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};

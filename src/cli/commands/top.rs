@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::members;
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs, ClientError};
-use crate::cli::clock::now;
 use crate::cli::term::escape;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::OutputFormat;
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
+use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 
 /// The number of events that are shown.
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &TopArgs) -> ExitStatus {
 /// to come back, and shows the last page meanwhile.
 async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
     let mut page = fetch_page(&args.target).await?;
-    let mut last_response = now();
+    let mut last_response = wall_clock();
     let is_live = args.target.format == OutputFormat::Human && io::stdout().is_terminal();
     let clear = if is_live { CLEAR } else { "" };
     let mut shown = writeln!(io::stdout(), "{clear}{page}");
@@ -53,7 +53,7 @@ async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
         updates += 1;
         shown = match fetch_page(&args.target).await {
             Ok(newer) => {
-                (page, last_response) = (newer, now());
+                (page, last_response) = (newer, wall_clock());
                 writeln!(io::stdout(), "{clear}{page}")
             }
             Err(error) if args.count == Some(updates) => return Err(error),

@@ -1,7 +1,7 @@
 //! `phalanx topology`: shows connections and suspicions between members, as one node sees them.
 
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::columns;
 use phalanx_admin::{LinkView, TopologyView};
 

@@ -11,8 +11,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 use super::nonblocking::NonBlockingWriter;
-use crate::cli::clock::now;
 use crate::cli::term::terminal::has_colour;
+use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 
 /// The format of log lines.
@@ -85,7 +85,7 @@ impl Logger {
             LogFormat::Human => self.stream.write_line(format_args!("{level}: {text}")),
             LogFormat::Json => {
                 let level = if level == "error" { "ERROR" } else { "WARN" };
-                let at = UtcDateTime(now()).to_string();
+                let at = UtcDateTime(wall_clock()).to_string();
                 self.stream
                     .write_line(json!({ "timestamp": at, "level": level, "message": text }));
             }

@@ -1,8 +1,8 @@
 //! [`SignalListener`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
 
-#[cfg(unix)]
-use crate::cli::ExitStatus;
 use crate::cli::term::exit::CommandError;
+#[cfg(unix)]
+use crate::cli::term::exit::ExitStatus;
 
 /// The signals that this process receives. As soon as this value exists, no signal ends the process
 /// by itself.

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use crate::cli::ExitStatus;
 use crate::cli::term::exit::CommandError;
+use crate::cli::term::exit::ExitStatus;
 use phalanx_admin::AdminError;
-use phalanx_config::{Setting as ConfigSetting, SettingSource, Settings};
+use phalanx_config::{Setting, SettingSource, Settings};
 use phalanx_gossip::member::Role;
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
 use phalanx_trust::CertSource;
@@ -105,7 +105,7 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
 }
 
 /// Returns the first of these settings that has a value, or else the last one.
-fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a ConfigSetting> {
+fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a Setting> {
     let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
     let mut candidates = keys.iter().filter_map(found);
     let set = candidates
@@ -115,7 +115,7 @@ fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a 
 }
 
 /// Returns the key, its variable, and its place in the file.
-fn describe_setting(setting: &ConfigSetting) -> String {
+fn describe_setting(setting: &Setting) -> String {
     let key = &setting.key.path;
     match &setting.source {
         SettingSource::Default => format!("{key} ({})", setting.key.variable),

@@ -5,3 +5,4 @@ mod foreign_names;
 pub(crate) mod inline_secrets;
 pub(crate) mod tls_typos;
 pub(crate) mod unknown_keys;
+pub(crate) mod wording;

@@ -6,10 +6,9 @@
 //! for security, and if its value does not mean "no".
 
 use super::foreign_names::{self, Equivalent};
-use super::unknown_keys::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics};
+use super::wording::{name_prefix, suggestion};
+use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
 use crate::schema::{self, normalize};
-use crate::settings::Settings;
 use crate::source::origin::SettingSource;
 use crate::value::parse::boolean;
 use phalanx_gossip::member::Role;
@@ -75,17 +74,6 @@ const NEGATING_WORDS: [&str; 7] = [
 const CORRECTED_WORDS: [&str; 8] = [
     "broker", "camunda", "cluster", "enabled", "network", "phalanx", "security", "zeebe",
 ];
-
-/// A name that asks for TLS.
-#[derive(Debug)]
-pub(crate) struct TlsTypo {
-    diagnostic: Diagnostic,
-    /// True if it stops the node, unless the switch is set. Otherwise, it may be for other software
-    /// or for clients.
-    is_fatal: bool,
-    /// True if it can only be for Phalanx, so that it always causes a warning.
-    pub(crate) is_for_phalanx: bool,
-}
 
 impl TlsTypo {
     /// Returns the request in `name`, which a node of `section` does not read.
@@ -188,9 +176,7 @@ fn setting_at_end(parts: &[String]) -> (&'static str, usize) {
 }
 
 /// Makes problems of the requests if the switch is not set, or else warnings.
-pub(crate) fn report_typos(settings: &Settings, diagnostics: &mut Diagnostics) {
-    let switch = settings.by_suffix(".security.enabled");
-    let is_explicit = !switch.source.is_default();
+pub(crate) fn report_typos(is_explicit: bool, diagnostics: &mut Diagnostics) {
     for typo in std::mem::take(&mut diagnostics.tls_typos) {
         match (is_explicit, typo.is_fatal) {
             (false, true) => diagnostics.errors.push(typo.diagnostic),

@@ -1,10 +1,12 @@
 //! Finds names that a node does not read, and suggests the right ones.
 
 use super::foreign_names::{self, Equivalent};
-use super::tls_typos::{self, TlsTypo};
-use crate::diagnostic::{Diagnostic, Diagnostics};
+use super::tls_typos;
+use super::wording::{name_prefix, suggestion};
+use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
 use crate::schema::{self, SettingKey, normalize};
 use crate::source::origin::SettingSource;
+use crate::source::placeholder::EnvVars;
 use crate::source::spring;
 use phalanx_gossip::member::Role;
 
@@ -119,27 +121,32 @@ impl Diagnostics {
     }
 }
 
-/// Returns the name as the start of a text, unless the place already has it.
-pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
-    match source {
-        SettingSource::Environment { variable } if variable == name => String::new(),
-        _ => format!("{name} "),
-    }
-}
-
-/// Returns a variable for a variable, a key for a key, and Camunda's name for one of Camunda's.
-pub(crate) fn suggestion(source: &SettingSource, name: &str, key: &SettingKey) -> String {
-    let is_camundas = name.to_ascii_lowercase().starts_with("camunda");
-    let path = key
-        .aliases
-        .first()
-        .filter(|_| is_camundas)
-        .unwrap_or(&key.path);
-    match source {
-        SettingSource::Environment { variable } if !variable.contains('.') => {
-            schema::variable(path)
+/// Adds warnings about settings in the options of Java, because only Java reads them.
+pub(crate) fn check_java_options(
+    variables: &EnvVars,
+    section: Role,
+    diagnostics: &mut Diagnostics,
+) {
+    let has_options = |name: &str| {
+        let ends = ["_OPTS", "_OPTIONS", "_ARGS"];
+        ends.iter().any(|end| name.ends_with(end))
+    };
+    for (variable, options) in variables.iter().filter(|(name, _)| has_options(name)) {
+        for option in options.split_whitespace() {
+            let option = option.trim_matches(['"', '\'']);
+            let option = option
+                .strip_prefix("-D")
+                .or_else(|| option.strip_prefix("--"));
+            if let Some((name, value)) = option.and_then(|option| option.split_once('=')) {
+                let value = value.trim_matches(['"', '\'']);
+                diagnostics.check_stray_key(
+                    name,
+                    value,
+                    &SettingSource::environment(variable),
+                    section,
+                );
+            }
         }
-        _ => path.clone(),
     }
 }
 

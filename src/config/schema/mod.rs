@@ -4,55 +4,18 @@
 //! Variables, suggestions, `phalanx config env`, the options of a node and the checks of the
 //! example file come from it. A row can belong to several sections. Names and defaults are Zeebe's.
 
+mod key;
 #[rustfmt::skip]
 mod table;
 
-use std::fmt;
 use std::sync::LazyLock;
 
-use super::options::ConfigDraft;
-use super::settings::Setting;
-use crate::value::kind::ValueKind;
+pub(crate) use crate::spelling::normalize;
+pub use crate::spelling::variable;
+pub use key::{Setting, SettingKey, SettingSpec};
+
 use phalanx_gossip::member::Role;
 use table::{ALIASES, GROUPS, SettingGroup};
-
-/// A key: one row of the table under one prefix.
-#[derive(Debug)]
-pub struct SettingKey {
-    /// The path with dots, such as `zeebe.broker.network.security.enabled`.
-    pub path: String,
-    /// The environment variable without extra underscores, such as
-    /// `ZEEBE_BROKER_NETWORK_SECURITY_ENABLED`.
-    pub variable: String,
-    /// The kind of node that reads it, or `None` for all.
-    pub section: Option<Role>,
-    /// Its row.
-    pub spec: &'static SettingSpec,
-    /// Its other names as paths, most of them Camunda's since 8.8. The first one overrides the
-    /// others, and each overrides `path`.
-    pub aliases: Vec<String>,
-}
-
-/// The properties of a key, without its prefix.
-#[derive(Clone, Copy, Debug)]
-pub struct SettingSpec {
-    /// The path below the prefix.
-    pub name: &'static str,
-    /// The type of the value, or of each element of a list.
-    pub kind: ValueKind,
-    /// True for a list.
-    pub is_list: bool,
-    /// The default. An empty text means none, or the empty list.
-    pub default: &'static str,
-    /// True if it belongs to Zeebe, and Phalanx ignores it and everything below it.
-    pub is_foreign: bool,
-    /// True if the value is never printed.
-    pub is_secret: bool,
-    /// The meaning, in one line.
-    pub help: &'static str,
-    /// Writes the value into the options.
-    pub(super) write: fn(&mut ConfigDraft, &Setting),
-}
 
 /// A name of a key, without capitals and separators.
 pub(super) struct KeySpelling {
@@ -76,7 +39,7 @@ pub(super) struct KeyMatch {
 pub fn keys() -> &'static [SettingKey] {
     static KEYS: LazyLock<Vec<SettingKey>> = LazyLock::new(|| {
         let in_group = |group: &'static SettingGroup| {
-            let key = move |spec| SettingKey::new(group, spec);
+            let key = move |spec| build_key(group, spec);
             group.rows.iter().copied().flatten().map(key)
         };
         GROUPS.iter().flat_map(in_group).collect()
@@ -154,121 +117,23 @@ pub(super) const fn security(section: Role) -> &'static str {
     }
 }
 
-/// Returns only the letters and digits, in lower case. The result is equal for a path and each
-/// spelling of its variable.
-pub(super) fn normalize(name: &str) -> String {
-    name.chars()
-        .filter(char::is_ascii_alphanumeric)
-        .map(|c| c.to_ascii_lowercase())
-        .collect()
-}
-
-/// Returns the variable of a path, without extra underscores.
-#[must_use]
-pub fn variable(path: &str) -> String {
-    path.replace('-', "").replace('.', "_").to_ascii_uppercase()
-}
-
-impl SettingKey {
-    fn new(group: &SettingGroup, spec: &'static SettingSpec) -> Self {
-        let path = format!("{}.{}", group.prefix, spec.name);
-        let alias = |alias: &table::SettingAlias| {
-            let target = match group.section? {
-                Role::Broker => alias.broker?,
-                Role::Gateway => alias.gateway?,
-            };
-            let below = path.strip_prefix(target)?;
-            let is_below = below.is_empty() || below.starts_with('.');
-            is_below.then(|| format!("{}{below}", alias.name))
+fn build_key(group: &SettingGroup, spec: &'static SettingSpec) -> SettingKey {
+    let path = format!("{}.{}", group.prefix, spec.name);
+    let alias = |alias: &table::SettingAlias| {
+        let target = match group.section? {
+            Role::Broker => alias.broker?,
+            Role::Gateway => alias.gateway?,
         };
-        Self {
-            variable: variable(&path),
-            section: group.section,
-            spec,
-            aliases: ALIASES.iter().filter_map(alias).collect(),
-            path,
-        }
-    }
-
-    /// Returns the variable with an underscore before each capital of the path.
-    #[must_use]
-    pub fn underscore_variable(&self) -> String {
-        let mut name = String::with_capacity(self.variable.len() + 4);
-        for c in self.path.chars() {
-            match c {
-                '.' | '-' => name.push('_'),
-                _ if c.is_ascii_uppercase() => name.extend(['_', c]),
-                _ => name.push(c.to_ascii_uppercase()),
-            }
-        }
-        name
-    }
-
-    /// Returns a short description of the value, such as `list of host:port`.
-    #[must_use]
-    pub fn accepted_values(&self) -> String {
-        let list = if self.spec.is_list { "list of " } else { "" };
-        format!("{list}{}", self.spec.kind)
-    }
-
-    /// Returns whether a node of `section` reads the key.
-    pub(super) fn is_read_by(&self, section: Role) -> bool {
-        self.section.is_none_or(|owner| owner == section)
-    }
-
-    /// Returns whether the key switches TLS between nodes on.
-    pub(super) fn is_tls_switch(&self) -> bool {
-        self.path.ends_with(".security.enabled")
-    }
-
-    /// Returns whether the key is a list of identity rules.
-    pub(super) const fn is_identity_rule(&self) -> bool {
-        matches!(self.spec.kind, ValueKind::IdentityRule(_))
-    }
-
-    /// Returns whether the key is a token, an identity rule or the revocation file.
-    pub(super) fn is_access_control(&self) -> bool {
-        let suffixes = [".token", ".tokenFile", ".revokedCertificatesPath"];
-        self.is_identity_rule() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
-    }
-
-    /// Returns whether the default of the key can be less secure than a value. A missing secret
-    /// often arrives as an empty text, so an empty text never resets such a setting.
-    pub(super) fn rejects_blank(&self) -> bool {
-        let suffixes = [
-            ".clientAuth",
-            ".dialBack",
-            ".filePermissions",
-            ".hostnameVerification",
-            ".onCertificateExpiry",
-            ".requirePostQuantum",
-            ".ssl.certificate",
-            ".ssl.certificatePrivateKey",
-            ".ssl.enabled",
-            ".ssl.keyStore",
-            ".ssl.trustCertificate",
-            ".systemRoots",
-            ".udpEnabled",
-        ];
-        self.is_access_control() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
-    }
-
-    /// Returns whether the key is about authentication or encryption.
-    pub(super) fn is_security(&self) -> bool {
-        let parts = [".security.", ".ssl."];
-        parts.iter().any(|part| self.path.contains(part))
-    }
-
-    /// Returns whether a node must not start with the default because a placeholder is empty.
-    pub(super) fn requires_placeholder_value(&self) -> bool {
-        self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
-    }
-}
-
-impl fmt::Display for SettingKey {
-    /// Writes the key as in a file, and its variable.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.path, self.variable)
+        let below = path.strip_prefix(target)?;
+        let is_below = below.is_empty() || below.starts_with('.');
+        is_below.then(|| format!("{}{below}", alias.name))
+    };
+    SettingKey {
+        variable: variable(&path),
+        section: group.section,
+        spec,
+        aliases: ALIASES.iter().filter_map(alias).collect(),
+        path,
     }
 }
 
@@ -277,6 +142,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::value::kind::ValueKind;
 
     #[test]
     fn setting_names_are_unique() {

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use super::SettingSpec;
-use crate::options::ConfigDraft;
-use crate::settings::Setting;
-use crate::value::kind::ValueKind;
-use crate::{ClientCertConfig, MetricsPort};
+use super::key::{Setting, SettingSpec};
+use crate::admin::{ClientCertConfig, MetricsPort};
+use crate::draft::ConfigDraft;
+use crate::value::kind::{ValueKind, is_wildcard};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_messages::Compression;
 use phalanx_node::TokenSource;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::admission::DialBackPolicy;
-use phalanx_protocol::membership::CertExpiryPolicy;
+use phalanx_protocol::membership::{CertExpiryPolicy, VOTERS_MAX};
 use phalanx_trust::{ClientAuth, KeyPermissionPolicy, HostnameVerification, KeyStore, Passphrase, IdentityRuleKind, SystemRoots};
 
 /// Rows, and the sections in which they are used.
@@ -76,12 +75,12 @@ pub(super) const ALIASES: &[SettingAlias] = &[
 
 const NETWORK: &[SettingSpec] = &[
     row("host", ValueKind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
-        .writes(ConfigDraft::set_bind_host),
+        .writes(set_bind_host),
     row("advertisedHost", ValueKind::Host, "", "Host at which others reach this node. The default is found automatically.")
         .writes(|to, it| to.node.advertised_host = Some(it.text())),
     row("portOffset", ValueKind::Int { min: 0, max: 6_553 }, "0", "Adds ten times this number to the port, and to advertisedPort if it is set."),
     row("internalApi.host", ValueKind::Host, "", "Address on which the node listens (default: network.host).")
-        .writes(ConfigDraft::set_bind_host),
+        .writes(set_bind_host),
     row("internalApi.port", PORT_OR_FREE, "26502", "Port for TCP and UDP; 0 for a free one.")
         .writes(|to, it| to.node.bind_port = it.port()),
     row("internalApi.advertisedHost", ValueKind::Host, "", "Host at which others reach this node (default: internalApi.host or network.advertisedHost).")
@@ -170,20 +169,20 @@ const BROKER_CLUSTER: &[SettingSpec] = &[
     row("zone", ValueKind::MemberId, "", "Zone of this broker, if each zone numbers its brokers from 0. The member id is then zone_nodeId."),
     row("nodeIdProvider.type", ValueKind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
-        .writes(ConfigDraft::set_cluster_size),
+        .writes(set_cluster_size),
     row("initialContactPoints", ValueKind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
-        .writes(ConfigDraft::set_contact_points),
+        .writes(set_contact_points),
 ];
 
 const GATEWAY_CLUSTER: &[SettingSpec] = &[
     row("memberId", ValueKind::MemberId, "", "Member id of this gateway, unique in the cluster (default: gateway- and random letters).")
         .writes(|to, it| to.node.id = MemberId::new(&it.text()).ok()),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
-        .writes(ConfigDraft::set_cluster_size),
+        .writes(set_cluster_size),
     row("initialContactPoints", ValueKind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
-        .writes(ConfigDraft::set_contact_points),
+        .writes(set_contact_points),
     row("host", ValueKind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
-        .writes(ConfigDraft::set_bind_host),
+        .writes(set_bind_host),
     row("port", PORT_OR_FREE, "26502", "Port for TCP and UDP; 0 for a free one.")
         .writes(|to, it| to.node.bind_port = it.port()),
     row("advertisedHost", ValueKind::Host, "", "Host at which others reach this node (default: host if it is set, else found automatically).")
@@ -306,6 +305,33 @@ const HANDSHAKE: ValueKind = ValueKind::Duration { min: Duration::from_millis(50
 
 const TRUST_AGE: ValueKind = ValueKind::Duration { min: Duration::from_secs(10), max: Duration::from_secs(365 * 86_400) };
 const ROTATION: ValueKind = ValueKind::Duration { min: Duration::from_secs(300), max: Duration::from_secs(365 * 86_400) };
+
+/// Sets the address on which the node listens. Others reach it there, unless it is a wildcard.
+/// The host of `internalApi` overrides that of `network`, because its row comes later.
+fn set_bind_host(draft: &mut ConfigDraft, host: &Setting) {
+    let host = host.text();
+    if !is_wildcard(&host) {
+        draft.node.advertised_host = Some(host.clone());
+    }
+    draft.node.bind_host = host;
+}
+
+/// Makes the first brokers by node id the voters, if the size of the cluster is set.
+fn set_cluster_size(draft: &mut ConfigDraft, size: &Setting) {
+    let brokers = size.count().get();
+    draft.node.cluster_size = brokers;
+    if !size.source.is_default() {
+        let id = |number: usize| MemberId::new(&number.to_string()).expect("digits are an id");
+        draft.node.voters = (0..brokers.min(VOTERS_MAX)).map(id).collect();
+    }
+}
+
+fn set_contact_points(draft: &mut ConfigDraft, contacts: &Setting) {
+    let points = contacts
+        .contacts()
+        .map(|(contact, _)| contact.point.clone());
+    draft.node.contact_points = points.collect();
+}
 
 const fn broker(prefix: &'static str, rows: &'static [&'static [SettingSpec]]) -> SettingGroup {
     SettingGroup { prefix, section: Some(Role::Broker), rows }

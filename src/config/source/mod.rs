@@ -6,4 +6,5 @@ pub(crate) mod origin;
 pub(crate) mod placeholder;
 pub(crate) mod reader;
 pub(crate) mod spring;
+pub(crate) mod spring_json;
 pub mod yaml;

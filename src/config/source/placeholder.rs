@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::yaml::YamlNode;
-use super::{flatten, spring};
+use super::{flatten, spring_json};
 use crate::schema;
 
 /// The environment by name.
@@ -43,7 +43,7 @@ impl<'v> PlaceholderResolver<'v> {
             }
         };
         roots.into_iter().for_each(&mut add);
-        if let Some((_, Ok(root))) = spring::json(variables) {
+        if let Some((_, Ok(root))) = spring_json::parse(variables) {
             add(&root);
         }
         Self {

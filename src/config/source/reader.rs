@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use super::flatten;
 use super::origin::{FilePosition, SettingSource};
 use super::placeholder::{EnvVars, PlaceholderResolver};
-use super::spring;
 use super::yaml::YamlNode;
-use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::lint::tls_typos::TlsTypo;
-use crate::lint::unknown_keys::name_prefix;
+use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
+use crate::lint::unknown_keys::check_java_options;
+use crate::lint::wording::name_prefix;
 use crate::schema::{self, SettingKey};
 use crate::value::kind::ValueKind;
 use crate::value::parse;
@@ -140,7 +139,7 @@ pub(crate) fn read_variables(
     section: Role,
     diagnostics: &mut Diagnostics,
 ) -> Vec<RawValue> {
-    spring::check_java_options(variables, section, diagnostics);
+    check_java_options(variables, section, diagnostics);
     let mut reader = SourceReader::new(section, None, diagnostics);
     let mut variables: Vec<_> = variables
         .iter()

@@ -1,4 +1,4 @@
-//! Other sources of Spring: imported files, a variable with JSON, and the options of Java.
+//! Reads a configuration file, and the files that it imports with `spring.config.import`.
 
 use std::fs;
 use std::path::{self, Path, PathBuf};
@@ -8,9 +8,8 @@ use super::flatten;
 use super::origin::SettingSource;
 use super::placeholder::{EnvVars, PlaceholderResolver};
 use super::yaml::{self, YamlNode, YamlSyntaxError};
-use crate::diagnostic::{ConfigError, Diagnostics};
+use crate::diagnostic::ConfigError;
 use crate::schema;
-use phalanx_gossip::member::Role;
 
 /// A file and its tree.
 pub(crate) type ParsedFile = (Arc<Path>, YamlNode);
@@ -83,47 +82,11 @@ pub(crate) fn is_unsupported_feature(word: &str, value: &str, source: &SettingSo
     word.starts_with("springconfig") && !value.is_empty() && !is_read
 }
 
-/// Returns the variable with JSON and its tree. It overrides other variables. As in Spring, its
-/// name may also have dots.
-pub(crate) fn json(variables: &EnvVars) -> Option<(&str, Result<YamlNode, YamlSyntaxError>)> {
-    let is_json = |name: &str| schema::normalize(name) == "springapplicationjson";
-    let (name, text) = variables.iter().find(|(name, _)| is_json(name))?;
-    Some((name, yaml::parse(text)))
-}
-
-/// Adds warnings about settings in the options of Java, because only Java reads them.
-pub(crate) fn check_java_options(
-    variables: &EnvVars,
-    section: Role,
-    diagnostics: &mut Diagnostics,
-) {
-    let has_options = |name: &str| {
-        let ends = ["_OPTS", "_OPTIONS", "_ARGS"];
-        ends.iter().any(|end| name.ends_with(end))
-    };
-    for (variable, options) in variables.iter().filter(|(name, _)| has_options(name)) {
-        for option in options.split_whitespace() {
-            let option = option.trim_matches(['"', '\'']);
-            let option = option
-                .strip_prefix("-D")
-                .or_else(|| option.strip_prefix("--"));
-            if let Some((name, value)) = option.and_then(|option| option.split_once('=')) {
-                let value = value.trim_matches(['"', '\'']);
-                diagnostics.check_stray_key(
-                    name,
-                    value,
-                    &SettingSource::environment(variable),
-                    section,
-                );
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{ConfigError, LoadedConfig, load};
+    use phalanx_gossip::member::Role;
 
     const SWITCH: &str = "zeebe.broker.network.security.enabled";
 

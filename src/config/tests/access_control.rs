@@ -1,10 +1,13 @@
 //! No security setting is lost silently, for example through an empty text.
 
 use std::fs;
+use std::path::Path;
 
 use super::camunda::load_values;
 use crate::schema::SettingKey;
+use crate::source::yaml;
 use crate::*;
+use phalanx_gossip::member::Role;
 use phalanx_node::Node;
 use phalanx_trust::IdentityRuleKind;
 
@@ -155,8 +158,7 @@ fn only_empty_list_removes_identity_rules() {
     let yaml = format!("{RULES}: [a]");
     assert!(rules(&yaml, &[(RULES, "[]")]).is_empty());
     for (later, count) in [("[]", Some(0)), ("", Some(1)), ("''", None)] {
-        let roots =
-            [&yaml, &format!("{RULES}: {later}")].map(|it| source::yaml::parse(it).unwrap());
+        let roots = [&yaml, &format!("{RULES}: {later}")].map(|it| yaml::parse(it).unwrap());
         let file = Path::new("c.yaml");
         let loaded = load_mappings(Role::Broker, file, &roots.each_ref(), std::iter::empty());
         let rules = loaded.map(|loaded| loaded.settings.by_suffix(RULES).values.len());

@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use crate::source::yaml;
+use crate::value::parse;
 use crate::*;
+use phalanx_gossip::member::Role;
 
 /// Returns the values of a node with these settings as `path=value`, and the warnings.
 pub(super) fn load_values(
@@ -11,7 +14,7 @@ pub(super) fn load_values(
     yaml: &str,
     variables: &[(&str, &str)],
 ) -> Result<(Vec<String>, String), String> {
-    let root = source::yaml::parse(yaml).unwrap();
+    let root = yaml::parse(yaml).unwrap();
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let variables = variables.iter().map(owned);
     let loaded = load_mappings(section, Path::new("c.yaml"), &[&root], variables)
@@ -34,8 +37,8 @@ fn setting_aliases_work_in_file_and_environment() {
                 ValueKind::Bool => "false",
                 ValueKind::Choice(words) => words[0],
                 ValueKind::ContactPoint => "a:1",
-                ValueKind::Duration { max, .. } => &value::parse::format_duration(max),
-                ValueKind::Size { max, .. } => &value::parse::format_size(max),
+                ValueKind::Duration { max, .. } => &parse::format_duration(max),
+                ValueKind::Size { max, .. } => &parse::format_size(max),
                 ValueKind::IdentityRule(_) => continue,
                 _ => "1",
             };
@@ -427,7 +430,7 @@ fn camunda_udp_switch_disables_udp() {
             ("", Some("CAMUNDA_CLUSTER_NETWORK_UDPENABLED")),
             ("", Some("CAMUNDA_CLUSTER_NETWORK_UDP_ENABLED")),
         ] {
-            let root = source::yaml::parse(yaml).unwrap();
+            let root = yaml::parse(yaml).unwrap();
             let variables = variable.map(|name| (name.to_owned(), "false".to_owned()));
             let loaded = load_mappings(
                 section,

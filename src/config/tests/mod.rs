@@ -12,7 +12,11 @@ use std::time::Duration;
 
 use super::schema::{self, SettingKey};
 use super::*;
+use crate::source::{flatten, yaml};
+use crate::value::parse;
+use phalanx_gossip::member::Role;
 use phalanx_messages::Compression;
+use phalanx_node::NodeConfig;
 use phalanx_node::NodeSecurity;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::admission::DialBackPolicy;
@@ -51,35 +55,59 @@ fn conflicting_settings_are_rejected() {
     );
     let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS";
     let metrics = "MANAGEMENT_SERVER_METRICS_PORT=9600";
-    for row in [
+    for (variables, error) in [
         // Without an error, TLS would be off although somebody asks for it.
-        "MANAGEMENT_SERVER_SSL_ENABLED=true => server.ssl.certificate ",
-        "MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE=a => server.ssl.certificate ",
-        "MANAGEMENT_SERVER_SSL_ENABLED=false => ",
-        "MANAGEMENT_SERVER_ADDRESS=0.0.0.0 => (MANAGEMENT_SERVER_TOKEN)",
+        (
+            "MANAGEMENT_SERVER_SSL_ENABLED=true",
+            "server.ssl.certificate ",
+        ),
+        (
+            "MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE=a",
+            "server.ssl.certificate ",
+        ),
+        ("MANAGEMENT_SERVER_SSL_ENABLED=false", ""),
+        (
+            "MANAGEMENT_SERVER_ADDRESS=0.0.0.0",
+            "(MANAGEMENT_SERVER_TOKEN)",
+        ),
         // A scheme must agree with the switch.
-        &format!("{tls} {contacts}=tls://a:1 => "),
-        &format!("{tls} {contacts}=a:1 => "),
-        &format!("{contacts}=TCP://a:1 => "),
-        &format!("{contacts}=tls://a:1 => disagrees with"),
-        &format!("{tls} {contacts}=b:2,tcp://a:1 => disagrees with"),
-        &format!("{contacts}=http://a:1 => no scheme"),
+        (format!("{tls} {contacts}=tls://a:1").as_str(), ""),
+        (format!("{tls} {contacts}=a:1").as_str(), ""),
+        (format!("{contacts}=TCP://a:1").as_str(), ""),
+        (format!("{contacts}=tls://a:1").as_str(), "disagrees with"),
+        (
+            format!("{tls} {contacts}=b:2,tcp://a:1").as_str(),
+            "disagrees with",
+        ),
+        (format!("{contacts}=http://a:1").as_str(), "no scheme"),
         // A cluster has only one token.
-        &format!("{contacts}=12345678@a:1,12345678@b:1 => "),
-        &format!("{contacts}=12345678@a:1,123456789@b:1 => another token"),
-        &format!("{contacts}=1234@a:1 => at least 8"),
-        "ZEEBE_BROKER_CLUSTER_TOKEN=12345678 ZEEBE_BROKER_CLUSTER_TOKENFILE=/a => remove one of them",
-        &format!(
-            "{tls} ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH=a.p12 => remove one of them"
+        (format!("{contacts}=12345678@a:1,12345678@b:1").as_str(), ""),
+        (
+            format!("{contacts}=12345678@a:1,123456789@b:1").as_str(),
+            "another token",
+        ),
+        (format!("{contacts}=1234@a:1").as_str(), "at least 8"),
+        (
+            "ZEEBE_BROKER_CLUSTER_TOKEN=12345678 ZEEBE_BROKER_CLUSTER_TOKENFILE=/a",
+            "remove one of them",
+        ),
+        (
+            format!("{tls} ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH=a.p12").as_str(),
+            "remove one of them",
         ),
         // The ports of one node must differ.
-        &format!("{metrics} => MANAGEMENT_SERVER_PORT"),
-        "MANAGEMENT_SERVER_PORT=26502 => INTERNALAPI_PORT",
-        &format!("{metrics} MANAGEMENT_SERVER_METRICS_ADDRESS=127.0.0.2 => "),
-        &format!("{metrics} MANAGEMENT_SERVER_PORT=-1 => "),
-        "MANAGEMENT_SERVER_METRICS_PORT=0 MANAGEMENT_SERVER_PORT=0 => ",
+        (metrics, "MANAGEMENT_SERVER_PORT"),
+        ("MANAGEMENT_SERVER_PORT=26502", "INTERNALAPI_PORT"),
+        (
+            format!("{metrics} MANAGEMENT_SERVER_METRICS_ADDRESS=127.0.0.2").as_str(),
+            "",
+        ),
+        (format!("{metrics} MANAGEMENT_SERVER_PORT=-1").as_str(), ""),
+        (
+            "MANAGEMENT_SERVER_METRICS_PORT=0 MANAGEMENT_SERVER_PORT=0",
+            "",
+        ),
     ] {
-        let (variables, error) = row.split_once(" => ").unwrap();
         let loaded = load_with(Role::Broker, variables);
         assert_eq!(loaded.is_ok(), error.is_empty(), "{variables}");
         assert!(
@@ -147,10 +175,10 @@ fn example_config_equals_defaults() {
 #[test]
 fn example_config_lists_every_key_and_env_var() {
     let text = fs::read_to_string(EXAMPLE).unwrap();
-    let root = source::yaml::parse(&text).unwrap();
+    let root = yaml::parse(&text).unwrap();
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     for section in SECTIONS {
-        let leaves = source::flatten::leaves(&root);
+        let leaves = flatten::leaves(&root);
         for key in schema::keys_of(section) {
             let is_present = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
             assert!(is_present, "{} is missing", key.path);
@@ -338,19 +366,33 @@ fn likely_misconfiguration_causes_warning() {
     let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=b:26502";
     let size_3 = "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=3";
     let none = "list all brokers in zeebe.broker.cluster.initialContactPoints";
-    for row in [
-        "ZEEBE_GATEWAY_CLUSTER_CLUSTERNAME=a => is this node a broker?",
-        "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS_0=a:1 => is this node a broker?",
-        "ZEEBE_BROKER_CLUSTER_CLUSTERNAME=a => ",
-        "MANAGEMENT_SERVER_ADDRESS=::1 => ",
-        &format!("{size_3} => {none}"),
-        &format!("{size_3} {contacts} => "),
-        "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=1 => ",
-        "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAIN=a => if you want TLS",
-        "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_DNS=a => if you want TLS",
-        &format!("ZEEBE_BROKER_CLUSTER_NODEID=3 {size_3} {contacts} => numbered from 0"),
+    for (variables, expected) in [
+        (
+            "ZEEBE_GATEWAY_CLUSTER_CLUSTERNAME=a",
+            "is this node a broker?",
+        ),
+        (
+            "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS_0=a:1",
+            "is this node a broker?",
+        ),
+        ("ZEEBE_BROKER_CLUSTER_CLUSTERNAME=a", ""),
+        ("MANAGEMENT_SERVER_ADDRESS=::1", ""),
+        (size_3, none),
+        (format!("{size_3} {contacts}").as_str(), ""),
+        ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=1", ""),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAIN=a",
+            "if you want TLS",
+        ),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_DNS=a",
+            "if you want TLS",
+        ),
+        (
+            format!("ZEEBE_BROKER_CLUSTER_NODEID=3 {size_3} {contacts}").as_str(),
+            "numbered from 0",
+        ),
     ] {
-        let (variables, expected) = row.split_once(" => ").unwrap();
         let output = diagnostics_for(variables);
         assert!(output.contains(expected), "{variables}: {output}");
         assert_eq!(
@@ -432,7 +474,7 @@ fn each_setting_changes_config() {
                 values: vec![(value, SettingSource::Default)],
                 source: SettingSource::Default,
             };
-            let mut options = options::ConfigDraft::new(section);
+            let mut options = draft::ConfigDraft::new(section);
             options.trust.key_store = Some(KeyStore::default());
             options.admin_tls.trust.key_store = Some(KeyStore::default());
             options.admin.metrics = Some(MetricsPort {
@@ -457,7 +499,7 @@ proptest::proptest! {
         for key in schema::keys() {
             let _ = key.spec.kind.parse(&text);
         }
-        let _ = source::yaml::parse(&text);
+        let _ = yaml::parse(&text);
         let name = format!("ZEEBE_BROKER_NETWORK_{text}");
         let _ = load(Role::Broker, None, std::iter::once((name, text)));
     }
@@ -466,10 +508,10 @@ proptest::proptest! {
     #[test]
     fn formatted_durations_and_sizes_round_trip(number in 0..1_u64 << 63) {
         let duration = Duration::from_nanos(number);
-        let shown = value::parse::format_duration(duration);
-        proptest::prop_assert_eq!(value::parse::duration(&shown), Some(duration));
-        let shown = value::parse::format_size(number);
-        proptest::prop_assert_eq!(value::parse::size(&shown), Some(number));
+        let shown = parse::format_duration(duration);
+        proptest::prop_assert_eq!(parse::duration(&shown), Some(duration));
+        let shown = parse::format_size(number);
+        proptest::prop_assert_eq!(parse::size(&shown), Some(number));
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
+use crate::source::yaml;
 use crate::*;
+use phalanx_gossip::member::Role;
 
 const SWITCH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED";
 const CAMUNDAS_SWITCH: &str = "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER_ENABLED";
@@ -69,7 +71,7 @@ const VARIABLES: [(&str, &str); 6] = [
 
 /// Returns the warnings, or the errors.
 fn load(section: Role, yaml: &str, variables: &[(&str, &str)]) -> Result<String, String> {
-    let root = source::yaml::parse(yaml).unwrap();
+    let root = yaml::parse(yaml).unwrap();
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let variables = variables.iter().map(owned);
     match load_mappings(section, Path::new("c.yaml"), &[&root], variables) {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::settings::MASK;
+use super::MASK;
 use phalanx_gossip::member::{ContactPoint, ContactPointError};
 use phalanx_trust::Secret;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::schema::normalize;
+use crate::spelling::normalize;
 
 /// Reads a truth value. The case is ignored.
 pub(crate) fn boolean(text: &str) -> Option<bool> {

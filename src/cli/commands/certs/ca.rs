@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use super::{CertsError, DAY, report_failure};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
+use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
 use phalanx_trust::issue::{Ca, CaRequest, KeyKind, NewFiles};
@@ -32,7 +32,7 @@ pub(super) struct CaArgs {
 
 /// Runs `phalanx certs ca`.
 pub(super) fn run(args: &CaArgs) -> ExitStatus {
-    match create_ca(args, now()) {
+    match create_ca(args, wall_clock()) {
         Ok(text) => print(&text),
         Err(error) => report_failure(error),
     }

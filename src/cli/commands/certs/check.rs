@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 
 use super::report_failure;
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs};
-use crate::cli::clock::now;
 use crate::cli::commands::doctor::print_peer_checks;
+use crate::cli::term::exit::ExitStatus;
 use phalanx_admin::PeerCheckView;
+use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
 
 /// Arguments of `phalanx certs rehearse`.
@@ -30,8 +30,12 @@ pub(super) struct CertCheckArgs {
 /// Runs `phalanx certs rehearse`.
 pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     let password = args.key_password_file.clone().map(Passphrase::File);
-    let inspection =
-        CertFileInspection::read(&args.chain, args.key.as_deref(), password.as_ref(), now());
+    let inspection = CertFileInspection::read(
+        &args.chain,
+        args.key.as_deref(),
+        password.as_ref(),
+        wall_clock(),
+    );
     let pem = match inspection {
         Ok(inspection) => certificates_to_pem(&inspection.certificates),
         Err(error) => return report_failure(error),

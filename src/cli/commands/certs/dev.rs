@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use super::{DAY, report_failure};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
+use phalanx_node::wall_clock;
 use phalanx_trust::issue::IssueError;
 use phalanx_trust::{DEV_ORGANIZATION, DevCertificates, DevNodeFiles, write_shared};
 
@@ -47,7 +47,7 @@ pub(super) fn run(args: &DevArgs) -> ExitStatus {
 fn create_certificates(args: &DevArgs) -> Result<Vec<DevNodeFiles>, IssueError> {
     let directory = &args.directory;
     let validity = DAY * args.days;
-    let now = now();
+    let now = wall_clock();
     let Some(count) = args.nodes else {
         return Ok(vec![write_shared(directory, "dev", validity, now)?]);
     };

@@ -7,13 +7,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{CertsError, report_failure};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
 use crate::cli::commands::config::ConfigSection;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::certificate_code;
+use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{
     CertFileInspection, CertLoadError, CertificateInfo, HostnameVerification, Passphrase,
@@ -72,7 +72,7 @@ struct InspectVerdict {
 
 /// Runs `phalanx certs inspect`.
 pub(super) fn run(args: &InspectArgs) -> ExitStatus {
-    let now = now();
+    let now = wall_clock();
     let (inspection, verdict) = match args.verify(now) {
         Ok(result) => result,
         Err(error) => return report_failure(error),

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::cli::ExitStatus;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::report_error;
 use phalanx_config::ConfigError;
 use phalanx_trust::CertLoadError;

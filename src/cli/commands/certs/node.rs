@@ -7,11 +7,11 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{CertsError, DAY, absolute, report_failure};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
 use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
+use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::issue::{Ca, KeyKind, NewFiles, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
@@ -89,7 +89,7 @@ enum SettingsFormat {
 
 /// Runs `phalanx certs node`.
 pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
-    match args.issue(now()) {
+    match args.issue(wall_clock()) {
         Ok(text) => print(&text),
         Err(error) => report_failure(error),
     }

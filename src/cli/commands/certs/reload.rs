@@ -2,9 +2,9 @@
 
 use hyper::body::Bytes;
 
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientArgs, ClientError};
 use crate::cli::commands::doctor::previous_anchor_warning;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json};
 use phalanx_admin::{CertificatesView, ReloadView};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::node::{SubjectArgs, file_stem};
 use super::{CertsError, report_failure};
-use crate::cli::ExitStatus;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
 use phalanx_gossip::member::MemberId;
 use phalanx_trust::issue::{NewFiles, NewSigningRequest};

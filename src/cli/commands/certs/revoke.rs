@@ -6,9 +6,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use super::{CertsError, report_failure};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
+use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 use phalanx_trust::{CertFileInspection, Passphrase};
 
@@ -36,7 +36,7 @@ pub(super) fn run(args: &RevokeArgs) -> ExitStatus {
 
 fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     let password = args.password_file.clone().map(Passphrase::File);
-    let inspection = CertFileInspection::read(&args.file, None, password.as_ref(), now())?;
+    let inspection = CertFileInspection::read(&args.file, None, password.as_ref(), wall_clock())?;
     let first = &inspection.infos[0];
     if first.is_ca {
         eprintln!(

@@ -7,8 +7,8 @@ use hyper::Uri;
 use serde_json::{Value, json};
 
 use super::shared_key_warning;
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, ClientError};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, print, print_json};
 use phalanx_admin::{CertificatesView, NextCertificateView, PeerCheckView};
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::shared_key_warning;
-use crate::cli::ExitStatus;
 use crate::cli::daemon::start_failure;
 use crate::cli::term::escape;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
 use crate::cli::term::terminal::ProgressLine;
 use phalanx_gossip::member::Role;

@@ -13,8 +13,8 @@ pub(crate) use connectivity::{previous_anchor_warning, print_peer_checks};
 use hyper::Uri;
 
 use super::config::ConfigSection;
-use crate::cli::ExitStatus;
 use crate::cli::client::{self, parse_admin_url};
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::OutputFormat;
 
 /// Arguments of `phalanx doctor`.

@@ -20,10 +20,10 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::run::runtime;
-use crate::cli::ExitStatus;
 use crate::cli::daemon::nonblocking::NonBlockingWriter;
 use crate::cli::daemon::signals::SignalListener;
 use crate::cli::term::exit::CommandError;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, stdout_closed};
 use plan::ClusterPlan;
 use view_matrix::ViewMatrix;
@@ -211,10 +211,12 @@ impl LocalCluster<'_> {
             let left = loop {
                 tokio::select! {
                     left = timeout_at(start + LEAVE_TIMEOUT, child.wait()) => break left,
-                    signal = self.signals.next_shutdown() => match is_signaled {
-                        true => return Err(interrupted(signal)),
-                        false => self.err.write_line(LEAVING),
-                    },
+                    signal = self.signals.next_shutdown() => {
+                        if is_signaled {
+                            return Err(interrupted(signal));
+                        }
+                        self.err.write_line(LEAVING);
+                    }
                 }
                 is_signaled = true;
             };

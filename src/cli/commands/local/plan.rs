@@ -10,10 +10,10 @@ use std::{env, fs, process};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
 use crate::cli::term::exit::CommandError;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::one_line;
+use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
 /// The number of lines of a log that are shown after an error.
@@ -220,7 +220,7 @@ fn make_certificates(
         let error = one_line(&error);
         cannot_start(format!("cannot make development certificates: {error}"))
     };
-    let ca = DevCertificates::new(now()).map_err(failed)?;
+    let ca = DevCertificates::new(wall_clock()).map_err(failed)?;
     let make = |id| {
         let made = ca
             .write_node(&certificates(directory), &format!("node{id}"))

@@ -16,7 +16,7 @@ use std::str::FromStr;
 
 use serde_json::json;
 
-use crate::cli::ExitStatus;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
 use report::SweepReporter;

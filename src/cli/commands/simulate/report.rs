@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::SimulateArgs;
 use super::seed_sweep::{SweepJob, SweepJobResult, replay_command, run_in_simulator};
-use crate::cli::ExitStatus;
-use crate::cli::clock::now;
+use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print};
+use phalanx_node::wall_clock;
 use phalanx_simulation::scenario::{
     LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
 };
@@ -140,13 +140,13 @@ impl<'a> SweepReporter<'a> {
 
 /// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.
 fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path) {
-    let start = now();
+    let start = wall_clock();
     let is_terminal = io::stderr().is_terminal();
     if is_terminal {
         eprint!("  looking for a smaller scenario, for up to {SHRINK_TIMEOUT:?}");
     }
     let mut run = |case: &ScenarioCase| {
-        let has_time = now().saturating_since(start) < SHRINK_TIMEOUT;
+        let has_time = wall_clock().saturating_since(start) < SHRINK_TIMEOUT;
         has_time.then(|| run_in_simulator(case))
     };
     let shrunk = shrink(&scenario.case(failure.seed), failure, &mut run);

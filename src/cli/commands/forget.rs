@@ -1,0 +1,35 @@
+//! `phalanx forget`: removes a dead member from all nodes.
+
+use hyper::Method;
+use serde_json::json;
+
+use crate::cli::client::{self, ClientArgs, percent_encode};
+use crate::cli::term::exit::ExitStatus;
+use crate::cli::term::output::print_result;
+use phalanx_gossip::member::MemberId;
+
+/// Arguments of `phalanx forget`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ForgetArgs {
+    /// The member id.
+    #[arg(value_parser = parse_member_id)]
+    id: MemberId,
+    #[command(flatten)]
+    target: ClientArgs,
+}
+
+/// Runs `phalanx forget`.
+pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
+    client::run(async {
+        let path = format!("/members/{}/forget", percent_encode(id.as_str()));
+        client::probe(&target.admin, Method::POST, &path).await?;
+        let human = format!("the node tells all others to remove {id}, and then removes it too");
+        let json = json!({ "forgotten": id.as_str() });
+        Ok(print_result(target.format, &json, |_| human))
+    })
+}
+
+/// Reads a member id from the command line.
+pub(crate) fn parse_member_id(text: &str) -> Result<MemberId, String> {
+    MemberId::new(text).map_err(|error| error.to_string())
+}

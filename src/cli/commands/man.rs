@@ -1,0 +1,42 @@
+//! `phalanx man`: generates manual pages.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use clap::CommandFactory;
+use clap_mangen::Man;
+
+use crate::cli::term::output::print;
+use crate::cli::{Cli, ExitStatus};
+
+/// Arguments of `phalanx man`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ManArgs {
+    /// Write a page for each command into this directory.
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+}
+
+/// Runs `phalanx man`.
+pub(crate) fn run(args: &ManArgs) -> ExitStatus {
+    match pages(args) {
+        Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
+        Err(error) => {
+            eprintln!("error: cannot write: {error}");
+            ExitStatus::CheckFailed
+        }
+    }
+}
+
+/// Writes all pages, or returns the one to print.
+fn pages(args: &ManArgs) -> io::Result<Option<String>> {
+    if let Some(dir) = &args.dir {
+        fs::create_dir_all(dir)?;
+        clap_mangen::generate_to(Cli::command(), dir)?;
+        return Ok(None);
+    }
+    let mut page = Vec::new();
+    Man::new(Cli::command()).render(&mut page)?;
+    Ok(Some(String::from_utf8_lossy(&page).into_owned()))
+}
