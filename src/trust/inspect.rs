@@ -7,16 +7,18 @@ use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
 use super::Passphrase;
-use crate::load::error::{CertInput, CertLoadError, CertSource};
+use crate::load::error::{CertLoadError, CertSource};
 use crate::load::format::is_pkcs12;
+use crate::load::input::CertInput;
 use crate::store::credentials::{presented_chain, read_pair};
-use crate::verify::error::{PeerRole, VerifyError};
+use crate::verify::error::VerifyError;
 use crate::verify::identity::IdentityRules;
 use crate::verify::path::{check_end_entity, check_issuer};
 use crate::verify::truststore::{AnchorOrigin, Truststore, check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
 use phalanx_time::Timestamp;
 

@@ -60,7 +60,7 @@ fn waiters_share_one_dial_and_connection() {
     assert_eq!(outputs(&mut pool), [dial("c")]);
     pool.handle_dialed(START, &id("c"), Ok(LinkId::dialed(1)));
     pool.handle_opened(&id("c"), dialed(1), FIRST);
-    let checkouts = [first, second].map(|caller| checkout(caller, Ok(dialed(1))));
+    let checkouts = [first, second].map(|waiter| checkout(waiter, Ok(dialed(1))));
     assert_eq!(outputs(&mut pool), checkouts);
     pool.connect(&id("c"), third);
     assert_eq!(outputs(&mut pool), [checkout(third, Ok(dialed(1)))]);
@@ -141,8 +141,8 @@ fn waiter_without_time_to_retry_gets_dial_error() {
 fn waiter_times_out_at_deadline() {
     let mut pool = pool();
     let [short, long] = [1, 60].map(|secs| waiter(secs, START + Duration::from_secs(secs)));
-    for caller in [short, long] {
-        pool.connect(&id("c"), caller);
+    for waiter in [short, long] {
+        pool.connect(&id("c"), waiter);
     }
     assert_eq!(pool.next_timeout(), Some(short.deadline));
     pool.handle_timeout(short.deadline);
@@ -172,11 +172,11 @@ fn pool_prefers_connection_dialed_by_lower_id() {
         for connection in [dialed(7), accepted(7), dialed(8), accepted(8)] {
             pool.handle_opened(&id(peer), connection, FIRST);
         }
-        let caller = waiter(1, LATER);
-        pool.connect(&id(peer), caller);
-        assert_eq!(outputs(&mut pool), [checkout(caller, Ok(best))]);
+        let waiter = waiter(1, LATER);
+        pool.connect(&id(peer), waiter);
+        assert_eq!(outputs(&mut pool), [checkout(waiter, Ok(best))]);
         pool.handle_unusable(&id(peer), best);
-        pool.connect(&id(peer), caller);
+        pool.connect(&id(peer), waiter);
         let [PoolOutput::Checkout { result, .. }] = &outputs(&mut pool)[..] else {
             panic!("others are open");
         };
@@ -197,11 +197,11 @@ fn connection_with_old_certificate_serves_until_replaced() {
         assert_eq!(outputs(&mut pool), [dial("c")]);
         let link = LinkId::dialed(number);
         pool.handle_dialed(now, &peer, Ok(link));
-        assert_eq!(pool.next_timeout(), None, "it is being dialled");
+        assert_eq!(pool.next_timeout(), None, "it is being dialed");
         pool.handle_dial_failed(now, link, RefusalCode::Unreachable);
-        let caller = waiter(number, LATER);
-        pool.connect(&peer, caller);
-        assert_eq!(outputs(&mut pool), [checkout(caller, Ok(accepted(1)))]);
+        let waiter = waiter(number, LATER);
+        pool.connect(&peer, waiter);
+        assert_eq!(outputs(&mut pool), [checkout(waiter, Ok(accepted(1)))]);
         assert_eq!(pool.next_timeout(), Some(now + REPLACE_DELAY));
         now += REPLACE_DELAY;
         pool.handle_timeout(now);
@@ -230,18 +230,18 @@ fn late_connections_with_old_certificate_are_replaced() {
 fn closing_one_loopback_connection_keeps_other() {
     let mut pool = pool();
     let local = id("b");
-    let caller = waiter(1, LATER);
+    let waiter = waiter(1, LATER);
     let [first, second] = [1, 2].map(PoolConnectionId::Local);
-    pool.connect(&local, caller);
+    pool.connect(&local, waiter);
     let connect = PoolOutput::Node(PoolNodeTask::ConnectLocally(first));
     assert_eq!(outputs(&mut pool), [connect]);
     pool.handle_opened(&local, first, None);
     pool.handle_opened(&local, second, None);
     pool.set_certificate([1; 32]);
     pool.handle_closed(second);
-    pool.connect(&local, caller);
-    let answer = checkout(caller, Ok(first));
-    assert_eq!(outputs(&mut pool), [answer.clone(), answer]);
+    pool.connect(&local, waiter);
+    let checkout = checkout(waiter, Ok(first));
+    assert_eq!(outputs(&mut pool), [checkout.clone(), checkout]);
     pool.handle_closed(first);
     assert!(pool.members.is_empty());
 }

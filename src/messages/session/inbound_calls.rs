@@ -381,7 +381,7 @@ impl InboundCalls {
                 ResponseHead {
                     encoding: message.encoding,
                     len: message.len,
-                    wire_len: u32::try_from(message.wire_len()).expect("judged in `answer`"),
+                    wire_len: u32::try_from(message.wire_len()).expect("checked in `respond`"),
                 },
                 segment,
             ),

@@ -131,7 +131,7 @@ impl OutboundCalls {
         let mut from = 0;
         while let Some(id) = self.queue.head(from) {
             from = id + 1;
-            let call = self.calls.get(&id).expect("what waits is there");
+            let call = self.calls.get(&id).expect("queued calls are in the table");
             let len = call.message.len;
             if len > peer.message_len_max {
                 let error = MessageError::TooLarge {
@@ -149,7 +149,7 @@ impl OutboundCalls {
                 if len > self.window {
                     return;
                 }
-                let call = self.calls.get_mut(&id).expect("just seen");
+                let call = self.calls.get_mut(&id).expect("the call was found above");
                 call.phase = CallPhase::Sending(None);
                 self.queue.start(id, &call.subject, len);
                 self.in_flight += 1;
@@ -463,7 +463,10 @@ impl OutboundCalls {
         }
         let wire_id = self.allocate_id();
         self.last_wire_id = wire_id;
-        let call = self.calls.remove(&id).expect("it begins");
+        let call = self
+            .calls
+            .remove(&id)
+            .expect("a starting call is in the table");
         work.timers
             .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
         work.timers
@@ -520,7 +523,8 @@ impl OutboundCall {
             remaining_ms: u32::try_from(remaining.div_ceil(1_000)).unwrap_or(u32::MAX),
             encoding: self.message.encoding,
             len: self.message.len,
-            wire_len: u32::try_from(self.message.wire_len()).expect("judged when it was added"),
+            wire_len: u32::try_from(self.message.wire_len())
+                .expect("checked when the call was added"),
         }
     }
 

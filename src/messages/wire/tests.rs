@@ -146,6 +146,11 @@ fn settings_skip_unknown_fields() {
     let mut later = bytes.clone();
     later.extend_from_slice(&[200, 3, 1, 2, 3, 0, 0]);
     assert_eq!(SessionSettings::decode(&later), Ok(SETTINGS));
+}
+
+#[test]
+fn settings_reject_repeated_missing_or_invalid_fields() {
+    let bytes = SETTINGS.encode();
     let mut twice = bytes.clone();
     twice.extend_from_slice(&[1, 1, 1]);
     assert!(SessionSettings::decode(&twice).is_err(), "repeated");

@@ -13,15 +13,16 @@ use zeroize::Zeroizing;
 
 use super::node_request::set_subject;
 use super::{IssueError, KeyKind, NodeCertRequest, NodeKey, key};
-use crate::Passphrase;
-use crate::load::error::{CertInput, CertSource};
+use crate::load::error::CertSource;
+use crate::load::input::CertInput;
 use crate::load::secret::Secret;
 use crate::store::credentials::read_pair;
-use crate::verify::error::PeerRole;
+use crate::store::options::Passphrase;
 use crate::verify::identity::{IdentityRules, PeerClaims};
 use crate::verify::path;
 use crate::verify::truststore::{AnchorOrigin, Truststore, check_anchor_ca};
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::pem;
 use phalanx_time::Timestamp;
 

@@ -192,7 +192,7 @@ mod tests {
         let certificates = DevCertificates::new(NOW).unwrap();
         let one = make(&certificates, "one");
         let two = make(&certificates, "two");
-        let outsider = make(&DevCertificates::new(NOW).unwrap(), "stranger");
+        let outsider = make(&DevCertificates::new(NOW).unwrap(), "outsider");
         for role in [PeerRole::Client, PeerRole::Server] {
             let peer = one.verify_peer(two.chain(), role, NOW).unwrap();
             assert!(peer.subject().contains("CN=two"), "{}", peer.subject());

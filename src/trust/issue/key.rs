@@ -13,10 +13,11 @@ use rcgen::{
 use zeroize::Zeroizing;
 
 use super::{IssueError, SigningRequest};
-use crate::Passphrase;
-use crate::load::error::{CertInput, CertLoadError, CertSource};
+use crate::load::error::{CertLoadError, CertSource};
+use crate::load::input::CertInput;
 use crate::load::key;
 use crate::load::secret::Secret;
+use crate::store::options::Passphrase;
 use crate::x509::pem;
 
 /// A kind of key that can be created. All kinds can sign TLS 1.3 handshakes and certificates.

@@ -12,7 +12,8 @@ use x509_parser::prelude::FromDer;
 use zeroize::Zeroizing;
 
 use super::{IssueError, NodeCertRequest, NodeKey, key};
-use crate::load::error::{CertInput, CertSource};
+use crate::load::error::CertSource;
+use crate::load::input::CertInput;
 use crate::x509::certificate::SignedData;
 use crate::x509::der::{DerFields, SEQUENCE};
 use crate::x509::names::CertNames;

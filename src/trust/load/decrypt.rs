@@ -6,7 +6,7 @@
 //! `Proc-Type: 4,ENCRYPTED`) is too weak and not supported. The error has the command that converts
 //! it. The work that a file can cause is limited.
 
-use p12_keystore::{Pkcs12Archive, error::Error as StoreError};
+use p12_keystore::{Pkcs12Archive, error::Error as KeyStoreError};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use pkcs8::pkcs5::pbes2::Kdf;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -14,9 +14,9 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use zeroize::Zeroizing;
 
 use super::error::CertLoadErrorKind;
-use crate::store::credentials::belongs_to;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::pem;
+use crate::x509::signature::belongs_to;
 
 /// Decrypts a PKCS#8 key.
 ///
@@ -84,12 +84,12 @@ pub(crate) fn pkcs12(
     ))
 }
 
-fn key_store_error(error: StoreError) -> CertLoadErrorKind {
+fn key_store_error(error: KeyStoreError) -> CertLoadErrorKind {
     match error {
-        StoreError::MacError(_) | StoreError::Pkcs5Error(_) | StoreError::UnpadError => {
+        KeyStoreError::MacError(_) | KeyStoreError::Pkcs5Error(_) | KeyStoreError::UnpadError => {
             CertLoadErrorKind::WrongPassphrase
         }
-        StoreError::UnsupportedEncryptionScheme | StoreError::UnsupportedMacAlgorithm => {
+        KeyStoreError::UnsupportedEncryptionScheme | KeyStoreError::UnsupportedMacAlgorithm => {
             CertLoadErrorKind::UnsupportedEncryption {
                 form: error.to_string(),
             }

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-pub(crate) use super::input::CertInput;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::{IdentityRuleError, IdentityRuleKind};
 use crate::x509::certificate::CertificateError;

@@ -4,6 +4,7 @@ use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::decrypt;
@@ -165,6 +166,33 @@ impl CertInput {
             })
         })
     }
+}
+
+/// Reads the certificates of a file in their order. There must be at least one.
+///
+/// # Errors
+///
+/// [`CertLoadError`] with the name of the file.
+pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    let input = CertInput::read(CertSource::Certificates, file)?;
+    ders_of(&input)
+}
+
+/// Reads the certificates of a PEM text in their order. There must be at least one.
+///
+/// # Errors
+///
+/// [`CertLoadError`] if there is no certificate, or if one cannot be read.
+pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    ders_of(&CertInput::from_bytes(CertSource::Certificates, pem))
+}
+
+fn ders_of(input: &CertInput) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    let certificates = input.certificates()?;
+    Ok(certificates
+        .iter()
+        .map(|certificate| certificate.der().clone())
+        .collect())
 }
 
 /// Returns PEM with real line ends, if they are written as `\n`, as in JSON.

@@ -13,8 +13,9 @@ use rustls::sign::SigningKey;
 use zeroize::Zeroizing;
 
 use super::decrypt;
-use super::error::{CertInput, CertLoadError, CertLoadErrorKind};
+use super::error::{CertLoadError, CertLoadErrorKind};
 use super::format;
+use super::input::CertInput;
 use super::secret::Secret;
 use crate::x509::der::DerFields;
 use crate::x509::pem::PemBlock;

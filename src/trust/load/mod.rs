@@ -7,6 +7,6 @@ mod decrypt;
 mod decrypt;
 pub(crate) mod error;
 pub(crate) mod format;
-mod input;
+pub(crate) mod input;
 pub(crate) mod key;
 pub(crate) mod secret;

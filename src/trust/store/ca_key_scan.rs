@@ -6,7 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::options::TlsConfig;
-use crate::load::error::{CertInput, CertSource};
+use crate::load::error::CertSource;
+use crate::load::input::CertInput;
 use crate::load::key;
 use crate::verify::truststore::check_anchor_ca;
 use crate::x509::fingerprint::Fingerprint;

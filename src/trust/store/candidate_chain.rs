@@ -5,12 +5,14 @@ use std::fmt;
 use rustls::pki_types::CertificateDer;
 
 use super::credentials::presented_chain;
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
-use crate::verify::error::{PeerRole, VerifyError};
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::input::CertInput;
+use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::{check_end_entity, verify};
 use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
 use phalanx_time::Timestamp;
 
 /// A chain file that is not in use yet. It takes the place of the present one in the checks.
@@ -63,7 +65,7 @@ impl CandidateChain {
 
 impl fmt::Debug for CandidateChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Candidate")
+        f.debug_struct("CandidateChain")
             .field("path_len", &self.path.len())
             .field("anchors", &self.truststore.anchors().len())
             .finish()

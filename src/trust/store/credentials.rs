@@ -9,14 +9,15 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind};
+use crate::load::error::{CertLoadError, CertLoadErrorKind};
+use crate::load::input::CertInput;
 use crate::load::key;
 use crate::load::secret::Secret;
-use crate::verify::error::PeerRole;
 use crate::verify::path::check_end_entity;
 use crate::verify::truststore::is_self_signed;
 use crate::x509::certificate::ParsedCertificate;
-use crate::x509::signature;
+use crate::x509::peer_role::PeerRole;
+use crate::x509::signature::{self, belongs_to};
 use phalanx_time::Timestamp;
 
 /// The certificate and the key with which a node proves who it is.
@@ -93,7 +94,7 @@ impl NodeCredentials {
 
 impl fmt::Debug for NodeCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
+        f.debug_struct("NodeCredentials")
             .field("leaf", &self.leaf)
             .finish_non_exhaustive()
     }
@@ -125,12 +126,6 @@ pub(crate) fn read_pair(
         subject: own.subject().to_string(),
         owner: owner.map(|index| (index + 1, certificates[index].subject().to_string())),
     }))
-}
-
-/// Returns whether the public keys are equal, byte for byte.
-pub(crate) fn belongs_to(key: &dyn SigningKey, certificate: &ParsedCertificate) -> bool {
-    key.public_key()
-        .is_some_and(|spki| spki == *certificate.spki())
 }
 
 /// Returns the certificates that a node with this chain file sends. These are the first one and all

@@ -1,11 +1,10 @@
-//! The configured certificates of a node: its own credentials, the system roots, the trust anchors
-//! kept during a rotation, and warnings about them.
+//! The configured certificates of a node: its own credentials, the system roots, candidate chains, and
+//! warnings about them.
 
 #[cfg(feature = "issue")]
 pub(crate) mod ca_key_scan;
 pub(crate) mod candidate_chain;
 pub(crate) mod credentials;
 pub(crate) mod options;
-pub(crate) mod previous_anchors;
 pub(crate) mod system_roots;
 pub(crate) mod warning;

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::input::CertInput;
 use crate::load::secret::Secret;
 use crate::verify::identity::PeerIdentityConfig;
 use crate::x509::certificate;

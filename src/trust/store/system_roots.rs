@@ -6,8 +6,9 @@
 
 use std::path::PathBuf;
 
-use crate::TlsWarning;
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use super::warning::TlsWarning;
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::input::CertInput;
 use crate::verify::truststore::{AnchorOrigin, TrustedCertificate, Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;

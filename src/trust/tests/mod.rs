@@ -668,6 +668,6 @@ fn tls_context_debug_omits_private_key() {
     let context = node(&[&own], &key);
     assert_eq!(
         format!("{context:?}"),
-        "Trust { leaf: Certificate(V3, CN=own, until 2026-12-31T23:59:59Z), anchors: 1, .. }"
+        "TlsContext { leaf: Certificate(V3, CN=own, until 2026-12-31T23:59:59Z), anchors: 1, .. }"
     );
 }

@@ -28,7 +28,8 @@ impl PublicCaFixture {
         &self,
         chain: &[&CertificateDer<'_>],
         trusted: &[&CertificateDer<'_>],
-        (hosts, identity): (&[&str], PeerIdentityConfig),
+        hosts: &[&str],
+        identity: PeerIdentityConfig,
     ) -> (TlsContext, Vec<TlsWarning>) {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
@@ -70,7 +71,7 @@ fn publicly_trusted_certificate_needs_contact_point_host() {
         (&[&company, int], &[int]),
     ] {
         let hosts = ["node-0.example", "node-1.example", "10.0.0.1"];
-        let (context, _) = public.verifier(chain, trusted, (&hosts, PeerIdentityConfig::default()));
+        let (context, _) = public.verifier(chain, trusted, &hosts, PeerIdentityConfig::default());
         assert_refused(&context, &[&outsider], "name-mismatch");
         assert_refused(&context, &[&outsider, int], "name-mismatch");
         assert_accepted(&context, &[&member]);
@@ -114,14 +115,15 @@ fn publicly_trusted_certificate_passes_if_pinned_or_matched() {
     let (context, _) = public.verifier(
         &[own, int, &friend],
         &[],
-        (&[], PeerIdentityConfig::default()),
+        &[],
+        PeerIdentityConfig::default(),
     );
     assert!(assert_accepted(&context, &[&friend]).anchor().is_pinned);
     let identity = PeerIdentityConfig {
         dns: vec!["friend.example".to_owned()],
         ..PeerIdentityConfig::default()
     };
-    let (context, warnings) = public.verifier(&[own, int], &[], (&[], identity));
+    let (context, warnings) = public.verifier(&[own, int], &[], &[], identity);
     assert_eq!(warnings, []);
     assert_accepted(&context, &[&friend]);
     let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
@@ -137,7 +139,7 @@ fn publicly_trusted_certificate_must_match_member_id_rule() {
         dns: vec!["{memberId}.example".to_owned()],
         ..PeerIdentityConfig::default()
     };
-    let (context, _) = public.verifier(&[&public.own, &public.int], &[], (&[], identity));
+    let (context, _) = public.verifier(&[&public.own, &public.int], &[], &[], identity);
     let outsider = leaf("evil", dns_name("evil.test")).sign(&TestKey::new(), &public.int_key);
     let claims = PeerClaims {
         member_id: Some("evil"),
@@ -153,8 +155,7 @@ fn own_publicly_trusted_certificate_causes_warning() {
     let own = &public.own;
     let int = &public.int;
     let warnings = |hosts: &[&str]| {
-        let (_, warnings) =
-            public.verifier(&[own, int], &[], (hosts, PeerIdentityConfig::default()));
+        let (_, warnings) = public.verifier(&[own, int], &[], hosts, PeerIdentityConfig::default());
         warnings
     };
     let subject = "CN=own".to_owned();
@@ -179,7 +180,7 @@ fn warning_names_anchors_signed_by_system_roots() {
     let roots = SystemRoots::Bundle(roots.path().to_owned());
     let warned = |listed: &[&CertificateDer<'_>]| {
         let context = node(listed, &own_key);
-        let warning = roots.public_ca_warning(&context.inner.truststore);
+        let warning = roots.public_ca_warning(context.truststore());
         warning.map(|warning| warning.to_string())
     };
     assert_eq!(warned(&[&own, &company]), None);

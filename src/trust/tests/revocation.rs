@@ -123,6 +123,11 @@ fn damaged_revocation_file_is_error() {
         assert_eq!(error.reason(), reason, "{file}: {error}");
         assert_eq!(error.cert_source.setting(), "revokedCertificatesPath");
     }
+}
+
+#[test]
+fn empty_revocation_file_causes_warning() {
+    let node = RevocationFixture::new();
     for file in ["", "# nobody yet\n"] {
         let (_, warnings) = node.load(file).unwrap();
         let is_named = |warning| matches!(warning, TlsWarning::NothingRevoked { .. });

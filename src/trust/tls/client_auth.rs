@@ -15,12 +15,11 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, InvalidMessage,
-    RootCertStore, ServerConfig, SignatureScheme,
+    RootCertStore, SignatureScheme,
 };
 
-use super::config::{self, TlsTransport};
-use crate::TlsContext;
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::input::CertInput;
 use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature::provider;
@@ -54,33 +53,12 @@ pub fn client_verifier(
     builder.build().map_err(|error| unusable(error.to_string()))
 }
 
-impl TlsContext {
-    /// Returns TLS 1.3 settings for other connections than those between nodes. The server sends
-    /// [`TlsContext::chain`], and `clients` verifies the certificates of clients, if it is set.
-    pub fn https_server_config(
-        &self,
-        protocol: &[u8],
-        clients: Option<Arc<dyn ClientCertVerifier>>,
-    ) -> Arc<ServerConfig> {
-        let clients = clients.map(|inner| -> Arc<dyn ClientCertVerifier> {
-            let truststore = Arc::clone(&self.inner.truststore);
-            Arc::new(RevocationVerifier { inner, truststore })
-        });
-        let transport = TlsTransport::Tcp;
-        let provider = TlsTransport::Tcp.provider(None);
-        let mut config =
-            config::server_config(&self.inner.credentials, clients, transport, provider);
-        config.alpn_protocols = vec![protocol.to_vec()];
-        Arc::new(config)
-    }
-}
-
 /// Applies the usual rules. It also refuses revoked certificates, and certificates that anybody can
 /// get.
 #[derive(Debug)]
-struct RevocationVerifier {
-    inner: Arc<dyn ClientCertVerifier>,
-    truststore: Arc<Truststore>,
+pub(crate) struct RevocationVerifier {
+    pub(crate) inner: Arc<dyn ClientCertVerifier>,
+    pub(crate) truststore: Arc<Truststore>,
 }
 
 impl ClientCertVerifier for RevocationVerifier {
@@ -157,8 +135,8 @@ impl ClientHandshakeFailure {
     #[must_use]
     pub fn from_io_error(error: &io::Error) -> Option<Self> {
         let error: &rustls::Error = error.get_ref()?.downcast_ref()?;
-        let (what, remedy) = match error {
-            rustls::Error::InvalidCertificate(cause) => describe_certificate_error(cause),
+        let (cause, remedy) = match error {
+            rustls::Error::InvalidCertificate(error) => describe_certificate_error(error),
             rustls::Error::NoCertificatesPresented => (
                 "it has no certificate",
                 "give it a certificate of a CA in ssl.trustCertificate, or set ssl.clientAuth to want",
@@ -182,10 +160,7 @@ impl ClientHandshakeFailure {
             ),
             _ => return None,
         };
-        Some(Self {
-            cause: what,
-            remedy,
-        })
+        Some(Self { cause, remedy })
     }
 }
 
@@ -291,7 +266,7 @@ mod tests {
             ),
             (leaf().sign(&TestKey::new(), &TestKey::new()), "no CA in"),
             (
-                CertBuilder::v3("stranger", "others").sign(&TestKey::new(), &key),
+                CertBuilder::v3("outsider", "others").sign(&TestKey::new(), &key),
                 "no CA in",
             ),
         ] {

@@ -22,12 +22,12 @@ use rustls::{
 };
 
 use crate::store::credentials::NodeCredentials;
-use crate::verify::error::PeerRole;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::verify;
 use crate::verify::truststore::Truststore;
 use crate::verify::verified_peer::PeerVerdict;
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{algorithms, post_quantum_provider, provider};
 use phalanx_time::Timestamp;
 

@@ -18,12 +18,13 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
 use crate::store::credentials::NodeCredentials;
-use crate::verify::error::{PeerRole, VerifyError};
+use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::{VerifiedLeaf, verify};
 use crate::verify::truststore::Truststore;
 use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::sha256;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{TLS13_SCHEMES, verify_message};
 use phalanx_time::Timestamp;
 
@@ -98,7 +99,8 @@ pub(crate) fn sign(
 /// one.
 pub(crate) fn verify_signed(
     truststore: &Truststore,
-    (fields, signature): (&[u8], &IdentitySignature),
+    fields: &[u8],
+    signature: &IdentitySignature,
     chain: &[CertificateDer<'_>],
     claims: &PeerClaims<'_>,
     now: Timestamp,

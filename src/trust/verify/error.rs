@@ -7,36 +7,8 @@ use thiserror::Error;
 
 use crate::x509::certificate::CertificateError;
 use crate::x509::fingerprint::Fingerprint;
+use crate::x509::peer_role::PeerRole;
 use phalanx_time::{Timestamp, UtcDateTime};
-
-/// The end of the TLS connection that sent the certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum PeerRole {
-    /// The peer has dialled this node, and presented a client certificate.
-    Client,
-    /// This node has dialled the peer. Introductions are also verified in this role.
-    Server,
-}
-
-impl PeerRole {
-    /// Returns the extended key usage (RFC 5280 §4.2.1.12) of this role.
-    #[must_use]
-    pub const fn usage(self) -> &'static str {
-        match self {
-            Self::Client => "clientAuth",
-            Self::Server => "serverAuth",
-        }
-    }
-}
-
-impl fmt::Display for PeerRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Client => "client",
-            Self::Server => "server",
-        })
-    }
-}
 
 /// The reason why a peer's certificates or its signature were refused.
 ///

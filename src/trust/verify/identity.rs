@@ -282,7 +282,7 @@ impl IdentityRule {
             text: text.to_owned(),
             pattern: None,
         };
-        let sample = rule.expand("x").expect("a label of one letter is sound");
+        let sample = rule.expand("x").expect("a label of one letter is valid");
         match kind {
             IdentityRuleKind::CommonName => {
                 let pattern = compile_anchored(&sample)?;

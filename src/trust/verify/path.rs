@@ -13,13 +13,14 @@ use std::time::Duration;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use super::error::{NotCaReason, PeerRole, VerifyError};
+use super::error::{NotCaReason, VerifyError};
 use super::identity::PeerClaims;
 use super::truststore::{AnchorOrigin, TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
 use crate::x509::certificate::{CertVersion, ParsedCertificate};
 use crate::x509::name_constraints::NameConstraints;
 use crate::x509::names::CertNames;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{self, SignatureError};
 use phalanx_time::Timestamp;
 
@@ -78,7 +79,7 @@ pub(crate) fn verify(
                     issuer: ca.subject().to_string(),
                 })?;
             }
-            let peer = VerifiedPeer::new((&leaf, names), &builder.path, anchor);
+            let peer = VerifiedPeer::new(&leaf, names, &builder.path, anchor);
             Ok(VerifiedLeaf { peer, leaf })
         }
         None => Err(builder.into_failure()),

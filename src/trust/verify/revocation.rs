@@ -18,7 +18,8 @@
 use std::collections::BTreeSet;
 
 use super::error::VerifyError;
-use crate::load::error::{CertInput, CertLoadError, CertLoadErrorKind};
+use crate::load::error::{CertLoadError, CertLoadErrorKind};
+use crate::load::input::CertInput;
 use crate::store::warning::TlsWarning;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;

@@ -43,7 +43,8 @@ impl VerifiedPeer {
     /// Creates the proof. Only [`super::path`] calls this, after a path has passed all rules.
     /// `names` are the verified names.
     pub(crate) fn new(
-        (leaf, names): (&ParsedCertificate, CertNames),
+        leaf: &ParsedCertificate,
+        names: CertNames,
         intermediates: &[&ParsedCertificate],
         anchor: &TrustedCertificate,
     ) -> Self {

@@ -193,7 +193,7 @@ fn line_after(text: &[u8]) -> usize {
 }
 
 fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("the pattern is sound")
+    Regex::new(text).expect("the pattern is valid")
 }
 
 /// Decodes strict base64 (RFC 4648 §4), which may have white space between any two characters.

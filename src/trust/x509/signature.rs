@@ -11,6 +11,7 @@ use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::SubjectPublicKeyInfoDer;
+use rustls::sign::SigningKey;
 use webpki::RawPublicKeyEntity;
 use x509_parser::asn1_rs::{FromDer, Oid, Tag, oid};
 use x509_parser::objects::oid_registry;
@@ -120,6 +121,12 @@ pub(crate) fn verify_message(
     TLS13_SCHEMES.contains(&scheme)
         && RawPublicKeyEntity::try_from(spki)
             .is_ok_and(|key| key.verify_signature(*algorithm, message, signature).is_ok())
+}
+
+/// Returns whether the public keys are equal, byte for byte.
+pub(crate) fn belongs_to(key: &dyn SigningKey, certificate: &ParsedCertificate) -> bool {
+    key.public_key()
+        .is_some_and(|spki| spki == *certificate.spki())
 }
 
 /// Fills `bytes` from the source of randomness that TLS uses.

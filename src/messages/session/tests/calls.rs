@@ -89,7 +89,7 @@ fn call_times_out_at_both_ends() {
     assert_eq!(
         pair.dialer.session.calls(),
         1,
-        "its place is taken until the answer"
+        "its slot is in use until the response"
     );
     pair.respond(received.id, Ok(Bytes::new()));
     assert_eq!(pair.dialer.session.calls(), 0);
@@ -365,11 +365,8 @@ fn protocol_violation_closes_connection() {
             vec![(0, SessionFrame::Settings(settings))],
         ),
         ("wrong parity", vec![(1, request(1, 1))]),
-        ("no number", vec![(2, SessionFrame::Ping(1))]),
-        (
-            "a number again",
-            vec![(2, request(1, 1)), (2, request(1, 1))],
-        ),
+        ("ping with an id", vec![(2, SessionFrame::Ping(1))]),
+        ("repeated id", vec![(2, request(1, 1)), (2, request(1, 1))]),
         ("too long", vec![(2, request(max + 1, 1))]),
         (
             "beyond the window",
@@ -387,18 +384,18 @@ fn protocol_violation_closes_connection() {
             ],
         ),
         (
-            "more of nothing",
+            "segment of unknown call",
             vec![(2, SessionFrame::RequestMore(vec![0].into()))],
         ),
-        ("a reply to nothing", vec![(1, SessionFrame::Accepted)]),
-        ("a pong for nothing", vec![(0, SessionFrame::Pong(1))]),
-        ("a stream of nothing", vec![(2, SessionFrame::Fin)]),
+        ("reply to unknown call", vec![(1, SessionFrame::Accepted)]),
+        ("unsolicited pong", vec![(0, SessionFrame::Pong(1))]),
+        ("frame of unknown stream", vec![(2, SessionFrame::Fin)]),
         (
-            "drained twice",
+            "Shutdown twice",
             vec![(0, SessionFrame::Shutdown), (0, SessionFrame::Shutdown)],
         ),
         (
-            "a call behind drain",
+            "call after Shutdown",
             vec![(0, SessionFrame::Shutdown), (2, request(1, 1))],
         ),
         (
@@ -424,7 +421,7 @@ fn protocol_violation_closes_connection() {
         assert!(end.violation().is_some(), "{case}");
         assert!(
             !end.transmit(START, usize::MAX).is_empty(),
-            "{case}: a farewell"
+            "{case}: GoAway is sent"
         );
     }
     let mut end = TestEndpoint::new(Side::Listener, SessionOptions::default());

@@ -195,7 +195,7 @@ fn stream_open_reports_rejection_drop_and_timeout() {
         id.unwrap()
     };
     let [refused, late, dropped] = std::array::from_fn(|_| open(&mut pair));
-    assert_eq!(pair.listener.events().len(), 2, "there are two places");
+    assert_eq!(pair.listener.events().len(), 2, "there are two slots");
     let failure = RemoteFailure::NoHandler;
     pair.listener
         .session
@@ -204,7 +204,7 @@ fn stream_open_reports_rejection_drop_and_timeout() {
     let result = Err(MessageError::NoHandler);
     let answered = |id, result| SessionEvent::StreamOpenCompleted { id, result };
     assert_eq!(pair.dialer.events(), [answered(refused, result)]);
-    assert_eq!(pair.listener.events().len(), 1, "a place is free");
+    assert_eq!(pair.listener.events().len(), 1, "a slot is free");
     pair.dialer.session.drop_stream(pair.now, dropped);
     pair.deliver();
     assert!(pair.listener.session.accept_stream(dropped));

@@ -3,7 +3,7 @@
 
 use rand::{Rng, RngExt};
 
-use crate::tests::cert_builder::{ca_constraints as authority_of, *};
+use crate::tests::cert_builder::*;
 use crate::tests::*;
 
 /// A root, the CAs below it, and the peer's own certificate at the end.
@@ -224,7 +224,7 @@ impl CertSpec {
     fn extensions(&self) -> Vec<Vec<u8>> {
         let ca = self.ca.map(|ca| match ca {
             CaFlag::No => not_ca_constraints(),
-            CaFlag::Yes(path_len) => authority_of(path_len),
+            CaFlag::Yes(path_len) => ca_constraints(path_len),
         });
         let constraint = self.constraint.map(|constraint| match constraint {
             DnsConstraint::Permits(name) => permitted_dns(name),

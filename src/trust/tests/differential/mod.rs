@@ -18,7 +18,7 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use self::chain_generator::{BuiltChain, ChainKeys, ChainSpec};
 use self::webpki_differences::{DIFFERENCES, Strictness, WebpkiDifference};
 use super::*;
-use crate::AnchorOrigin;
+use crate::verify::identity::IdentityRules;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path;
 use crate::verify::truststore::Truststore;

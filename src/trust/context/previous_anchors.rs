@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 
-use super::warning;
+use super::{TlsContext, TlsContextInner};
+use crate::store::warning;
 use crate::verify::truststore::check_v3_ca;
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::fingerprint::Fingerprint;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
-use crate::{Fingerprint, PeerRole, TlsContext, TlsContextInner};
 use phalanx_time::Timestamp;
 
 /// The number of shown certificates that are searched for the next one.
