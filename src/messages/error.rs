@@ -24,7 +24,7 @@ impl fmt::Display for DeliveryStatus {
 }
 
 /// The reason why a request, a message or the opening of a stream failed.
-/// [`MessageError::delivery`] says whether a handler may have got it.
+/// [`MessageError::delivery`] says whether a handler may have received it.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
@@ -34,7 +34,7 @@ pub enum MessageError {
     Closed {
         /// The reason.
         code: RefusalCode,
-        /// States whether a handler may have got it.
+        /// States whether a handler may have received it.
         delivery: DeliveryStatus,
     },
     /// The handler failed or panicked.
@@ -57,7 +57,7 @@ pub enum MessageError {
     /// This node has stopped, or is about to.
     #[error("the node has stopped ({delivery}){}{reason}", if reason.is_empty() { "" } else { ": " })]
     NodeStopped {
-        /// States whether a handler may have got it.
+        /// States whether a handler may have received it.
         delivery: DeliveryStatus,
         /// The refusal of this node, with the remedy. Empty if this node has left.
         reason: String,
@@ -80,10 +80,10 @@ pub enum MessageError {
         /// The longest message, in bytes.
         max: usize,
     },
-    /// The time limit has passed.
+    /// The timeout has expired.
     #[error("timed out ({delivery}); `Messenger::request_within` allows more time")]
     TimedOut {
-        /// States whether a handler may have got it.
+        /// States whether a handler may have received it.
         delivery: DeliveryStatus,
     },
     /// The payload is longer than this node or the member permits. Nothing was sent.
@@ -94,7 +94,7 @@ pub enum MessageError {
         /// The longest message, in bytes.
         max: usize,
     },
-    /// The member does not answer at its address.
+    /// The member is unreachable at its address.
     #[error("the member cannot be reached: {code}: {}", code.help().line())]
     Unreachable {
         /// The reason.
@@ -136,7 +136,7 @@ impl MessageError {
         }
     }
 
-    /// Returns whether a handler may have got it.
+    /// Returns whether a handler may have received it.
     #[must_use]
     pub const fn delivery(&self) -> DeliveryStatus {
         match self {
@@ -153,8 +153,8 @@ impl MessageError {
         }
     }
 
-    /// Converts the answer of the other end. Returns `None` for [`RemoteFailure::Cancelled`], because
-    /// only callers that have gone get this answer.
+    /// Converts the peer's failure. Returns `None` for [`RemoteFailure::Cancelled`], because the
+    /// peer sends it only for calls that this end has cancelled.
     pub(crate) fn from_failure(failure: RemoteFailure) -> Option<Self> {
         Some(match failure {
             RemoteFailure::HandlerFailed(message) => Self::HandlerFailed { message },
@@ -200,7 +200,8 @@ pub enum StreamError {
 
 phalanx_time::debug_as_text! { MessageError; StreamError; }
 
-/// The violation of the protocol by the peer. The connection ends with [`RefusalCode::ProtocolViolation`].
+/// The violation of the protocol by the peer. The connection ends with
+/// [`RefusalCode::ProtocolViolation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolViolationError {
@@ -218,7 +219,7 @@ pub enum ProtocolViolationError {
     /// The peer sent bytes for which it had no credit.
     #[error("more bytes than there was credit for: {0}")]
     Credit(&'static str),
-    /// The peer sent a frame that has no place here.
+    /// The peer sent a frame that is not allowed in this state.
     #[error("{0} out of place")]
     Unexpected(&'static str),
     /// The peer sent bytes that are not a valid frame.
@@ -235,7 +236,7 @@ pub enum ProtocolViolationError {
 pub enum CloseCause {
     /// This end closed it.
     Local,
-    /// One end drained the connection, and all requests and streams have ended.
+    /// One end shut the connection down gracefully, and all requests and streams have ended.
     Shutdown,
     /// The peer closed it.
     GoAway,

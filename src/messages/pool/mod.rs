@@ -17,33 +17,32 @@ const RETRIES_MAX: u32 = 2;
 /// The most callers that wait for a connection to one member. Further ones are refused as
 /// [`RefusalCode::Busy`].
 const WAITERS_MAX: usize = 4_096;
-/// The pause before a member is dialled again after it refused the connection for a temporary
+/// The delay before a member is dialed again after it refused the connection for a transient
 /// reason.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The pause before a member is dialled again to replace a connection with a former certificate.
+/// The delay before a member is dialed again to replace a connection with a previous certificate.
 const REPLACE_DELAY: Duration = Duration::from_secs(10);
-/// The time that a node has to tell others that it leaves, if its open requests have used all their
-/// time.
+/// The minimum time for announcing the leave, if open requests have used up the deadline.
 const LEAVE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Chooses for one node the connection for a message to a member.
 ///
 /// ```text
-/// application     program around the pool            pool
+/// application     driver                             pool
 ///   request ────▶ connect ─────────────────────────▶ no connection is open
 ///                 dial ◀──────────────── Node(Dial)
-///                   the core dials, and both ends prove themselves
+///                   Membership dials, and authenticates both ends
 ///                 handle_opened ───────────────────▶
-///                 Session::call ◀─────────── Answer
+///                 MessageSession::call ◀── Checkout
 /// ```
 ///
-/// Both ends use a connection, whichever end dialled it. If both dialled at the same time, both
-/// prefer the connection that the member with the lower id dialled. The other connection becomes
-/// idle, and its session ends it. A connection with a former certificate stays in use until another
-/// one replaces it.
+/// Both ends use a connection, whichever end dialed it. If both dialed at the same time, both
+/// prefer the connection that the member with the lower id dialed. The other connection becomes
+/// idle, and its session ends it. A connection with a previous certificate stays in use until
+/// another one replaces it.
 ///
-/// The pool knows only the names of connections. The program around it has their sessions. It may
-/// remember the connection for a member, so the pool need not see each message.
+/// The pool knows only the ids of connections. The driver owns their sessions. It may remember the
+/// connection for a member, so the pool need not see each message.
 #[derive(Debug)]
 pub struct ConnectionPool {
     local: MemberId,
@@ -54,7 +53,7 @@ pub struct ConnectionPool {
     loopback_count: u64,
     /// The certificate that the node presents now.
     certificate: CertFingerprint,
-    /// True after the node has decided to begin nothing more.
+    /// True once the pool refuses new requests.
     is_stopped: bool,
     /// The reason why the node has stopped, for callers.
     stop_reason: String,
@@ -67,40 +66,40 @@ pub struct ConnectionPool {
 /// connection of the node with itself.
 pub type CertFingerprint = Option<[u8; 32]>;
 
-/// The name of a connection.
+/// Identifies a connection in the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PoolConnectionId {
     /// A connection of the node with itself, in memory.
     Local(u64),
-    /// A connection with another member. It has the core's name.
+    /// A connection with another member. It has the link id from `Membership`.
     Remote(LinkId),
 }
 
-/// A caller that waits for a connection. The program around the pool chooses the number, which is
-/// different for each waiting caller.
+/// A caller that waits for a connection. The driver chooses the id, which is different for each
+/// waiting caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PoolWaiter {
     /// The time until which the caller waits.
     pub deadline: Timestamp,
-    /// The number that distinguishes callers with the same deadline.
+    /// Distinguishes callers with the same deadline.
     pub id: u64,
 }
 
-/// An output for the program that drives the pool.
+/// An output for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PoolOutput {
     /// Give a caller its connection, or the reason why there is none.
     Checkout {
         /// The caller, which no longer waits.
         waiter: PoolWaiter,
-        /// Check [`Session::is_open`](crate::Session::is_open) before using the connection. If it
-        /// is closed, call [`ConnectionPool::handle_unusable`], then [`ConnectionPool::connect`]
-        /// again.
+        /// Check [`MessageSession::is_open`](crate::MessageSession::is_open) before using the
+        /// connection. If it is closed, call [`ConnectionPool::handle_unusable`], then
+        /// [`ConnectionPool::connect`] again.
         result: Result<PoolConnectionId, MessageError>,
     },
-    /// End a connection with [`Session::close`](crate::Session::close).
+    /// End a connection with [`MessageSession::close`](crate::MessageSession::close).
     Close(PoolConnectionId, RefusalCode),
-    /// End a connection with [`Session::shutdown`](crate::Session::shutdown).
+    /// End a connection with [`MessageSession::shutdown`](crate::MessageSession::shutdown).
     Shutdown(PoolConnectionId),
     /// Do something that needs the node itself.
     Node(PoolNodeTask),
@@ -109,7 +108,7 @@ pub enum PoolOutput {
 /// A task that needs the node itself, and not only its connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PoolNodeTask {
-    /// Connect the node with itself, and call [`ConnectionPool::handle_opened`] with this name.
+    /// Connect the node with itself, and call [`ConnectionPool::handle_opened`] with this id.
     ConnectLocally(PoolConnectionId),
     /// Call [`ConnectionPool::dial`] for this member.
     Dial(MemberId),
@@ -137,9 +136,9 @@ struct OpenConnection {
 enum DialState {
     #[default]
     Idle,
-    /// The member will be dialled again at this time, if a caller still needs that.
+    /// The member will be dialed again at this time, if a caller still needs that.
     Backoff(Timestamp),
-    /// A dial has begun.
+    /// A dial is in flight.
     InFlight,
 }
 
@@ -161,7 +160,7 @@ impl ConnectionPool {
         }
     }
 
-    /// Asks for a connection to a member. [`PoolOutput::Checkout`] follows, not later than the
+    /// Requests a connection to a member. [`PoolOutput::Checkout`] follows, not later than the
     /// caller's deadline.
     pub fn connect(&mut self, to: &MemberId, waiter: PoolWaiter) {
         if self.is_stopped {
@@ -193,7 +192,7 @@ impl ConnectionPool {
         }
     }
 
-    /// Decides how to go on after a request has failed on its connection. `Ok` means that the
+    /// Decides whether to retry after a request has failed on its connection. `Ok` means that the
     /// caller may [`connect`](Self::connect) again, because nothing was sent.
     ///
     /// # Errors
@@ -230,9 +229,9 @@ impl ConnectionPool {
     }
 }
 
-// Called by the program around the pool.
+// Called by the driver.
 impl ConnectionPool {
-    /// Makes the core dial a member, as [`PoolNodeTask::Dial`] asks.
+    /// Dials a member through `Membership`, in response to [`PoolNodeTask::Dial`].
     pub fn dial(&mut self, now: Timestamp, to: &MemberId, core: &mut Membership) {
         let dialed = core.connect(now, to);
         self.handle_dialed(now, to, dialed);
@@ -268,8 +267,8 @@ impl ConnectionPool {
         }
     }
 
-    /// Begins to use a connection. Its session must already exist. `leaf` is the certificate that
-    /// the node presented in the handshake. The node may have got a new one since then.
+    /// Starts to use a connection. Its session must already exist. `leaf` is the certificate that
+    /// the node presented in the handshake. The node may have received a new one since then.
     pub fn handle_opened(&mut self, to: &MemberId, id: PoolConnectionId, leaf: CertFingerprint) {
         if self.is_stopped {
             return self
@@ -300,7 +299,7 @@ impl ConnectionPool {
         if member.is_outdated(self.certificate) {
             return self.start_dial(to);
         }
-        // The member does not know which certificate is the present one, so it would go on using
+        // The member does not know which certificate is the current one, so it would go on using
         // these connections.
         for open in &mut member.open {
             if open.is_usable && open.is_outdated(self.certificate) {
@@ -334,7 +333,7 @@ impl ConnectionPool {
         }
     }
 
-    /// Closes a connection because the core asks for that. Its callers learn what has happened to
+    /// Closes a connection at the request of `Membership`. Its callers learn what has happened to
     /// the member. Returns `false` if the connection is not open here.
     pub fn close(&mut self, link: LinkId, core: &Membership) -> bool {
         let Some(to) = self.links.get(&link) else {
@@ -356,7 +355,7 @@ impl ConnectionPool {
     }
 
     /// Records the certificate that the node presents from now on. If the certificate has changed,
-    /// each present connection is replaced, and ends when its requests and streams have ended.
+    /// each existing connection is replaced, and ends when its requests and streams have ended.
     pub fn set_certificate(&mut self, certificate: [u8; 32]) {
         if self.certificate.replace(certificate) == Some(certificate) {
             return;
@@ -372,14 +371,14 @@ impl ConnectionPool {
         }
     }
 
-    /// Asks the node to leave at the deadline. After [`ConnectionPool::shutdown`], it asks earlier if
-    /// all requests and streams have ended. The earliest deadline counts.
+    /// Asks the node to leave at the deadline. After [`ConnectionPool::shutdown`], it asks earlier
+    /// if all requests and streams have ended. The earliest deadline counts.
     pub fn leave(&mut self, deadline: Timestamp) {
         let previous = self.leave_deadline.unwrap_or(deadline);
         self.leave_deadline = Some(deadline.min(previous));
     }
 
-    /// Begins nothing more, and ends each connection when its requests and streams have ended.
+    /// Refuses new requests, and closes each connection when its requests and streams have ended.
     pub fn shutdown(&mut self) {
         self.refuse_all();
         let open = self.members.values().flat_map(|member| &member.open);
@@ -388,8 +387,8 @@ impl ConnectionPool {
         self.leave_if_shut_down();
     }
 
-    /// Begins nothing more, and closes all connections with this code. Callers get the first reason
-    /// that is not empty.
+    /// Refuses new requests, and closes all connections with this code. Callers get the first
+    /// reason that is not empty.
     pub fn stop(&mut self, code: RefusalCode, reason: String) {
         if self.stop_reason.is_empty() {
             self.stop_reason = reason;
@@ -401,7 +400,7 @@ impl ConnectionPool {
         self.outputs.extend(closed);
     }
 
-    /// Does the work that is due. Callers time out, and members are dialled again.
+    /// Handles expired timers. Callers time out, and members are dialed again.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         let is_due = |member: &MemberConnections| member.next_timeout().is_some_and(|at| at <= now);
         let due: Vec<_> = self
@@ -435,7 +434,7 @@ impl ConnectionPool {
 }
 
 impl ConnectionPool {
-    /// Dials a member, unless a dial has already begun.
+    /// Dials a member, unless a dial is in flight.
     fn start_dial(&mut self, to: &MemberId) {
         let Some(member) = self.members.get_mut(to) else {
             return;
@@ -453,7 +452,7 @@ impl ConnectionPool {
         self.outputs.push_back(PoolOutput::Node(task));
     }
 
-    /// Handles a failed dial. Callers wait for the next dial if the reason is temporary and they
+    /// Handles a failed dial. Callers wait for the next dial if the reason is transient and they
     /// have enough time.
     fn fail_dial(&mut self, now: Timestamp, to: &MemberId, error: &MessageError) {
         let Some(member) = self.members.get_mut(to) else {
@@ -561,7 +560,7 @@ impl MemberConnections {
         usable.min_by_key(rank).map(|open| open.id)
     }
 
-    /// Returns whether all connections in use were made with a former certificate.
+    /// Returns whether all connections in use were made with a previous certificate.
     fn is_outdated(&self, current: CertFingerprint) -> bool {
         let mut usable = self.open.iter().filter(|open| open.is_usable).peekable();
         usable.peek().is_some() && usable.all(|open| open.is_outdated(current))
@@ -591,7 +590,7 @@ impl MemberConnections {
 }
 
 impl OpenConnection {
-    /// Returns whether the node presented another certificate than its present one.
+    /// Returns whether the node presented another certificate than its current one.
     fn is_outdated(&self, current: CertFingerprint) -> bool {
         self.certificate.is_some() && self.certificate != current
     }

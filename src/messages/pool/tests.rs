@@ -212,7 +212,7 @@ fn connection_with_old_certificate_serves_until_replaced() {
     assert_eq!(pool.next_timeout(), None);
 }
 
-/// Both ends have dialled before the renewal, and the handshakes end after it.
+/// Both ends have dialed before the renewal, and the handshakes end after it.
 #[test]
 fn late_connections_with_old_certificate_are_replaced() {
     for (first, late) in [(dialed(1), accepted(3)), (accepted(1), dialed(3))] {

@@ -1,6 +1,6 @@
-//! [`EncodedPayload`]: a payload as it is sent, with or without compression. Decompression writes no more
-//! bytes than the length that the sender announced. That length was checked when the message
-//! arrived.
+//! [`EncodedPayload`]: a payload as it is sent, with or without compression. Decompression writes
+//! no more bytes than the length that the sender announced. That length was checked when the
+//! message arrived.
 
 use bytes::Bytes;
 
@@ -54,7 +54,7 @@ impl EncodedPayload {
     }
 
     /// Creates a message. It is compressed if that makes it shorter and the peer supports it.
-    /// `supported` is the peer's [`Settings::compressions`](crate::wire::Settings::compressions).
+    /// `supported` is the peer's [`compressions`](crate::wire::SessionSettings::compressions).
     /// This takes time, so hold no lock.
     #[must_use]
     pub fn compressed(payload: Bytes, compression: Compression, supported: u8) -> Self {

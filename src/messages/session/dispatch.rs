@@ -44,8 +44,8 @@ impl MessageSession {
         self.advance(now);
     }
 
-    /// Handles the grants of the budget. `waker` is woken when there are more. Call this again after
-    /// each [`SessionEvent::CallReceived`] was handled.
+    /// Handles the grants of the budget. `waker` is woken when there are more. Call this again
+    /// after each [`SessionEvent::CallReceived`] was handled.
     pub fn poll_budget(&mut self, waker: &Waker) {
         let granted = self
             .work
@@ -74,7 +74,8 @@ impl MessageSession {
     }
 
     /// Returns whether the session handles no bytes, because the peer has sent more than the budget
-    /// has granted. [`MessageSession::poll_budget`] ends the pause. Then call [`MessageSession::handle_bytes`].
+    /// has granted. [`MessageSession::poll_budget`] ends the pause. Then call
+    /// [`MessageSession::handle_bytes`].
     #[must_use]
     pub const fn is_paused(&self) -> bool {
         self.is_paused
@@ -88,7 +89,7 @@ impl MessageSession {
     }
 
     /// Records that bytes of the peer wait, but are not handled yet. The connection is then alive,
-    /// although pings get no answer. Call this again at [`MessageSession::next_timeout`].
+    /// although pings get no pong. Call this again at [`MessageSession::next_timeout`].
     pub fn handle_paused(&mut self, now: Timestamp) {
         self.heartbeat.pause(now);
     }

@@ -1,5 +1,5 @@
-//! [`SessionEvent`]: the events that a session reports to the program that drives it, with the ids of
-//! calls and streams.
+//! [`SessionEvent`]: the events that a session reports to its driver, with the ids of calls and
+//! streams.
 
 use super::compression::EncodedPayload;
 use crate::error::MessageError;
@@ -25,31 +25,30 @@ macro_rules! ids {
 }
 
 ids! {
-    /// A call that this end has begun.
+    /// A call that this end has started.
     CallId,
-    /// A call that the peer has begun.
+    /// A call that the peer has started.
     InboundCallId,
     /// A stream of either end.
     StreamId,
 }
 
-/// An event for the program.
+/// An event for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionEvent {
     /// A call of this end has ended. There is one such event for each call that was not cancelled.
     CallCompleted {
         /// The id.
         id: CallId,
-        /// The reply, or an empty message if a one-way call was taken.
+        /// The reply, or an empty message if a one-way call was accepted.
         result: Result<EncodedPayload, MessageError>,
     },
     /// The peer has sent a request or a message, and waits for
-    /// [`Session::respond`](super::Session::respond). The payload counts against the peer's credit
-    /// until [`Session::release`](super::Session::release).
+    /// [`MessageSession::respond`](super::MessageSession::respond). The payload counts against the
+    /// peer's credit until [`MessageSession::release`](super::MessageSession::release).
     CallReceived(CallReceived),
-    /// The caller has gone, because the call was cancelled, has timed out, or its connection has
-    /// ended. Answer the call all the same. The answer is dropped, and the call's place is free
-    /// again.
+    /// A call of the peer was cancelled, has timed out, or has lost its connection. Respond to it
+    /// anyway. The response is dropped, and frees the call's slot.
     CallCancelled(InboundCallId),
     /// A stream that had nothing to read now has bytes, its end, or an error.
     Readable(StreamId),
@@ -64,8 +63,8 @@ pub enum SessionEvent {
         result: Result<(), MessageError>,
     },
     /// The peer opens a stream, and waits for
-    /// [`Session::accept_stream`](super::Session::accept_stream) or
-    /// [`Session::reject_stream`](super::Session::reject_stream).
+    /// [`MessageSession::accept_stream`](super::MessageSession::accept_stream) or
+    /// [`MessageSession::reject_stream`](super::MessageSession::reject_stream).
     IncomingStream {
         /// The id.
         id: StreamId,
@@ -83,7 +82,7 @@ pub struct CallReceived {
     pub id: InboundCallId,
     /// The subject of its handler.
     pub subject: String,
-    /// True if the caller waits for a reply, and not only until a handler takes the message.
+    /// True if the caller waits for a reply, and not only until a handler accepts the message.
     pub wants_reply: bool,
     /// The time until which the caller waits.
     pub deadline: Timestamp,

@@ -1,4 +1,4 @@
-//! [`Heartbeat`]: finds out whether the peer still answers.
+//! [`Heartbeat`]: detects a dead peer.
 //!
 //! An end that has received nothing for an interval sends a ping. If nothing comes until the
 //! timeout, the peer counts as lost. All received bytes count, so a busy connection sends no pings.
@@ -17,9 +17,9 @@ pub(crate) struct Heartbeat {
     timeout: Duration,
     last_received: Timestamp,
     is_ping_due: bool,
-    /// The time of the ping that has no answer yet.
+    /// The time of the ping that awaits its pong.
     ping_sent_at: Option<Timestamp>,
-    /// The number of the peer's last ping, if it has no answer yet. Earlier ones need none.
+    /// The token of the peer's last ping, if its pong is not sent yet. Earlier ones need none.
     pong: Option<u64>,
     rtt: Option<Duration>,
     is_paused: bool,
@@ -44,7 +44,7 @@ impl Heartbeat {
 
     /// Records that bytes have arrived.
     pub(crate) fn record_received(&mut self, now: Timestamp) {
-        // Carried streams go on during a pause. They must not delay the keepalive.
+        // Native streams go on during a pause. They must not delay the keepalive.
         if !self.is_paused {
             self.last_received = now;
         }
@@ -105,7 +105,7 @@ impl Heartbeat {
             out.push_frame(0, &SessionFrame::Ping(now.as_micros()));
         }
         if std::mem::take(&mut self.is_keepalive_due) {
-            // Only one ping may be unanswered. Empty credit needs no answer.
+            // Only one ping may be outstanding. Empty credit needs no response.
             let frame = SessionFrame::Credit {
                 requests: 0,
                 replies: 0,

@@ -1,14 +1,14 @@
-//! [`InboundCalls`]: the calls that the peer has begun.
+//! [`InboundCalls`]: the calls that the peer has started.
 //!
 //! ```text
-//! receiving ──last segment──> complete ──event──> offered ──answer──> replying ──last segment──> gone
-//!                                                    │ release: its bytes no longer count
+//! receiving ─last segment─> complete ─event─> dispatched ─respond─> replying ─last segment─> done
+//!                                                 │ release: its bytes no longer count
 //! ```
 //!
-//! * Each call gets exactly one answer, which is a reply, `Accepted` or `Failed`. The call uses its
-//!   place until then. Its payload counts against the peer until a handler has taken it. Therefore
-//!   a peer cannot make a session store more than the windows allow.
-//! * While a peer does not read its replies, its further calls are not offered to handlers.
+//! * Each call gets exactly one response, which is a reply, `Accepted` or `Failed`. The call uses
+//!   its slot until then. Its payload counts against the peer until a handler has taken it.
+//!   Therefore a peer cannot make a session store more than the windows allow.
+//! * While a peer does not read its replies, its further calls are not dispatched to handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ use crate::wire::{
 };
 use phalanx_time::Timestamp;
 
-/// The most bytes of waiting replies. Above this, further calls are not offered to handlers.
+/// The most bytes of waiting replies. Above this, further calls are not dispatched to handlers.
 pub(crate) const REPLIES_WAITING_MAX: usize = 8 << 20;
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) struct InboundCalls {
     complete: BTreeSet<u64>,
     replies: BTreeSet<u64>,
     last_id: u64,
-    /// The number of places that the peer uses.
+    /// The number of slots that the peer uses.
     in_flight: u32,
     /// The number of bytes of requests that the peer may still send.
     requests_left: u32,
@@ -64,7 +64,8 @@ struct InboundCall {
     reply_charge: Option<GaugeGuard>,
     /// True while the reply waits for `Continue`.
     is_announced: bool,
-    /// The reason why the caller has gone, if it has. The peer is told after the handler has ended.
+    /// The reason why the call was cancelled, if it was. It is sent to the peer after the handler
+    /// has ended.
     cancellation: Option<RemoteFailure>,
 }
 
@@ -73,7 +74,7 @@ enum InboundStage {
     Receiving(ReassemblyBuffer),
     Complete(Bytes),
     Dispatched,
-    /// A one-way call that a handler's queue has taken. Its bytes still count against the peer.
+    /// A one-way call that a handler's queue has accepted. Its bytes still count against the peer.
     Accepted,
     ReplyWaiting(EncodedPayload),
     Replying {
@@ -219,7 +220,7 @@ impl InboundCalls {
         }
     }
 
-    /// Ends a call because its caller has gone.
+    /// Cancels a call on behalf of its caller.
     pub(crate) fn handle_cancel(
         &mut self,
         id: u64,
@@ -259,7 +260,7 @@ impl InboundCalls {
         None
     }
 
-    /// Gives credit for the payload of a call, because a handler has taken it.
+    /// Gives credit for the payload of a call, because a handler has consumed it.
     pub(crate) fn release(&mut self, id: u64, work: &mut PendingWork) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
@@ -270,8 +271,8 @@ impl InboundCalls {
         }
     }
 
-    /// Records that a handler's queue has taken a one-way call. Returns `false` if the caller has
-    /// gone.
+    /// Records that a handler's queue has accepted a one-way call. Returns `false` if the call was
+    /// cancelled.
     pub(crate) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
         let Some(call) = self.calls.get_mut(&id) else {
             return false;
@@ -293,13 +294,13 @@ impl InboundCalls {
         true
     }
 
-    /// Frees a place after an `Accepted` or `Failed` was sent. If this happened earlier, a peer
-    /// that reads nothing could make any number of them wait here.
+    /// Frees a slot after an `Accepted` or `Failed` was sent. If this happened earlier, a peer that
+    /// reads nothing could make any number of them wait here.
     pub(crate) fn record_status_sent(&mut self) {
         self.in_flight -= 1;
     }
 
-    /// Answers a call that was offered, and releases its payload.
+    /// Responds to a dispatched call, and releases its payload.
     pub(crate) fn respond(
         &mut self,
         id: u64,
@@ -423,7 +424,7 @@ impl InboundCalls {
         self.requests_left >= len
     }
 
-    /// Returns whether the caller still waits, or a handler's queue has taken the call.
+    /// Returns whether the caller still waits, or a handler's queue has accepted the call.
     pub(crate) fn is_caller_waiting(&self, id: u64) -> bool {
         self.calls
             .get(&id)
@@ -435,7 +436,7 @@ impl InboundCalls {
         self.backlog + self.reserved.get()
     }
 
-    /// Counts a reply as waiting, until the call is answered.
+    /// Counts a reply as waiting, until the response is given.
     pub(crate) fn reserve_reply(&mut self, id: u64, len: usize) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.reply_charge = Some(self.reserved.charge(len));

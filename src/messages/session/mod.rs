@@ -2,18 +2,16 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `pending_work` | the work that the parts leave for later: frames, turns, timers, events |
+//! | `dispatch` | the routing of incoming frames |
 //! | `outbound_calls`, `inbound_calls` | calls of this end, and of the peer |
-//! | `flow_control::fair_queue` | calls that wait for room, and the share of each subject |
-//! | `streams`, `streams::state` | all byte streams, and a single one |
-//! | `streams::buffer`, `send_buffer` | bytes that wait, and bytes on their way out |
-//! | `flow_control::memory_budget` | the memory that all connections of one key may use |
-//! | `flow_control::byte_gauge` | sums of buffered bytes |
-//! | `compression` | payloads as they are sent |
-//! | `heartbeat` | the test whether the peer still answers |
-//! | `shutdown` | the regular end of a connection |
-//! | `dispatch` | the way from frames to the parts |
-//! | `event`, `options` | the events of a session, and its options |
+//! | `streams` | the byte streams and their buffers |
+//! | `flow_control` | fair queueing between subjects, and the memory budget of a key |
+//! | `pending_work` | queued control frames, send slots, timers and events |
+//! | `send_buffer` | encoded bytes that wait for the socket |
+//! | `compression` | the encoding of payloads |
+//! | `heartbeat` | the detection of a dead peer |
+//! | `shutdown` | the graceful shutdown |
+//! | `event`, `options` | the events and options of a session |
 
 mod compression;
 mod dispatch;
@@ -57,7 +55,7 @@ use shutdown::GracefulShutdown;
 use streams::StreamTable;
 use streams::state::BUFFER_LEN_MIN;
 
-/// The least round trip of a distant peer.
+/// From this round-trip time on, streams get large windows.
 const HIGH_RTT: Duration = Duration::from_millis(1);
 /// After this time without calls, the streams may use the whole connection.
 const CALL_IDLE_TIME: Duration = Duration::from_millis(100);
@@ -89,21 +87,21 @@ pub struct NewCall<'a> {
     pub subject: &'a str,
     /// The payload.
     pub message: EncodedPayload,
-    /// True if the caller waits for a reply, and not only until a handler takes the message.
+    /// True if the caller waits for a reply, and not only until a handler accepts the message.
     pub wants_reply: bool,
     /// The time at which the call times out.
     pub deadline: Timestamp,
 }
 
 impl MessageSession {
-    /// Creates one end of a connection. Both ends have proven who they are.
+    /// Creates one end of a connection. Both ends are already authenticated.
     #[must_use]
     pub fn new(now: Timestamp, side: Side, options: SessionOptions) -> Self {
         Self::with_budget(now, side, options, None)
     }
 
-    /// Like [`MessageSession::new`]. All sessions with the same `budget` share its memory. Such a session
-    /// needs calls of [`MessageSession::poll_budget`].
+    /// Like [`MessageSession::new`]. All sessions with the same `budget` share its memory. Such a
+    /// session needs calls of [`MessageSession::poll_budget`].
     #[must_use]
     pub fn with_budget(
         now: Timestamp,
@@ -146,8 +144,8 @@ impl MessageSession {
         }
     }
 
-    /// Handles a frame of an open stream that the transport carries. [`SessionFrame::Window`] has the
-    /// number of bytes that the transport has taken from this end.
+    /// Handles a frame of an open native stream. [`SessionFrame::Window`] has the number of bytes
+    /// that the transport has flushed for this end.
     pub fn handle_native_frame(&mut self, now: Timestamp, id: StreamId, frame: SessionFrame) {
         if self.close_reason.is_none() {
             self.heartbeat.record_received(now);
@@ -160,7 +158,7 @@ impl MessageSession {
         }
     }
 
-    /// Does the work that is due.
+    /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         if self.close_reason.is_some() {
             return;
@@ -192,7 +190,7 @@ impl MessageSession {
         self.advance(now);
     }
 
-    /// Begins a call. [`SessionEvent::CallCompleted`] follows.
+    /// Starts a call. [`SessionEvent::CallCompleted`] follows.
     ///
     /// # Errors
     ///
@@ -239,15 +237,15 @@ impl MessageSession {
         self.advance(now);
     }
 
-    /// Gives the peer credit for the payload of a call, because a handler has taken it.
+    /// Gives the peer credit for the payload of a call, because a handler has consumed it.
     pub fn release(&mut self, now: Timestamp, id: InboundCallId) {
         self.inbound.release(id.0, &mut self.work);
         self.advance(now);
     }
 
-    /// Tells the caller of a one-way call that its message will be handled. The payload counts
-    /// against the peer's credit until [`MessageSession::release`]. Returns `false` if the caller has
-    /// gone. In that case, call [`MessageSession::respond`].
+    /// Acknowledges a one-way call, which promises that its message will be handled. The payload
+    /// counts against the peer's credit until [`MessageSession::release`]. Returns `false` if the
+    /// call was cancelled. In that case, call [`MessageSession::respond`].
     pub fn accept(&mut self, now: Timestamp, id: InboundCallId) -> bool {
         let is_accepted = self.inbound.accept(id.0, &mut self.work);
         self.advance(now);
@@ -261,7 +259,8 @@ impl MessageSession {
         self.report_backlog();
     }
 
-    /// Answers a call of the peer. For a one-way call, `Ok` means that a handler has taken it.
+    /// Responds to a call of the peer. For a one-way call, `Ok` means that a handler has accepted
+    /// it.
     pub fn respond(
         &mut self,
         now: Timestamp,
@@ -356,8 +355,8 @@ impl MessageSession {
         self.advance(now);
     }
 
-    /// Begins nothing more at either end. The connection ends when all calls and streams have
-    /// ended.
+    /// Starts a graceful shutdown, after which neither end starts calls or streams. The connection
+    /// ends when all calls and streams have ended.
     pub fn shutdown(&mut self, now: Timestamp) {
         if self.close_reason.is_none() {
             self.shutdown.start();
@@ -368,7 +367,7 @@ impl MessageSession {
         }
     }
 
-    /// Closes the connection at once, and tells the peer the code.
+    /// Closes the connection at once, and sends `GoAway` with the code.
     pub fn close(&mut self, now: Timestamp, code: RefusalCode) {
         self.terminate(CloseReason {
             code,
@@ -406,9 +405,9 @@ impl MessageSession {
         self.work.events.pop_front()
     }
 
-    /// Returns the next frame of a stream that the transport carries. The first frame of each
-    /// stream is [`SessionFrame::Opened`], at both ends. Credit is sent with the other frames of the
-    /// session, so the transport passes in all bytes at once.
+    /// Returns the next frame of a native stream. The first frame of each stream is
+    /// [`SessionFrame::Opened`], at both ends. Credit is sent with the other frames of the session,
+    /// so the transport passes in all bytes at once.
     pub fn poll_native_frame(&mut self) -> Option<(StreamId, SessionFrame)> {
         let (id, frame) = self.work.native_frames.as_mut()?.pop_front()?;
         Some((StreamId(id), frame))
@@ -444,8 +443,8 @@ impl MessageSession {
         }
     }
 
-    /// Returns the latest time for the next call of [`MessageSession::handle_timeout`], or `None` after
-    /// the connection has ended.
+    /// Returns the latest time for the next call of [`MessageSession::handle_timeout`], or `None`
+    /// after the connection has ended.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
         if self.close_reason.is_some() {
@@ -458,7 +457,8 @@ impl MessageSession {
         Some(first.map_or(heartbeat, |at| at.min(heartbeat)))
     }
 
-    /// Returns whether [`MessageSession::poll_event`] or [`MessageSession::poll_transmit`] has output.
+    /// Returns whether [`MessageSession::poll_event`] or [`MessageSession::poll_transmit`] has
+    /// output.
     #[must_use]
     pub fn has_output(&self) -> bool {
         let is_delayed = self
@@ -520,7 +520,7 @@ impl MessageSession {
         self.heartbeat.rtt()
     }
 
-    /// Returns whether the peer still waits for the answer to a call.
+    /// Returns whether the peer still waits for the response to a call.
     #[must_use]
     pub fn is_caller_waiting(&self, id: InboundCallId) -> bool {
         self.inbound.is_caller_waiting(id.0)
@@ -549,7 +549,7 @@ impl MessageSession {
         }
     }
 
-    /// Begins the calls and streams that the last input has made possible, and records whether the
+    /// Starts the calls and streams that the last input has made possible, and records whether the
     /// connection is used.
     fn advance(&mut self, now: Timestamp) {
         if let Some(peer) = &self.peer
@@ -573,7 +573,7 @@ impl MessageSession {
         }
     }
 
-    /// Sends the frames that go before all turns. Nothing is added while the socket accepts
+    /// Sends the control frames, which precede all data. Nothing is added while the socket accepts
     /// nothing. Otherwise, a peer that does not read could make frames pile up here.
     fn send_control(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
         if let Some(code) = self.pending_go_away.take() {
@@ -631,8 +631,8 @@ impl MessageSession {
             || credit.streams > self.ours.streams_max / 4
     }
 
-    /// Returns whether `Drain` may be sent. The calls and streams that have begun are sent first,
-    /// because none may begin after it.
+    /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent
+    /// first, because none may start after it.
     fn is_shutdown_due(&self) -> bool {
         let is_due = self.shutdown.has_output() && self.close_reason.is_none();
         is_due && !self.outbound.has_unsent_head() && !self.work.has_unsent_open()

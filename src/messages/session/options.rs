@@ -21,10 +21,11 @@ pub struct SessionOptions {
     pub streams_max: u32,
     /// The most bytes of one stream that wait to be read. At least one is allowed. A stream moves
     /// at most this many bytes in a round trip. It starts with at most 128 KiB, and grows if the
-    /// peer is distant. If streams are carried, it starts with at most 256 KiB.
+    /// round-trip time is high. With native streams, it starts with at most 256 KiB.
     pub stream_window: u32,
-    /// True if a transport with its own streams, such as QUIC, carries the open streams.
-    /// [`Session::poll_native_frame`](super::Session::poll_native_frame) then returns their frames.
+    /// True if each open stream uses a native stream of the transport, as with QUIC.
+    /// [`MessageSession::poll_native_frame`](super::MessageSession::poll_native_frame) then returns
+    /// their frames.
     pub native_streams: bool,
     /// The compression of messages from 1 KiB on, if the peer supports it.
     pub compression: Compression,
@@ -39,7 +40,7 @@ pub struct SessionOptions {
 /// The first window of a stream. It is small, so that messages to a nearby peer wait behind fewer
 /// bytes.
 const INITIAL_WINDOW_LEN_MAX: u32 = 128 * 1024;
-/// The first window of a carried stream. Messages do not wait behind its bytes.
+/// The first window of a native stream. Messages do not wait behind its bytes.
 const NATIVE_WINDOW_LEN_MAX: u32 = 256 * 1024;
 
 impl Default for SessionOptions {

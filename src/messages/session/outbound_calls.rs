@@ -1,15 +1,15 @@
-//! [`OutboundCalls`]: the requests and messages that this end has begun.
+//! [`OutboundCalls`]: the requests and messages that this end has started.
 //!
 //! ```text
-//! waiting ──slot, credit──> sending ──last segment──> sent ──Response, Accepted, Failed──> answered
-//!    └──────────────── cancelled or timed out: Cancel, and its place stays taken until the answer ──┘
+//! waiting ──slot, credit──> sending ──last segment──> sent ──Response, Accepted, Failed──> done
+//!    └─────────── cancelled or timed out: Cancel; the slot stays in use until the response ──┘
 //! ```
 //!
-//! A call reserves one of the peer's places, and room for its whole payload, before its first byte
-//! is sent. Therefore each call that has begun can be finished. [`FairQueue`] chooses the next call.
-//! Numbers on the wire only rise. Therefore a call that others have overtaken gets another number
-//! there. A call counts as not sent until its last segment is sent, because the peer passes only
-//! whole messages to handlers.
+//! A call reserves one of the peer's slots, and credit for its whole payload, before its first byte
+//! is sent. Therefore each call that has started can be finished. [`FairQueue`] chooses the next
+//! call. Wire ids only increase, so a call that others have overtaken gets a new wire id. A call
+//! counts as not sent until its last segment is sent, because the peer passes only whole messages
+//! to handlers.
 
 use std::collections::BTreeMap;
 
@@ -38,9 +38,9 @@ pub(crate) struct OutboundCalls {
     calls: BTreeMap<u64, OutboundCall>,
     queue: FairQueue,
     next_id: u64,
-    /// The highest number on the wire.
+    /// The highest wire id.
     last_wire_id: u64,
-    /// The numbers on the wire of calls that were overtaken.
+    /// The wire ids of overtaken calls, by local id.
     wire_ids: BTreeMap<u64, u64>,
     in_flight: u32,
     window: u32,
@@ -50,7 +50,7 @@ pub(crate) struct OutboundCalls {
 
 #[derive(Debug)]
 pub(crate) struct OutboundCall {
-    /// The number of the call at this end.
+    /// The local id of the call.
     pub(crate) id: u64,
     pub(crate) subject: Bytes,
     pub(crate) message: EncodedPayload,
@@ -94,7 +94,8 @@ impl OutboundCalls {
         self.eager = EagerWindow::new(peer.eager_len);
     }
 
-    /// Adds a call. It begins at once if the peer has room for it and no other call waits.
+    /// Adds a call. It starts at once if the peer has granted credit for it and no other call
+    /// waits.
     pub(crate) fn add(
         &mut self,
         mut call: OutboundCall,
@@ -124,9 +125,9 @@ impl OutboundCalls {
         CallId(id)
     }
 
-    /// Begins the calls for which the peer has room. A call that is too long for the rest of the
-    /// window stops those after it, because it would never get its turn otherwise. A call whose
-    /// subject has used up its share does not stop others.
+    /// Starts the calls for which the peer has granted credit. A call that is too long for the rest
+    /// of the window stops those after it, because it would otherwise starve. A call whose subject
+    /// has used up its share does not stop others.
     pub(crate) fn start_waiting(&mut self, peer: &SessionSettings, work: &mut PendingWork) {
         let mut from = 0;
         while let Some(id) = self.queue.head(from) {
@@ -229,7 +230,7 @@ impl OutboundCalls {
         }
     }
 
-    /// Ends a call because its caller has gone.
+    /// Cancels a call on behalf of its caller.
     pub(crate) fn cancel(&mut self, id: u64, work: &mut PendingWork) {
         let wire_id = self.wire_ids.get(&id).copied();
         self.cancel_wire_id(wire_id.unwrap_or(id), work);
@@ -346,7 +347,7 @@ impl OutboundCalls {
         Ok(())
     }
 
-    /// Ends a one-way call, because a handler has taken it.
+    /// Ends a one-way call, because a handler has accepted it.
     pub(crate) fn handle_accepted(
         &mut self,
         id: u64,
@@ -388,7 +389,7 @@ impl OutboundCalls {
         Ok(())
     }
 
-    /// Ends the calls that have not begun, because this end no longer begins any.
+    /// Ends the calls that have not started, because this end is shutting down.
     pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
         while let Some(id) = self.queue.head(0) {
             let delivery = DeliveryStatus::NotSent;
@@ -396,7 +397,7 @@ impl OutboundCalls {
         }
     }
 
-    /// Returns whether a call has begun, but none of its bytes was sent.
+    /// Returns whether a call has started, but none of its bytes was sent.
     pub(crate) fn has_unsent_head(&self) -> bool {
         self.calls
             .values()
@@ -455,7 +456,7 @@ impl OutboundCalls {
         wire_id
     }
 
-    /// Returns the number of a call on the wire.
+    /// Assigns the wire id of a call.
     fn assign_wire_id(&mut self, id: u64, work: &mut PendingWork) -> u64 {
         if id > self.last_wire_id {
             self.last_wire_id = id;

@@ -1,4 +1,4 @@
-//! [`PendingWork`]: the work that the parts of a session leave for later, as frames, turns, timers and
+//! [`PendingWork`]: the work that the parts of a session queue: frames, send slots, timers and
 //! events.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -8,8 +8,8 @@ use super::flow_control::memory_budget::{BudgetAccount, BudgetPermit, BudgetReso
 use crate::wire::SessionFrame;
 use phalanx_time::Timestamp;
 
-/// The sender of the next segment. The senders take turns, so a sender waits for at most one
-/// segment of each other sender.
+/// The sender of the next segment. The senders are served round-robin, so a sender waits for at
+/// most one segment of each other sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendSlot {
     Request(u64),
@@ -33,8 +33,8 @@ pub(crate) struct ReturnedCredit {
     pub(crate) streams: u32,
 }
 
-/// The work that is left. `control` cannot grow without limit, because each request and each stream
-/// puts only a few frames there. Everything else is a turn.
+/// The queued work of a session. `control` cannot grow without limit, because each request and each
+/// stream puts only a few frames there. Payloads wait as send slots.
 #[derive(Debug, Default)]
 pub(crate) struct PendingWork {
     pub(crate) control: VecDeque<(u64, SessionFrame)>,
@@ -44,7 +44,7 @@ pub(crate) struct PendingWork {
     pub(crate) credit: ReturnedCredit,
     /// The access to the budget of the peer's key, until the connection ends.
     pub(crate) account: Option<BudgetAccount>,
-    /// The frames of open streams, if the transport carries each stream separately.
+    /// The frames of open streams, if the transport has native streams.
     pub(crate) native_frames: Option<VecDeque<(u64, SessionFrame)>>,
 }
 
@@ -83,14 +83,14 @@ impl PendingWork {
         frames.push_back((id, frame));
     }
 
-    /// Returns whether there are frames for the transport to carry.
+    /// Returns whether there are frames for native streams.
     pub(crate) fn has_native_frames(&self) -> bool {
         self.native_frames
             .as_ref()
             .is_some_and(|frames| !frames.is_empty())
     }
 
-    /// Records that both ends know a stream. The transport can then carry it.
+    /// Records that both ends know a stream. The transport can then open a native stream for it.
     pub(crate) fn open_native_stream(&mut self, id: u64) {
         if let Some(carried) = &mut self.native_frames {
             carried.push_back((id, SessionFrame::Opened));

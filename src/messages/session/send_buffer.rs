@@ -1,5 +1,5 @@
-//! [`SendBuffer`]: bytes that wait to be sent. Short pieces are copied together, and long ones are
-//! not copied.
+//! [`SendBuffer`]: bytes that wait to be sent. Short pieces are coalesced, and long ones are not
+//! copied.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::wire::SessionFrame;
 
-/// Pieces below this length are copied together, because a separate piece costs more than a copy.
+/// Pieces below this length are coalesced, because a separate piece costs more than a copy.
 const COALESCED_LEN_MAX: usize = 4 * 1024;
 
 /// Bytes that wait to be sent.

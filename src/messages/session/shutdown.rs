@@ -1,15 +1,15 @@
-//! [`GracefulShutdown`]: the regular end of a connection.
+//! [`GracefulShutdown`]: the graceful shutdown of a connection.
 //!
 //! ```text
 //! this end                                  peer
-//!   | begins nothing more                     |
-//!   | Drain --------------------------------> | begins nothing more
-//!   | <-------------------------------- Drain |
-//!   |      both finish what is under way      |
-//!   | Farewell -----------------------------> |
+//!   | starts no calls or streams              |
+//!   | Shutdown -----------------------------> | starts no calls or streams
+//!   | <----------------------------- Shutdown |
+//!   |  both finish open calls and streams     |
+//!   | GoAway -------------------------------> |
 //! ```
 //!
-//! An end drains a connection if its application asks for that, or the peer does, or if the
+//! An end shuts a connection down at the request of its application or of the peer, or if the
 //! connection was not used for the idle timeout.
 
 use std::time::Duration;
@@ -25,15 +25,15 @@ pub(crate) struct GracefulShutdown {
     idle_timeout: Duration,
     /// The time since which there is no call and no stream, or `None` while there is one.
     pub(crate) idle_since: Option<Timestamp>,
-    /// True after this end has decided to begin nothing more.
+    /// This end has started the shutdown.
     is_started: bool,
-    /// True after the peer was told that.
+    /// This end has sent `Shutdown`.
     is_shutdown_sent: bool,
-    /// True after the peer has said that it begins nothing more.
+    /// The peer has sent `Shutdown`.
     is_shutdown_received: bool,
-    /// True after this end has finished all calls and streams, and has told the peer.
+    /// This end has finished its calls and streams, and has sent `GoAway`.
     is_go_away_sent: bool,
-    /// True after the peer has said the same.
+    /// The peer has reported that its calls and streams are finished.
     is_go_away_received: bool,
 }
 
@@ -71,15 +71,15 @@ impl GracefulShutdown {
         Ok(())
     }
 
-    /// Tells the peer that this end begins nothing more.
+    /// Sends `Shutdown`.
     pub(crate) fn transmit(&mut self, out: &mut SendBuffer) {
         self.is_shutdown_sent = true;
         out.push_frame(0, &SessionFrame::Shutdown);
     }
 
     /// Returns whether the connection may end, because this end has nothing left to do. If there
-    /// were carried streams, both ends must send `GoAway`, because the last bytes of these
-    /// streams may still be on the way.
+    /// were native streams, both ends must send `GoAway`, because the last bytes of these streams
+    /// may still be on the way.
     pub(crate) fn poll_close(&mut self, has_native_streams: bool, out: &mut SendBuffer) -> bool {
         let can_close = !has_native_streams || self.is_go_away_received;
         if !can_close && !self.is_go_away_sent {
@@ -95,22 +95,22 @@ impl GracefulShutdown {
         !has_native_streams || self.is_go_away_sent
     }
 
-    /// Returns whether the peer must still be told.
+    /// Returns whether `Shutdown` must still be sent.
     pub(crate) const fn has_output(&self) -> bool {
         self.is_started && !self.is_shutdown_sent
     }
 
-    /// Returns whether both ends may begin calls and streams.
+    /// Returns whether both ends may start calls and streams.
     pub(crate) const fn is_open(&self) -> bool {
         !self.is_started && !self.is_shutdown_received
     }
 
-    /// Returns whether the peer begins nothing more.
+    /// Returns whether the peer has sent `Shutdown`.
     pub(crate) const fn is_shutdown_received(&self) -> bool {
         self.is_shutdown_received
     }
 
-    /// Returns whether each end knows that the other begins nothing more.
+    /// Returns whether both ends have sent `Shutdown`.
     pub(crate) const fn is_agreed(&self) -> bool {
         self.is_shutdown_sent && self.is_shutdown_received
     }

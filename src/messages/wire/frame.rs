@@ -26,7 +26,7 @@ pub enum PayloadEncoding {
 pub struct RequestHead {
     /// The subject, which has 1 to [`SUBJECT_LEN_MAX`] bytes of valid UTF-8.
     pub subject: Bytes,
-    /// True if the caller wants an answer, and not only that a handler takes the message.
+    /// True if the caller wants a reply, and not only an acknowledgement.
     pub wants_reply: bool,
     /// The remaining time of the caller, in milliseconds.
     pub remaining_ms: u32,
@@ -53,7 +53,7 @@ pub struct ResponseHead {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RemoteFailure {
-    /// The caller gave up first. No handler will see the call, or its reply is dropped.
+    /// The caller cancelled first. No handler will see the call, or its reply is dropped.
     Cancelled,
     /// The handler failed.
     HandlerFailed(String),
@@ -68,7 +68,7 @@ pub enum RemoteFailure {
         /// The longest reply that the receiver accepts.
         max: u32,
     },
-    /// The time limit of the call has passed.
+    /// The call has timed out.
     TimedOut,
 }
 
@@ -77,15 +77,15 @@ pub enum RemoteFailure {
 pub enum SessionFrame {
     /// The limits of the sender. This is its first frame, and comes only once.
     Settings(SessionSettings),
-    /// Asks the receiver to answer with the same number.
+    /// Requests a `Pong` with the same token.
     Ping(u64),
     /// Answers a `Ping`.
     Pong(u64),
-    /// The sender begins nothing more on this connection. Open calls and streams go on.
+    /// The sender starts no more calls or streams on this connection. Open calls and streams go on.
     Shutdown,
     /// The sender closes the connection. Nothing follows.
     GoAway(RefusalCode),
-    /// The places and bytes that the receiver of this frame may use again.
+    /// The slots and bytes that the receiver of this frame may use again.
     Credit {
         /// Bytes of requests.
         requests: u32,
@@ -94,17 +94,17 @@ pub enum SessionFrame {
         /// New streams.
         streams: u32,
     },
-    /// Begins a call.
+    /// Starts a call.
     Request(RequestHead, Bytes),
     /// Continues the payload of a call.
     RequestMore(Bytes),
-    /// The caller has given up.
+    /// The caller has cancelled the call.
     Cancel,
-    /// Begins a reply.
+    /// Starts a reply.
     Response(ResponseHead, Bytes),
     /// Continues the payload of a reply.
     ResponseMore(Bytes),
-    /// A handler has taken the call, and no reply was wanted.
+    /// A handler has accepted the call, and no reply was wanted.
     Accepted,
     /// There will be no reply.
     Failed(RemoteFailure),

@@ -1,5 +1,5 @@
-//! The frames on a *message connection* after both ends are proven. They carry calls and streams,
-//! and control their flow.
+//! The frames on a *message connection* after both ends are authenticated. They carry calls and
+//! streams, and control their flow.
 //!
 //! | module | owns |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! [`ByteGauge`]: a sum of bytes. [`GaugeGuard`]: one part of it, which ends when it is dropped.
+//! [`ByteGauge`]: a sum of bytes. [`GaugeGuard`]: one part of it, which is released on drop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) struct ByteGauge(Arc<AtomicUsize>);
 
 impl ByteGauge {
-    /// Returns the sum of all charges.
+    /// Returns the sum of all guards.
     pub(crate) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,9 +1,9 @@
-//! [`FairQueue`]: the calls of each subject, both those that wait for room at the peer and those that
-//! have begun.
+//! [`FairQueue`]: the calls of each subject, both those that wait for credit and those that have
+//! started.
 //!
 //! Calls begin in the order in which they came, with one exception. A subject whose handlers are
-//! stuck must not use up the room that others need. Therefore the open calls of a subject are at
-//! most as many as there are free places, and use at most half of the window.
+//! stuck must not use up the credit that others need. Therefore the open calls of a subject are at
+//! most as many as there are free slots, and use at most half of the window.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,23 +12,23 @@ use bytes::Bytes;
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
     by_subject: BTreeMap<Bytes, SubjectQueue>,
-    /// The first call of each line.
+    /// The first waiting call of each subject.
     heads: BTreeSet<u64>,
 }
 
-/// The line of one subject.
+/// The queue of one subject.
 #[derive(Debug, Default)]
 struct SubjectQueue {
     waiting: BTreeSet<u64>,
     in_flight: u32,
-    /// Bytes of calls that have begun. Only the peer knows how many of them a handler has taken.
+    /// Bytes of calls that have started. Only the peer knows how many of them a handler has taken.
     len: u64,
 }
 
-/// The room at the peer.
+/// The credit that the peer has granted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerCredit {
-    /// The number of calls that may begin.
+    /// The number of calls that may start.
     pub(crate) slots: u32,
     /// The number of bytes that the peer accepts now.
     pub(crate) window: u32,
@@ -59,13 +59,13 @@ impl FairQueue {
         }
     }
 
-    /// Records that a waiting call begins.
+    /// Records that a waiting call starts.
     pub(crate) fn start(&mut self, id: u64, subject: &Bytes, len: u32) {
         self.start_unqueued(subject, len);
         self.remove(id, subject);
     }
 
-    /// Records that a call begins without having waited.
+    /// Records that a call starts without having waited.
     pub(crate) fn start_unqueued(&mut self, subject: &Bytes, len: u32) {
         let queue = self.by_subject.entry(subject.clone()).or_default();
         queue.in_flight += 1;
@@ -77,7 +77,7 @@ impl FairQueue {
         self.heads.is_empty()
     }
 
-    /// Records the end of a call that had begun.
+    /// Records the end of a call that had started.
     pub(crate) fn finish(&mut self, subject: &Bytes, len: u32) {
         if let Some(queue) = self.by_subject.get_mut(subject) {
             queue.in_flight -= 1;
@@ -86,12 +86,12 @@ impl FairQueue {
         }
     }
 
-    /// Returns the first waiting call of any subject, starting with this number.
+    /// Returns the first waiting call of any subject, starting at this id.
     pub(crate) fn head(&self, from: u64) -> Option<u64> {
         self.heads.range(from..).next().copied()
     }
 
-    /// Returns whether a subject may begin a call of this length, because enough room stays free
+    /// Returns whether a subject may start a call of this length, because enough credit stays free
     /// for others.
     pub(crate) fn is_fair(&self, subject: &Bytes, len: u32, credit: PeerCredit) -> bool {
         let Some(queue) = self.by_subject.get(subject) else {

@@ -28,7 +28,7 @@ const RESERVED_REPLY_LEN: usize = 4 << 20;
 /// A part of a budget that has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BudgetResource {
-    /// Bytes of the peer's requests, from their head until their answer is sent.
+    /// Bytes of the peer's requests, from their head until their response is sent.
     Requests,
     /// Bytes of the peer's replies that have arrived in part.
     Replies,
@@ -128,7 +128,7 @@ struct Reservation {
 }
 
 impl Reservation {
-    /// Changes the amount of a granted ticket, even beyond the limit.
+    /// Changes the amount of a granted reservation, even beyond the limit.
     fn resize(&mut self, amount: usize) {
         if amount != self.amount {
             let mut pool = self.budget.pool(self.resource);
@@ -244,7 +244,7 @@ pub(crate) struct BudgetAccount {
     eager_replies: EagerWindow,
     premature: ByteGauge,
     backlog: Reservation,
-    /// The permission to offer the next call.
+    /// The permission to dispatch the next call.
     next_call: Option<BudgetPermit>,
     /// The permission of the last call, until its handler has had the chance to reply.
     previous_call: Option<BudgetPermit>,
@@ -353,7 +353,7 @@ impl BudgetAccount {
         self.backlog.resize(len);
     }
 
-    /// Returns whether a call may be offered now. If not, a grant of the backlog follows.
+    /// Returns whether a call may be dispatched now. If not, a grant of the backlog follows.
     pub(crate) fn begin_call(&mut self) -> bool {
         self.previous_call = None;
         if self.next_call.is_none() {

@@ -1,15 +1,15 @@
-//! [`ChunkQueue`]: the waiting bytes of one direction of a stream. Short pieces are copied together, so
+//! [`ChunkQueue`]: the waiting bytes of one direction of a stream. Short pieces are coalesced, so
 //! that they use no more memory than their bytes.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// Pieces below this length are copied together. A longer piece of a read buffer keeps the whole
-/// buffer alive, so this length bounds the memory per waiting byte.
+/// Pieces below this length are coalesced. A longer piece of a read buffer keeps the whole buffer
+/// alive, so this length bounds the memory per waiting byte.
 pub(crate) const COPIED_LEN_MAX: usize = 48 * 1024;
 
-/// Pieces are gathered up to this length.
+/// Pieces are coalesced up to this length.
 const COALESCED_LEN: usize = 64 * 1024;
 
 /// Waiting bytes.

@@ -2,15 +2,15 @@
 //!
 //! ```text
 //! opener                                 acceptor
-//!   |---- Open{subject} ------------------->|   one of the acceptor's places is taken
+//!   |---- Open{subject} ------------------->|   uses one of the acceptor's slots
 //!   |<--- Opened, or Rejected --------------|
-//!   |<=== Data, as far as Window says ====>|   both ways, independently
-//!   |---- Fin, or Reset ------------------->|   this direction is over
-//!   |<--- Stop -----------------------------|   "I read no more": answered with Reset, unless all is sent
+//!   |<=== Data, limited by Window =========>|   both ways, independently
+//!   |---- Fin, or Reset ------------------->|   this direction is closed
+//!   |<--- Stop -----------------------------|   stop sending: Reset follows, unless all is sent
 //! ```
 //!
-//! Each direction has its own window, so a stream that is not read does not delay others. A place
-//! is free again after both directions have ended, and the last bytes were read or dropped.
+//! Each direction has its own window, so a stream that is not read does not delay others. A slot is
+//! free again after both directions have ended, and the last bytes were read or dropped.
 
 pub(super) mod buffer;
 pub(super) mod state;
@@ -97,7 +97,7 @@ impl StreamTable {
         StreamId(id)
     }
 
-    /// Opens the waiting streams for which the peer has places.
+    /// Opens the waiting streams for which the peer has slots.
     pub(crate) fn start_waiting(&mut self, work: &mut PendingWork) {
         while self.slots > 0
             && let Some(id) = self.waiting.pop_first()
@@ -185,7 +185,7 @@ impl StreamTable {
         self.handle_open_result(id, "Rejected", result, work)
     }
 
-    /// Handles the peer's answer to a stream that this end opened. This end may have dropped the
+    /// Handles the peer's response to a stream that this end opened. This end may have dropped the
     /// stream in the meantime.
     fn handle_open_result(
         &mut self,
@@ -363,7 +363,7 @@ impl StreamTable {
         if work.native_frames.is_some()
             && matches!(stream.opening, StreamOpenState::Requested { .. })
         {
-            // The transport carries no bytes of it before the peer has answered.
+            // The transport has no native stream for it before the peer has responded.
             return;
         }
         if stream.outbound.is_open() {
@@ -420,7 +420,7 @@ impl StreamTable {
         Ok(())
     }
 
-    /// Records that the transport has taken bytes of a stream that it carries.
+    /// Records that the transport has flushed bytes of a native stream.
     pub(crate) fn handle_flushed(&mut self, id: u64, len: u32, work: &mut PendingWork) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.outbound.handle_flushed(len);
@@ -459,9 +459,9 @@ impl StreamTable {
         !self.windows.is_empty()
     }
 
-    /// Returns the next credit for a stream. A window is large if the peer is distant, or if no
-    /// calls use the connection. Otherwise it is small, because calls wait behind the bytes of
-    /// streams.
+    /// Returns the next credit for a stream. A window is large if the round-trip time is high, or
+    /// if no calls use the connection. Otherwise it is small, because calls wait behind the bytes
+    /// of streams.
     pub(crate) fn poll_window(&mut self, is_large: bool) -> Option<(u64, u32)> {
         let window = if is_large {
             self.window_max
@@ -558,8 +558,8 @@ impl StreamTable {
             .map_or(StreamError::Finished, StreamError::Closed)
     }
 
-    /// Lets a stream send its waiting bytes. They are sent at its next turn, or at once if the
-    /// transport carries the stream.
+    /// Lets a stream send its waiting bytes. They are sent in its next send slot, or at once on a
+    /// native stream.
     fn queue(id: u64, stream: &mut StreamState, work: &mut PendingWork) {
         if let Some(native) = &mut work.native_frames {
             while let Some(bytes) = stream.outbound.next_native_segment() {

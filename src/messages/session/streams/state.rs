@@ -69,11 +69,11 @@ pub(crate) struct StreamState {
 
 #[derive(Debug)]
 pub(crate) enum StreamOpenState {
-    /// This end opens the stream, but the peer has no place for it yet.
+    /// This end opens the stream, but the peer has no slot for it yet.
     Waiting { subject: Bytes, deadline: Timestamp },
-    /// This end opens the stream, but the peer has not answered yet.
+    /// This end opens the stream, but the peer has not responded yet.
     Requested { deadline: Timestamp },
-    /// The peer opens the stream, but this end has not answered yet.
+    /// The peer opens the stream, but this end has not responded yet.
     Incoming,
     /// The stream was accepted.
     Open,
@@ -104,15 +104,15 @@ pub enum ReadOutcome {
 pub(crate) struct SendHalf {
     waiting: ChunkQueue,
     waiting_share: BudgetShare,
-    /// The most bytes that wait for the transport, if that carries the stream. They use the memory
-    /// of this end, so the peer's credit must not be their only limit.
+    /// The most bytes that wait in the transport on a native stream. They use the memory of this
+    /// end, so the peer's credit must not be their only limit.
     native_window: u32,
     /// The number of bytes that wait for the transport.
     native_len: u32,
     native_share: BudgetShare,
     pub(crate) credit: u32,
     state: SendState,
-    /// True while a writer waits for room.
+    /// True while a writer waits for buffer space.
     is_blocked: bool,
 }
 
@@ -224,13 +224,13 @@ impl StreamState {
 }
 
 impl SendHalf {
-    /// Records that the transport has taken bytes.
+    /// Records that the transport has flushed bytes.
     pub(crate) fn handle_flushed(&mut self, len: u32) {
         self.native_len = self.native_len.saturating_sub(len);
         self.native_share.set(self.native_len as usize);
     }
 
-    /// Returns the next bytes for a transport that carries the stream.
+    /// Returns the next bytes for a native stream.
     pub(crate) fn next_native_segment(&mut self) -> Option<Bytes> {
         let window = self.native_share.window(self.native_window, BUDGET_LEN);
         let max = window.saturating_sub(self.native_len);
@@ -390,7 +390,7 @@ impl RecvHalf {
         }
     }
 
-    /// Stops reading. Returns whether the peer must be told.
+    /// Stops reading. Returns whether `Stop` must be sent.
     pub(crate) fn stop(&mut self) -> bool {
         let was_stopped = std::mem::replace(&mut self.is_stopped, true);
         self.received.clear();

@@ -1,4 +1,4 @@
-//! Tests of streams that share a budget, and of the credit of carried streams.
+//! Tests of streams that share a budget, and of the credit of native streams.
 
 use super::*;
 use crate::wire::WINDOW_LEN_MAX;

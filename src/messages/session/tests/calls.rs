@@ -249,8 +249,8 @@ fn shutdown_finishes_open_calls_and_refuses_new_streams() {
     }
 }
 
-/// A call may have begun, but none of its bytes was sent, when its end wants to drain the
-/// connection.
+/// A call may have started, but none of its bytes was sent, when its end starts a graceful
+/// shutdown.
 #[test]
 fn started_calls_are_sent_before_shutdown_frame() {
     let mut pair = SessionPair::new(SessionOptions::default());

@@ -54,7 +54,7 @@ fn stuck_subject_uses_at_most_half_window() {
         }
         let used = received_calls(&mut pair).len() * len;
         assert!(used <= 1_000 && used > 1_000 - len, "{used} by {len}");
-        // However other subjects use the rest, the longest message still finds room.
+        // However other subjects use the rest, the longest message still gets credit.
         for len in [10, 1_000, 990, 1_000] {
             pair.call("other", vec![0; len].into(), true);
             let received = pair.received_call();
@@ -64,7 +64,7 @@ fn stuck_subject_uses_at_most_half_window() {
     }
 }
 
-/// Calls that handlers have begun do not use the window, however long they take.
+/// Calls that handlers have started do not use the window, however long they take.
 #[test]
 fn subject_that_releases_credit_is_not_throttled() {
     let mut pair = SessionPair::new(OPTIONS);
@@ -98,7 +98,7 @@ fn overtaken_calls_complete_cancel_and_time_out() {
         pair.dialer.events(),
         [completed(stuck[0], Ok(Bytes::new()))]
     );
-    // The ninth call gets the free place.
+    // The ninth call gets the free slot.
     let ninth = pair.received_call().id;
     assert!(ninth > last);
     pair.respond(ninth, Ok(Bytes::from_static(b"late")));

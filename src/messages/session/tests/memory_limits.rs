@@ -148,7 +148,7 @@ fn rejected_stream_flood_uses_bounded_memory() {
         }
         check(&mut end);
     }
-    // A place is given back only when an answer is written. Therefore a peer that opens more
+    // A slot is given back only when a response is written. Therefore a peer that opens more
     // streams makes this end write.
     assert!(end.out.len() <= 3 * BURST_LEN);
 }

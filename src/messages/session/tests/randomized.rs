@@ -76,7 +76,7 @@ struct EndpointModel {
     accepted_numbers: BTreeSet<u64>,
     unsent: BTreeSet<u64>,
     acknowledged: BTreeSet<u64>,
-    /// The peer's calls that wait for an answer.
+    /// The peer's calls that wait for a response.
     unanswered: Vec<CallReceived>,
     accepted: Vec<InboundCallId>,
     streams: BTreeMap<StreamId, StreamModel>,
@@ -104,7 +104,7 @@ struct RandomSessionRun {
     seed: u64,
     /// True if no end drops a stream at random. In that case, everything must arrive.
     is_lossless: bool,
-    /// True if one end drains the connection at some time.
+    /// True if one end shuts the connection down at some time.
     has_shutdown: bool,
 }
 
