@@ -1,4 +1,5 @@
-//! [`CertFileInspection`]: the contents of a certificate file for people, and whether nodes accept it.
+//! [`CertFileInspection`]: the contents of a certificate file for display, and whether nodes accept
+//! it.
 
 use std::path::Path;
 
@@ -122,7 +123,7 @@ fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(),
 }
 
 impl CertificateInfo {
-    /// Returns the facts of a certificate from a member, or `None` if it cannot be read.
+    /// Parses a certificate from a member, or `None` if it cannot be read.
     #[must_use]
     pub fn of(der: &[u8]) -> Option<Self> {
         let certificate = ParsedCertificate::from_der(der).ok()?;

@@ -1,15 +1,15 @@
-//! The certificates that a node trusts, and those with which it proves who it is.
+//! The certificates that a node trusts, and those with which it authenticates itself.
 //!
-//! [`TlsContext`] has a node's certificates, private key and trusted certificates. They are loaded and
-//! checked together, and never change after that. `TlsContext` creates the configurations of rustls,
-//! with the verifiers of this package. It also verifies the certificates of other nodes, and signs
-//! and verifies introductions.
+//! [`TlsContext`] has a node's certificates, private key and trusted certificates. They are loaded
+//! and checked together, and never change after that. `TlsContext` creates the configurations of
+//! rustls, with the verifiers of this package. It also verifies the certificates of other nodes,
+//! and signs and verifies identities.
 //!
 //! The package opens no sockets and resolves no names. It does not notice that files have changed,
-//! because `phalanx-node` does that. It does not read the contents of introductions, because
+//! because `phalanx-node` does that. It does not read the contents of signed identities, because
 //! `phalanx-protocol` does that.
 //!
-//! # Why the verifier is ours
+//! # Why this package has its own verifier
 //!
 //! The certificate file of a node has the node's certificate first and then its chain. Every
 //! certificate in it is trusted, as in Zeebe. rustls cannot do this for two reasons. It refuses
@@ -22,23 +22,20 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `store::options`, `load::error`, `load::input`, `x509::pem`, `load::key`, `load::decrypt`, `load::format` | the way from files and settings to certificates and a key; each error names the file and its format |
-//! | `store::credentials`, `verify::truststore`, `store::system_roots` | the node's own certificate, and the trusted ones |
-//! | `verify::revocation` | the public keys whose certificates are refused |
-//! | `x509::certificate`, `x509::distinguished_name`, `x509::names`, `x509::der` | the facts of one certificate |
-//! | `verify::path`, `x509::name_constraints`, `verify::identity` | the two decisions: whether a path leads to a trusted certificate, and which member may use the certificate |
-//! | `store::previous_anchors` | the trusted certificates of former files, while certificates change |
-//! | `tls::config` | the configurations of rustls, which ask `verify` |
-//! | `tls::signed_identity`, `x509::signature`, `verify::signature_cache` | signed introductions, and signatures that need no second check |
-//! | `store::candidate_chain`, `issue`, `issue::dev`, `inspect`, `store::ca_key_scan`, `tls::client_auth` | certificates that are not in use yet, and functions for the command line |
-//! | `verify::verified_peer`, `verify::error`, `store::warning`, `x509::fingerprint`, `load::secret` | small types that the API returns or takes |
+//! | `x509` | parsing of PEM, DER, certificates and names; signature checks |
+//! | `load` | reading of files, inline text and private keys; errors that name the file and its format |
+//! | `verify` | the truststore, path building, revocation, and the rules for member ids |
+//! | `store` | the configuration, the node's own credentials, system roots and warnings |
+//! | `tls` | the rustls configurations and verifiers, and signed identities |
+//! | `context` | [`TlsContext`], which combines these, and certificate rotation |
+//! | `issue`, `inspect` | creation and inspection of certificates, for the command line |
 //!
 //! Begin with `verify::path`, which is a pure function of truststore, certificates, role and time.
 //!
 //! # Invariants
 //!
-//! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`]. Code that skips
-//!   the check does not compile.
+//! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`]. Code that
+//!   skips the check does not compile.
 //! * There is only TLS 1.3, without resumption and without early data.
 //! * For each decision, a peer can cause at most 64 checks of signatures.
 //!

@@ -36,8 +36,8 @@ use phalanx_time::Timestamp;
 /// A node's credentials and truststore, which were checked together. Clones are cheap, and a value
 /// never changes.
 ///
-/// If the trust changes, there is a new `TlsContext` with new configurations. Existing connections keep
-/// the old one.
+/// A reload creates a new `TlsContext` with new configurations. Existing connections keep the old
+/// one.
 #[derive(Clone)]
 pub struct TlsContext {
     inner: Arc<TlsContextInner>,
@@ -62,8 +62,8 @@ impl TlsContext {
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] for the first input that is missing, cannot be read, has wrong contents, has
-    /// expired, or contradicts another one.
+    /// [`CertLoadError`] for the first input that is missing, cannot be read, has wrong contents,
+    /// has expired, or contradicts another one.
     pub fn load(
         options: &TlsConfig,
         now: Timestamp,
@@ -184,8 +184,8 @@ impl TlsContext {
         Ok((context, warnings))
     }
 
-    /// Returns the same trust, but with this clock for the dates of certificates in handshakes. If
-    /// `random` is given, handshakes take their random bytes from it.
+    /// Returns the same context, but with this clock for the dates of certificates in handshakes.
+    /// If `random` is given, handshakes take their random bytes from it.
     #[must_use]
     pub fn with_runtime(
         &self,
@@ -225,8 +225,8 @@ impl TlsContext {
         truststore.check_revocation(other.chain()).is_err()
     }
 
-    /// Shares the memory of valid signatures with other nodes of this process. Only the first call
-    /// has an effect.
+    /// Shares a signature cache with other nodes of this process. Only the first call has an
+    /// effect.
     pub fn set_signature_cache(&self, cache: SignatureCache) {
         self.inner.truststore.set_signature_cache(cache);
     }
@@ -243,7 +243,7 @@ impl TlsContext {
         Fingerprint::of(self.inner.credentials.leaf().spki())
     }
 
-    /// Returns the subject of the node's own certificate, for people.
+    /// Returns the subject of the node's own certificate, for display.
     #[must_use]
     pub fn subject(&self) -> String {
         self.inner.credentials.leaf().subject().to_string()
@@ -308,17 +308,17 @@ impl TlsContext {
         self.inner.truststore.anchors().len()
     }
 
-    /// Returns the TLS 1.3 configuration for one accepted connection. It presents [`TlsContext::chain`],
-    /// and asks for a client certificate according to [`TlsConfig::client_auth`]. Check the
-    /// verdict as soon as the handshake is complete, because a refused certificate does not stop
-    /// the handshake.
+    /// Returns the TLS 1.3 configuration for one accepted connection. It presents
+    /// [`TlsContext::chain`], and asks for a client certificate according to
+    /// [`TlsConfig::client_auth`]. Check the verdict as soon as the handshake is complete, because
+    /// a refused certificate does not stop the handshake.
     #[must_use]
     pub fn server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
         self.server_config_for(TlsTransport::Tcp)
     }
 
-    /// Like [`TlsContext::server_config`], but for a QUIC connection. It uses [`ALPN_QUIC`](crate::ALPN_QUIC), one key
-    /// exchange and one cipher suite.
+    /// Like [`TlsContext::server_config`], but for a QUIC connection. It uses
+    /// [`ALPN_QUIC`](crate::ALPN_QUIC), one key exchange and one cipher suite.
     #[must_use]
     pub fn quic_server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
         self.server_config_for(TlsTransport::Quic)
@@ -369,19 +369,19 @@ impl TlsContext {
         self.inner.truststore.identity().matching(&names, member_id)
     }
 
-    /// Returns the TLS 1.3 configuration for one dialled connection. It verifies the server, and
-    /// presents [`TlsContext::chain`] if the server asks for it. You can pass any server name to rustls,
-    /// because it is neither sent nor checked. `hosts` are the names that resolve to the address.
-    /// If host names are verified, the certificate must have one of them. If the list is empty, the
-    /// server's introduction has its host. Check the verdict as soon as the handshake is complete,
-    /// because a refused certificate does not stop the handshake.
+    /// Returns the TLS 1.3 configuration for one dialed connection. It verifies the server, and
+    /// presents [`TlsContext::chain`] if the server asks for it. You can pass any server name to
+    /// rustls, because it is neither sent nor checked. `hosts` are the names that resolve to the
+    /// address. If host names are verified, the certificate must have one of them. If the list is
+    /// empty, the server's signed identity has its host. Check the verdict as soon as the handshake
+    /// is complete, because a refused certificate does not stop the handshake.
     #[must_use]
     pub fn client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Tcp)
     }
 
-    /// Like [`TlsContext::client_config`], but for a QUIC connection. It uses [`ALPN_QUIC`](crate::ALPN_QUIC), one key exchange
-    /// and one cipher suite.
+    /// Like [`TlsContext::client_config`], but for a QUIC connection. It uses
+    /// [`ALPN_QUIC`](crate::ALPN_QUIC), one key exchange and one cipher suite.
     #[must_use]
     pub fn quic_client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Quic)
@@ -412,7 +412,7 @@ impl TlsContext {
     }
 
     /// Verifies the certificates that a peer has presented, as far as this is possible before its
-    /// introduction. The peer's own certificate must be the first.
+    /// signed identity. The peer's own certificate must be the first.
     ///
     /// # Errors
     ///
@@ -426,8 +426,8 @@ impl TlsContext {
         self.verify_claims(chain, role, &PeerClaims::default(), now)
     }
 
-    /// Like [`TlsContext::verify_peer`], but also checks the peer's statements about itself, which are
-    /// known after its introduction.
+    /// Like [`TlsContext::verify_peer`], but also checks the peer's claims, which are known after
+    /// its signed identity.
     ///
     /// # Errors
     ///
@@ -444,7 +444,7 @@ impl TlsContext {
     }
 
     /// Checks this node's own certificate like a node with the same identity rules, if this node
-    /// makes this claim.
+    /// makes these claims.
     ///
     /// # Errors
     ///
@@ -457,17 +457,17 @@ impl TlsContext {
         rules.authorize(&subject, &names, claims)
     }
 
-    /// Reads a chain file that might replace the present one. Its private key is not needed.
+    /// Reads a chain file that might replace the current one. Its private key is not needed.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if it is not a chain file, or if every peer would refuse its first certificate
-    /// `now`.
+    /// [`CertLoadError`] if it is not a chain file, or if every peer would refuse its first
+    /// certificate `now`.
     pub fn candidate(&self, pem: &[u8], now: Timestamp) -> Result<CandidateChain, CertLoadError> {
         CandidateChain::new(&self.inner.truststore, pem, now)
     }
 
-    /// Signs the encoded fields of an introduction with the certificate's key.
+    /// Signs the encoded identity claims with the certificate's key.
     ///
     /// # Errors
     ///
@@ -476,12 +476,12 @@ impl TlsContext {
         signed_identity::sign(&self.inner.credentials, fields)
     }
 
-    /// Verifies an introduction. First its certificates are verified as those of a server that may
-    /// make this claim, and then its signature.
+    /// Verifies a signed identity. First its certificates are verified as those of a server that
+    /// may make these claims, and then its signature.
     ///
     /// # Errors
     ///
-    /// [`VerifyError`]. The introduction must be refused.
+    /// [`VerifyError`]. The signed identity must be refused.
     pub fn verify_identity(
         &self,
         fields: &[u8],

@@ -1,5 +1,5 @@
-//! Trust while certificate files change. The [`TlsContext`] of the new files also has the trusted
-//! certificates of former ones.
+//! Certificate rotation. The [`TlsContext`] of the new files also has the trusted certificates of
+//! the previous files.
 
 use std::sync::Arc;
 
@@ -14,21 +14,21 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
 use phalanx_time::Timestamp;
 
-/// The number of shown certificates that are searched for the next one.
+/// The number of presented certificates that are searched for the next one.
 const NEXT_SEARCH_MAX: usize = 8;
 
 /// A trusted certificate that is no longer in the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviousAnchor {
-    /// Its subject, for people.
+    /// Its subject, for display.
     pub subject: String,
     /// The fingerprint of the certificate.
     pub fingerprint: Fingerprint,
 }
 
 impl TlsContext {
-    /// Returns the same trust, but with the trusted certificates of `previous` too. The rules of the
-    /// present files apply to them, and they are tried last.
+    /// Returns the same context, but with the trusted certificates of `previous` too. The rules of
+    /// the current files apply to them, and they are tried last.
     #[must_use]
     pub fn with_previous(&self, previous: &Self) -> Self {
         let truststore = self
@@ -43,8 +43,8 @@ impl TlsContext {
         }
     }
 
-    /// Returns the same trust, but with the certificate and key of `other`. TLS shows to peers that
-    /// the certificate of these files is the next one.
+    /// Returns the same context, but with the certificate and key of `other`. The TLS chain
+    /// announces that the certificate of these files is the next one.
     #[must_use]
     pub fn with_credentials_of(&self, other: &Self) -> Self {
         let files = &self.inner.credentials;
@@ -57,15 +57,15 @@ impl TlsContext {
         }
     }
 
-    /// Returns the certificates that the node shows in TLS. These are [`TlsContext::chain`], followed by
-    /// the next ones.
+    /// Returns the certificates that the node sends in the TLS handshake. These are
+    /// [`TlsContext::chain`], followed by the next ones.
     #[must_use]
     pub fn tls_chain(&self) -> &[CertificateDer<'static>] {
         self.inner.credentials.tls_chain()
     }
 
-    /// Returns whether a peer that is not trusted shows that its next certificate would be trusted.
-    /// This proves nothing, but a node may wait for it.
+    /// Returns whether a peer that is not trusted announces a next certificate that would be
+    /// trusted. This proves nothing, but a node may wait for it.
     #[must_use]
     pub fn would_trust_next(
         &self,
@@ -77,7 +77,7 @@ impl TlsContext {
             ParsedCertificate::from_der(der).is_ok_and(|one| check_v3_ca(&one).is_err())
         };
         let mut others = 1..tls_chain.len().min(NEXT_SEARCH_MAX);
-        // Only one certificate is verified, because a hostile peer may show many.
+        // Only one certificate is verified, because a malicious peer may send many.
         let next = others.find(|at| is_leaf(&tls_chain[*at]));
         next.is_some_and(|at| self.verify_peer(&tls_chain[at..], role, now).is_ok())
     }
@@ -170,8 +170,8 @@ mod tests {
         assert_eq!(new.previous_anchors().count(), 0);
     }
 
-    /// A node that has only new files meets a node that has them too, but still presents its former
-    /// certificate.
+    /// A node that has only new files meets a node that has them too, but still presents its
+    /// previous certificate.
     #[test]
     fn tls_chain_announces_next_certificate() {
         let old = issued("old", "a");

@@ -183,7 +183,7 @@ impl Ca {
         &self.certificates[0]
     }
 
-    /// Returns the subject of its certificate, for people.
+    /// Returns the subject of its certificate, for display.
     #[must_use]
     pub fn subject(&self) -> String {
         self.own().subject().to_string()

@@ -1,8 +1,8 @@
 //! Certificates for a cluster on one machine. Their CA exists only while they are made.
 //!
-//! They are for development and demonstrations. Their organization is [`DEV_ORGANIZATION`], and nodes
-//! that start with them log a warning. The CA's key is never written, so nobody can add a node to
-//! such a cluster later. To add one, make new certificates for all nodes.
+//! They are for development and demonstrations. Their organization is [`DEV_ORGANIZATION`], and
+//! nodes that start with them log a warning. The CA's key is never written, so nobody can add a
+//! node to such a cluster later. To add one, make new certificates for all nodes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

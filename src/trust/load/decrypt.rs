@@ -51,8 +51,8 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
 ///
 /// # Errors
 ///
-/// [`CertLoadErrorKind`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly one
-/// private key.
+/// [`CertLoadErrorKind`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly
+/// one private key.
 pub(crate) fn pkcs12(
     bytes: &[u8],
     passphrase: &str,

@@ -17,7 +17,7 @@ use crate::x509::pem::PemError;
 /// starting ends.
 #[non_exhaustive]
 pub struct CertLoadError {
-    /// The input with the problem.
+    /// The source that failed to load.
     pub cert_source: CertSource,
     /// Its file as an absolute path, or `None` for bytes in memory.
     pub file: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub struct CertLoadError {
     pub kind: CertLoadErrorKind,
 }
 
-/// The inputs from which trust is loaded.
+/// The sources of certificates and keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CertSource {
@@ -75,7 +75,7 @@ pub enum CertLoadErrorKind {
         "certificate {position}, which begins in line {line}, cannot be used, because {problem}. Replace it"
     )]
     BadCertificate {
-        /// Its place among the certificates of the file, from 1.
+        /// Its position among the certificates of the file, from 1.
         position: usize,
         /// The line of its `BEGIN`, from 1.
         line: usize,
@@ -162,8 +162,8 @@ pub enum CertLoadErrorKind {
         /// The error of the system.
         detail: String,
     },
-    /// With system roots, strangers could join, because there is neither an identity rule nor the
-    /// host name of a contact point.
+    /// With system roots, any publicly trusted certificate could join, because there is neither an
+    /// identity rule nor the host name of a contact point.
     #[error(
         "anybody can get a certificate of the system's CAs, so nodes need an identity rule or the host of a contact point, but there is neither. Set peerIdentity or initialContactPoints, or list the CA of the cluster in the chain file"
     )]

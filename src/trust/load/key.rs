@@ -28,8 +28,8 @@ type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key cannot
-/// sign a TLS 1.3 handshake.
+/// [`CertLoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key
+/// cannot sign a TLS 1.3 handshake.
 pub(crate) fn load(
     input: &CertInput,
     passphrase: Option<&Secret>,

@@ -15,14 +15,14 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use phalanx_time::Timestamp;
 
-/// A chain file that is not in use yet. It takes the place of the present one in the checks.
+/// A chain file that is not in use yet. It replaces the current one in the checks.
 pub struct CandidateChain {
     path: Vec<CertificateDer<'static>>,
     truststore: Truststore,
 }
 
 impl CandidateChain {
-    /// Reads a chain file. It replaces the certificates that `current` has from the present chain
+    /// Reads a chain file. It replaces the certificates that `current` has from the current chain
     /// file, and keeps all others.
     pub(crate) fn new(
         current: &Truststore,
@@ -42,13 +42,13 @@ impl CandidateChain {
         })
     }
 
-    /// Returns the certificates that the node would send. See [`crate::Trust::chain`].
+    /// Returns the certificates that the node would send. See [`crate::TlsContext::chain`].
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.path
     }
 
-    /// Checks whether the node would trust these certificates of a member that makes this claim.
+    /// Checks whether the node would trust these certificates of a member that makes these claims.
     ///
     /// # Errors
     ///

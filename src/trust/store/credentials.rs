@@ -20,7 +20,7 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{self, belongs_to};
 use phalanx_time::Timestamp;
 
-/// The certificate and the key with which a node proves who it is.
+/// The certificate and the key with which a node authenticates itself.
 #[derive(Clone)]
 pub(crate) struct NodeCredentials {
     leaf: ParsedCertificate,
@@ -36,7 +36,8 @@ impl NodeCredentials {
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] like [`read_pair`], or if every other node would refuse the certificate `now`.
+    /// [`CertLoadError`] like [`read_pair`], or if every other node would refuse the certificate
+    /// `now`.
     pub(crate) fn read(
         chain: &CertInput,
         key: &CertInput,
@@ -56,7 +57,8 @@ impl NodeCredentials {
         Ok((credentials, certificates))
     }
 
-    /// Returns the same credentials, but TLS also shows the next certificate, if there is one.
+    /// Returns the same credentials, but the TLS chain also has the next certificate, if there is
+    /// one.
     pub(crate) fn with_next(&self, next: Option<&Self>) -> Self {
         let next = next.map(|next| next.path.clone()).unwrap_or_default();
         let tls_chain = [self.path.clone(), next].concat();
@@ -71,13 +73,13 @@ impl NodeCredentials {
         &self.leaf
     }
 
-    /// Returns the certificates that prove the node, its own first.
+    /// Returns the certificates that authenticate the node, its own first.
     pub(crate) fn chain(&self) -> &[CertificateDer<'static>] {
         &self.path
     }
 
-    /// Returns the certificates that the node shows in TLS. These are the same, followed by the
-    /// next ones if there are any.
+    /// Returns the certificates that the node sends in the TLS handshake. These are the same,
+    /// followed by the next ones if there are any.
     pub(crate) fn tls_chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
@@ -157,5 +159,5 @@ pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer
         .collect()
 }
 
-/// The most certificates that an introduction may have.
+/// The most certificates that a signed identity may have.
 const PRESENTED_MAX: usize = 16;

@@ -1,5 +1,5 @@
-//! The configured certificates of a node: its own credentials, the system roots, candidate chains, and
-//! warnings about them.
+//! The configured certificates of a node: its own credentials, the system roots, candidate chains,
+//! and warnings about them.
 
 #[cfg(feature = "issue")]
 pub(crate) mod ca_key_scan;

@@ -26,7 +26,7 @@ pub struct TlsConfig {
     pub key_store: Option<KeyStore>,
     /// The password of the private key, if it is encrypted.
     pub passphrase: Option<Passphrase>,
-    /// The reaction if others can read the file of the private key.
+    /// The policy if others can read the file of the private key.
     pub key_permissions: KeyPermissionPolicy,
     /// A PEM file with further trusted certificates, or `None`.
     pub trusted_certificates: Option<PathBuf>,
@@ -41,7 +41,7 @@ pub struct TlsConfig {
     pub contact_hosts: Vec<String>,
     /// The identity rules.
     pub identity: PeerIdentityConfig,
-    /// The setting for client certificates in the TLS handshake.
+    /// The policy for client certificates (mutual TLS) in the TLS handshake.
     pub client_auth: ClientAuth,
     /// True if connections need a hybrid key exchange with ML-KEM.
     pub require_post_quantum: bool,
@@ -79,7 +79,7 @@ pub enum Passphrase {
     Literal(Secret),
 }
 
-/// The reaction if others than the owner can change the file of a private key, or others than the
+/// The policy if others than the owner can change the file of a private key, or others than the
 /// owner and group can read it. This has no effect on systems without such permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -93,8 +93,9 @@ pub enum KeyPermissionPolicy {
     Warn,
 }
 
-/// The setting for client certificates in the TLS handshake. Introductions prove clients in any
-/// case. With a certificate in the handshake, strangers are refused one step earlier.
+/// The policy for client certificates (mutual TLS) in the TLS handshake. The signed identity
+/// authenticates a client in any case. With mutual TLS, unauthenticated peers are refused one step
+/// earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ClientAuth {

@@ -47,8 +47,8 @@ impl SystemRootsSelector<'_> {
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if they are switched on and there are none, or if there is neither an identity
-    /// rule nor a contact point.
+    /// [`CertLoadError`] if they are switched on and there are none, or if there is neither an
+    /// identity rule nor a contact point.
     pub(crate) fn load(
         &self,
         warnings: &mut Vec<TlsWarning>,

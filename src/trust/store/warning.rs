@@ -261,8 +261,8 @@ pub(crate) fn expiry_warnings(
     warnings
 }
 
-/// Returns whether a certificate expires within 30 days. If its whole life is shorter than 90 days,
-/// the last third of its life counts instead.
+/// Returns whether a certificate expires within 30 days. If its lifetime is shorter than 90 days,
+/// the last third of its lifetime counts instead.
 fn expires_soon(certificate: &ParsedCertificate, now: Timestamp) -> bool {
     let validity = certificate.validity();
     let lifetime = validity.not_after.saturating_since(validity.not_before);

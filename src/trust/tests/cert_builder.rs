@@ -1,4 +1,4 @@
-//! Certificates for tests, written byte by byte. Some have version 1, errors or hostile contents
+//! Certificates for tests, written byte by byte. Some have version 1, errors or malicious contents
 //! that no library would write.
 
 use aws_lc_rs::rand::SystemRandom;
@@ -9,7 +9,7 @@ use crate::x509::der::{SEQUENCE, tlv};
 use crate::{CertLoadError, TlsContext, TlsPem, TlsWarning};
 use phalanx_time::Timestamp;
 
-/// 2026-01-01, the present time in these tests.
+/// 2026-01-01, the current time in these tests.
 pub(crate) const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
 /// A P-256 key.
@@ -255,7 +255,7 @@ pub(crate) fn node(certificates: &[&CertificateDer<'_>], key: &TestKey) -> TlsCo
     load(&chain_file(certificates), &key.pem()).unwrap().0
 }
 
-/// Loads a chain file and a key file, at the present time of these tests.
+/// Loads a chain file and a key file, at the current time of these tests.
 pub(crate) fn load(chain: &str, key: &str) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),

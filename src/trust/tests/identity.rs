@@ -1,4 +1,5 @@
-//! The member ids that a certificate may use, before and after its owner has introduced itself.
+//! The member ids that a certificate may use, before and after its owner has sent its signed
+//! identity.
 
 use super::*;
 

@@ -40,7 +40,7 @@ fn presented_chain_has_only_issuers_of_leaf() {
     assert_eq!(node(&[&alone, &other], &own_key).chain(), [alone]);
 }
 
-/// This is the most that an introduction may have.
+/// This is the most that a signed identity may have.
 #[test]
 fn at_most_sixteen_certificates_are_presented() {
     let root_key = TestKey::new();

@@ -1,5 +1,5 @@
-//! Tests of the single rules with forged certificates. If a rule accepts more than stock webpki,
-//! its test shows that and the limits.
+//! Tests of the single rules with hand-built certificates. If a rule accepts more than stock
+//! webpki, its test shows that and the limits.
 
 use proptest::prelude::*;
 use rustls::NamedGroup;
@@ -178,7 +178,7 @@ fn intermediate_without_root_can_be_anchor() {
 #[test]
 fn certificate_signed_by_leaf_is_rejected() {
     for version in [CertBuilder::v1, CertBuilder::v3] {
-        // In the certificates of the common instructions, the CA and all nodes have the same name.
+        // In the certificates of common tutorials, the CA and all nodes have the same name.
         let pki = TestPki::new(&CertBuilder::v1("same", "same"));
         let own_key = TestKey::new();
         let own = version("same", "same").sign(&own_key, &pki.root_key);
@@ -194,8 +194,8 @@ fn certificate_signed_by_leaf_is_rejected() {
     }
 }
 
-/// Returns copies of a certificate with one error each, and the reason of the refusal. The place in
-/// the path does not matter.
+/// Returns copies of a certificate with one error each, and the reason of the refusal. The position
+/// in the path does not matter.
 fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
     let with = |extension| valid.clone().with(extension);
     let critical = extension(&[0x2a, 3], true, &[5, 0]);
@@ -437,7 +437,7 @@ fn name_constraints_are_enforced() {
 fn name_constraints_cover_common_name_used_by_rule() {
     let permitted = permitted_dns("a.test");
     let excluded = excluded_dns("b.test");
-    // The last two values tell whether it matches a rule for common names, and whether OpenSSL
+    // The last two values say whether it matches a rule for common names, and whether OpenSSL
     // accepts it.
     let rows = [
         ("node-1.a.test", None, &permitted, true, true),

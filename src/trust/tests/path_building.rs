@@ -4,8 +4,8 @@
 use super::*;
 use crate::x509::der::{SEQUENCE, tlv};
 
-/// This is the most common mistake with instructions whose questions are answered with Enter. The
-/// chain files lack the CA, and all certificates have the same name.
+/// This is the most common mistake with tutorials that accept openssl's defaults. The chain files
+/// lack the CA, and all certificates have the same name.
 #[test]
 fn missing_ca_is_reported_despite_equal_subjects() {
     let root_key = TestKey::new();

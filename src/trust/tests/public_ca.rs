@@ -130,7 +130,7 @@ fn publicly_trusted_certificate_passes_if_pinned_or_matched() {
     assert_refused(&context, &[&outsider], "identity");
 }
 
-/// A rule with the member id lets a certificate pass the handshake. The introduction is checked
+/// A rule with the member id lets a certificate pass the handshake. The signed identity is checked
 /// later.
 #[test]
 fn publicly_trusted_certificate_must_match_member_id_rule() {

@@ -1,4 +1,4 @@
-//! Introductions with each kind of key that a node may have.
+//! Signed identities with each kind of key that a node may have.
 
 use rcgen::{CertificateParams, KeyPair, SignatureAlgorithm};
 
@@ -93,7 +93,7 @@ fn identity_signature_fails_with_other_scheme_or_certificate() {
     );
 }
 
-/// The certificates are verified as those of a server, even if the peer has dialled.
+/// The certificates are verified as those of a server, even if the peer has dialed.
 #[test]
 fn signed_identity_needs_server_auth_usage() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));

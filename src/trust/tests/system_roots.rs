@@ -100,8 +100,8 @@ fn system_roots_accept_only_contact_point_hosts() {
     assert_refused(&context, &[&v1], "name-mismatch");
 }
 
-/// An identity rule also limits strangers, with or without contact points. In that case, only the
-/// rule decides.
+/// An identity rule also restricts publicly trusted certificates, with or without contact points.
+/// In that case, only the rule decides.
 #[test]
 fn system_roots_accept_identity_rule_matches() {
     let setup = SystemRootsFixture::new();

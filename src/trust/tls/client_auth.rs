@@ -121,10 +121,10 @@ impl ClientCertVerifier for RevocationVerifier {
     }
 }
 
-/// The mistake of a client that got no connection.
+/// The reason why the TLS handshake of a client failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientHandshakeFailure {
-    /// The mistake of the client.
+    /// The client's error.
     pub cause: &'static str,
     /// The remedy.
     pub remedy: &'static str,

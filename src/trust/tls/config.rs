@@ -1,8 +1,8 @@
 //! The configurations of rustls, which use the verifier of this package. They allow only TLS 1.3,
 //! without resumption and early data.
 //!
-//! Resumption would skip the verifier, because a ticket stays valid after a change of trust.
-//! Therefore there are no tickets and no session cache. A resolver returns the node's own
+//! Resumption would skip the verifier, because a ticket stays valid after the truststore has
+//! changed. Therefore there are no tickets and no session cache. A resolver returns the node's own
 //! certificate, because rustls would otherwise parse it with webpki, which refuses version 1. Each
 //! connection has its own configuration, because it has its own [`PeerVerdict`].
 

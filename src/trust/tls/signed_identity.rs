@@ -1,4 +1,4 @@
-//! Introductions: the statements of a node about itself, signed with the key of its certificate.
+//! Signed identities: the claims of a node about itself, signed with the key of its certificate.
 //!
 //! This module sees only the bytes of the fields. Admission decodes and checks them. The signature
 //! covers
@@ -28,7 +28,7 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{TLS13_SCHEMES, verify_message};
 use phalanx_time::Timestamp;
 
-/// A signature by the key of a certificate.
+/// The signature over a node's identity claims, made with the key of its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentitySignature {
     /// The SignatureScheme of TLS (RFC 8446 §4.2.3). TLS 1.3 must allow it for handshakes.
@@ -43,7 +43,7 @@ pub struct IdentitySignature {
 #[error("the private key could not sign")]
 pub struct SignError(#[source] Option<rustls::Error>);
 
-/// The proof that an introduction was verified. This includes its certificates and its signature.
+/// Proof that a signed identity was verified. This includes its certificates and its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedIdentitySignature {
     fields_sha256: [u8; 32],

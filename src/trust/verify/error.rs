@@ -12,7 +12,7 @@ use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The reason why a peer's certificates or its signature were refused.
 ///
-/// The text is only for the log of this node. A peer that is not proven gets at most
+/// The text is only for the log of this node. An unauthenticated peer gets at most
 /// [`VerifyError::reason`]. If there were several paths, this is the most helpful failure.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]

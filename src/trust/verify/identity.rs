@@ -5,9 +5,9 @@
 //! the new form. Names without a rule are not checked.
 //!
 //! `{memberId}` in a rule stands for the id that the peer claims. The id is escaped, so that its
-//! characters have no special meaning. The peer sends its id in its introduction, after the
+//! characters have no special meaning. The peer sends its id in its signed identity, after the
 //! handshake. A rule with `{memberId}` cannot be checked earlier. Therefore a certificate passes
-//! the handshake if only such a rule could match it, and the introduction is checked later.
+//! the handshake if only such a rule could match it, and the signed identity is checked later.
 //!
 //! The sources are RFC 6125 §6.4 (host names), SPIFFE X509-SVID §2 (one URI) and RFC 3986 §2.3
 //! (characters that need no escape in a URI).
@@ -78,7 +78,7 @@ pub enum IdentityRuleKind {
     Uri,
 }
 
-/// The mistake in a rule.
+/// The reason why an identity rule is invalid.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum IdentityRuleError {
@@ -98,10 +98,10 @@ pub enum IdentityRuleError {
 
 phalanx_time::debug_as_text! { IdentityRuleError; }
 
-/// The statements of a peer about itself, as far as they are known.
+/// The claims of a peer about itself, as far as they are known.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerClaims<'a> {
-    /// Its member id, or `None` before its introduction.
+    /// Its member id, or `None` before its signed identity.
     pub member_id: Option<&'a str>,
     /// The hosts at which it is reached. If host names are verified, its certificate must have one
     /// of them. An empty list means that none is known.
@@ -161,7 +161,7 @@ impl IdentityRules {
     ///
     /// # Errors
     ///
-    /// The wrong rule, and its mistake.
+    /// The invalid rule and its error.
     pub(crate) fn new(
         options: &PeerIdentityConfig,
     ) -> Result<Self, (IdentityRuleKind, String, IdentityRuleError)> {
@@ -331,7 +331,7 @@ impl IdentityRule {
         }
     }
 
-    /// Returns the rule with the escaped id, or `None` if the id is not possible at this place.
+    /// Returns the rule with the escaped id, or `None` if the id is not possible at this position.
     fn expand(&self, id: &str) -> Option<String> {
         let escaped = match self.kind {
             IdentityRuleKind::CommonName => regex_lite::escape(id),

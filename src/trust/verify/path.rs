@@ -4,7 +4,7 @@
 //! A peer is accepted if the truststore has its certificate, or if a path of signatures leads from
 //! it to a trusted CA, through CAs that the peer sent (RFC 5280 §6.1). Names only suggest
 //! candidates, and signatures decide. A wrong candidate does not end the search, and the error has
-//! the most helpful failure. The search has limits, so a hostile chain costs at most about 25 ms.
+//! the most helpful failure. The search has limits, so a malicious chain costs at most about 25 ms.
 //!
 //! `docs/SECURITY.md` lists the differences from stock webpki, with their reasons.
 
@@ -204,7 +204,7 @@ struct PathBuilder<'a> {
     leaf: &'a ParsedCertificate,
     role: PeerRole,
     now: Timestamp,
-    /// The intermediates of the present path, the issuer of the peer's certificate first.
+    /// The intermediates of the current path, the issuer of the peer's certificate first.
     path: Vec<&'a ParsedCertificate>,
     /// The number of signature checks so far.
     checks: usize,
@@ -220,7 +220,7 @@ impl<'a> PathBuilder<'a> {
         listed.or_else(|| self.find_anchor(self.leaf))
     }
 
-    /// Finds a trusted certificate above `child`, the last certificate of the present path. `path`
+    /// Finds a trusted certificate above `child`, the last certificate of the current path. `path`
     /// then has the intermediates.
     fn find_anchor(&mut self, child: &'a ParsedCertificate) -> Option<&'a TrustedCertificate> {
         let mut known = false;
@@ -279,7 +279,7 @@ impl<'a> PathBuilder<'a> {
         !is_name_collision
     }
 
-    /// Checks that `issuer` has signed `child`, and may do so at this place. The signature is
+    /// Checks that `issuer` has signed `child`, and may do so at this position. The signature is
     /// checked first, so that another certificate with the same name causes no misleading error.
     fn check_issued(
         &mut self,

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::x509::certificate::sha256;
 
-/// Signatures that were valid. Clones share the same memory.
+/// Signatures that were valid. Clones share the cache.
 ///
 /// A signature depends only on its bytes, so the result is the same for every truststore and at
 /// every time. Everything else is verified each time. This helps simulations of a thousand nodes,
-/// which would otherwise verify each introduction a thousand times.
+/// which would otherwise verify each signed identity a thousand times.
 #[derive(Clone, Debug, Default)]
 pub struct SignatureCache(Arc<Mutex<BTreeSet<[u8; 32]>>>);
 

@@ -2,7 +2,7 @@
 //!
 //! The certificates of the node's own chain file come first, then those of
 //! `trustedCertificatesPath`, then the system's roots if they are used. Subjects and serial numbers
-//! are not used as keys, because common instructions create certificates with equal ones.
+//! are not used as keys, because common tutorials create certificates with equal ones.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -28,11 +28,11 @@ pub(crate) struct Truststore {
     /// get must have one of them.
     contact_hosts: Vec<ServerName<'static>>,
     revocations: RevokedKeys,
-    /// The memory of valid signatures, if the nodes of this process share one.
+    /// The signature cache, if the nodes of this process share one.
     signature_cache: OnceLock<SignatureCache>,
 }
 
-/// One trusted certificate.
+/// A trust anchor.
 #[derive(Clone, Debug)]
 pub(crate) struct TrustedCertificate {
     certificate: ParsedCertificate,
@@ -86,7 +86,7 @@ impl Truststore {
         &self.revocations
     }
 
-    /// Sets the shared memory of valid signatures, unless one is already set.
+    /// Sets the shared signature cache, unless one is already set.
     pub(crate) fn set_signature_cache(&self, cache: SignatureCache) {
         let _already = self.signature_cache.set(cache);
     }

@@ -1,4 +1,4 @@
-//! [`VerifiedPeer`]: the proof that a peer's certificates were verified, and facts about them.
+//! [`VerifiedPeer`]: the proof that a peer's certificates were verified, and their details.
 //! [`PeerVerdict`]: the result of that check in one handshake.
 
 use std::sync::{Arc, OnceLock};
@@ -31,11 +31,11 @@ struct VerifiedPeerInner {
 pub struct MatchedAnchor {
     /// Its source.
     pub origin: AnchorOrigin,
-    /// Its subject, for people.
+    /// Its subject, for display.
     pub subject: String,
     /// Its fingerprint.
     pub fingerprint: Fingerprint,
-    /// True if it is the peer's own certificate, byte for byte.
+    /// True if the peer's own certificate is in the truststore, byte for byte.
     pub is_pinned: bool,
 }
 
@@ -84,8 +84,8 @@ impl VerifiedPeer {
         &self.0.key
     }
 
-    /// Returns the subject of the peer's certificate, escaped and shortened. It is only for people,
-    /// because subjects are not unique.
+    /// Returns the subject of the peer's certificate, escaped and shortened. It is only for
+    /// display, because subjects are not unique.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.0.subject

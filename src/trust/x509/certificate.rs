@@ -1,10 +1,10 @@
-//! [`ParsedCertificate`]: the facts of one X.509 certificate that the rules of this package need. They
-//! are read once, and owned.
+//! [`ParsedCertificate`]: the fields of one X.509 certificate that the rules of this package need.
+//! They are read once, and owned.
 //!
 //! The source is RFC 5280 §4. Parsing is as strict as webpki's. It refuses repeated extensions,
 //! trailing bytes, extensions in a version 1 certificate, and an inner signature algorithm that
-//! differs from the outer one. Unlike webpki, it reads version 1, because common instructions
-//! create such certificates. [`crate::verify::path`] decides how they may be used.
+//! differs from the outer one. Unlike webpki, it reads version 1, because common tutorials create
+//! such certificates. [`crate::verify::path`] decides how they may be used.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,7 +23,7 @@ use super::distinguished_name::DistinguishedName;
 use super::peer_role::PeerRole;
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// The facts of one certificate.
+/// A parsed certificate.
 #[derive(Clone)]
 pub(crate) struct ParsedCertificate {
     der: CertificateDer<'static>,
@@ -378,7 +378,7 @@ fn timestamp(time: ASN1Time) -> Timestamp {
     Timestamp::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
 }
 
-/// Returns the SHA-256 hash, which identifies certificates, keys and statements.
+/// Returns the SHA-256 hash, which identifies certificates, keys and identity claims.
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     digest(&SHA256, bytes)
         .as_ref()

@@ -1,5 +1,5 @@
-//! [`NameConstraints`]: the names for which a CA may sign certificates (RFC 5280 §4.2.1.10), as far as
-//! webpki does not check them.
+//! [`NameConstraints`]: the names for which a CA may sign certificates (RFC 5280 §4.2.1.10), as far
+//! as webpki does not check them.
 //!
 //! webpki refuses all names if there are constraints of directory names or URIs. CAs of companies
 //! often have them, so this module checks them. webpki checks the others: DNS names, addresses, and

@@ -152,7 +152,7 @@ impl CertNames {
         }
     }
 
-    /// Returns a host as text for people. It marks an address among the DNS names, because this
+    /// Returns a host as text for display. It marks an address among the DNS names, because this
     /// common mistake is hard to see.
     fn display_host(&self, host: &str) -> String {
         let shown = sanitize(host);

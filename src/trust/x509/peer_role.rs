@@ -5,9 +5,9 @@ use std::fmt;
 /// The end of the TLS connection that sent the certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PeerRole {
-    /// The peer has dialled this node, and presented a client certificate.
+    /// The peer has dialed this node, and presented a client certificate.
     Client,
-    /// This node has dialled the peer. Introductions are also verified in this role.
+    /// This node has dialed the peer. Signed identities are also verified in this role.
     Server,
 }
 

@@ -1,4 +1,4 @@
-//! Signatures. Certificates, handshakes and introductions use the same cryptography provider.
+//! Signatures. Certificates, handshakes and signed identities use the same cryptography provider.
 //!
 //! This module has no cryptography of its own. The algorithms are those of rustls' aws-lc-rs
 //! provider, which refuses SHA-1 and RSA below 2048 bits. They are called through webpki's raw

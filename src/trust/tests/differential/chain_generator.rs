@@ -1,5 +1,5 @@
 //! [`ChainSpec`]: the description of a chain. It can be drawn at random, simplified, and built from
-//! forged certificates.
+//! hand-built certificates.
 
 use rand::{Rng, RngExt};
 
@@ -16,8 +16,8 @@ pub(super) struct ChainSpec {
     /// The other certificates that the peer sends, and their order.
     pub(super) sent: SentChainOrder,
     pub(super) role: PeerRole,
-    /// True if all certificates have the same name, like those of instructions with default
-    /// answers.
+    /// True if all certificates have the same name, like those of tutorials that accept openssl's
+    /// defaults.
     pub(super) same_names: bool,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum CaFlag {
     Yes(Option<u8>),
 }
 
-/// The position of the present time in the validity.
+/// The position of the current time in the validity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValidityCase {
     Within,

@@ -1,9 +1,9 @@
 //! Compares the verifier with stock webpki on thousands of generated chains. The results must be
-//! equal, except for the departures in `docs/SECURITY.md`.
+//! equal, except for the differences listed in `docs/SECURITY.md`.
 //!
-//! Each departure can correct a chain, so that the departure does not apply any more. A different
-//! result is explained only if both verifiers accept the corrected chain. The first result that is
-//! not explained is simplified, and printed with its seed.
+//! Each documented difference can fix a chain, so that the difference does not apply any more. A
+//! different result is explained only if both verifiers accept the corrected chain. The first
+//! result that is not explained is simplified, and printed with its seed.
 
 mod chain_generator;
 mod webpki_differences;
@@ -24,7 +24,7 @@ use crate::verify::path;
 use crate::verify::truststore::Truststore;
 use crate::x509::signature;
 
-/// The seed. `PHALANX_CHAINS_SEED=7 cargo test chains_are_judged` tests other chains.
+/// The seed. `PHALANX_CHAINS_SEED=7 cargo test generated_chains` tests other chains.
 const SEED: u64 = 20_260_101;
 const CHAINS: usize = 4_000;
 
@@ -83,8 +83,8 @@ fn generated_chains_match_webpki_except_documented_differences() {
     }
 }
 
-/// Returns the departures that explain a difference, if they do. Both verifiers must accept the
-/// chain after the corrections.
+/// Returns the documented differences that explain a mismatch, if they do. Both verifiers must
+/// accept the chain after the corrections.
 fn explanation(
     plan: &ChainSpec,
     direction: Strictness,

@@ -1,4 +1,4 @@
-//! The departures from webpki in `docs/SECURITY.md`. Each has a function that corrects a chain.
+//! The differences from webpki in `docs/SECURITY.md`. Each has a function that corrects a chain.
 
 use std::fmt;
 
@@ -46,8 +46,8 @@ impl PartialEq for WebpkiDifference {
 }
 
 pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
-    // This departure must be the first, because it makes an end-entity certificate out of a trusted
-    // one.
+    // This difference must be the first, because it makes an end-entity certificate out of a
+    // trusted one.
     WebpkiDifference {
         name: "a listed certificate is that peer",
         direction: Strictness::Laxer,
