@@ -17,8 +17,8 @@ pub enum DeliveryStatus {
 impl fmt::Display for DeliveryStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotSent => "no handler has got it",
-            Self::Unknown => "a handler may have got it",
+            Self::NotSent => "no handler has received it",
+            Self::Unknown => "a handler may have received it",
         })
     }
 }
@@ -51,7 +51,7 @@ pub enum MessageError {
     },
     /// The member has no handler for the subject.
     #[error(
-        "the member has no handler for the subject; register one there, and keep its registration"
+        "the member has no handler for the subject; register one there, and keep its `HandlerGuard`"
     )]
     NoHandler,
     /// This node has stopped, or is about to.
@@ -81,7 +81,7 @@ pub enum MessageError {
         max: usize,
     },
     /// The timeout has expired.
-    #[error("timed out ({delivery}); `Messenger::request_within` allows more time")]
+    #[error("timed out ({delivery}); `Messenger::request_with_timeout` allows more time")]
     TimedOut {
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
@@ -217,16 +217,16 @@ pub enum ProtocolViolationError {
         max: u32,
     },
     /// The peer sent bytes for which it had no credit.
-    #[error("more bytes than there was credit for: {0}")]
+    #[error("flow control limit exceeded: {0}")]
     Credit(&'static str),
     /// The peer sent a frame that is not allowed in this state.
-    #[error("{0} out of place")]
+    #[error("unexpected {0}")]
     Unexpected(&'static str),
     /// The peer sent bytes that are not a valid frame.
-    #[error("a frame that is none")]
+    #[error("malformed frame")]
     Malformed(#[from] WireError),
     /// The peer sent a message that cannot be decompressed.
-    #[error("a compressed message is not what was announced")]
+    #[error("a message does not decompress to its announced length")]
     Decompress,
 }
 

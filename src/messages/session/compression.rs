@@ -38,7 +38,7 @@ pub struct EncodedPayload {
 /// A compressed payload differs from the announced one. This is the sender's fault, and the
 /// connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a compressed message is not what was announced")]
+#[error("a message does not decompress to its announced length")]
 pub struct DecompressError;
 
 impl EncodedPayload {

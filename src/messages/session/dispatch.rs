@@ -161,7 +161,7 @@ impl MessageSession {
                 if work.native_frames.is_some() =>
             {
                 Err(ProtocolViolationError::Unexpected(
-                    "a frame of a carried stream",
+                    "frame of a native stream",
                 ))
             }
             SessionFrame::Data(_)
@@ -186,14 +186,14 @@ impl MessageSession {
         let may_be_first = matches!(frame, SessionFrame::Settings(_) | SessionFrame::GoAway(_));
         if is_first && !may_be_first || !is_first && matches!(frame, SessionFrame::Settings(_)) {
             return Err(ProtocolViolationError::Unexpected(
-                "Settings, or what stands for them",
+                "frame: Settings must come first, and only once",
             ));
         }
         if self.shutdown.is_shutdown_received()
             && matches!(frame, SessionFrame::Request(..) | SessionFrame::Open(_))
         {
             return Err(ProtocolViolationError::Unexpected(
-                "a call or stream behind Drain",
+                "call or stream after Shutdown",
             ));
         }
         let theirs = self.peer_parity();
@@ -223,7 +223,7 @@ impl MessageSession {
         };
         is_valid
             .then_some(())
-            .ok_or(ProtocolViolationError::Unexpected("a number"))
+            .ok_or(ProtocolViolationError::Unexpected("frame id"))
     }
 
     fn handle_connection_frame(
@@ -268,7 +268,7 @@ impl MessageSession {
                 self.inbound.handle_credit(replies, &mut self.work)?;
                 self.streams.handle_credit(streams);
             }
-            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
+            _ => return Err(ProtocolViolationError::Unexpected("frame")),
         }
         Ok(())
     }

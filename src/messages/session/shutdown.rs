@@ -65,7 +65,7 @@ impl GracefulShutdown {
 
     pub(crate) const fn handle_shutdown(&mut self) -> Result<(), ProtocolViolationError> {
         if self.is_shutdown_received {
-            return Err(ProtocolViolationError::Unexpected("Drain"));
+            return Err(ProtocolViolationError::Unexpected("Shutdown"));
         }
         self.is_shutdown_received = true;
         Ok(())

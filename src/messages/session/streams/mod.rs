@@ -388,7 +388,7 @@ impl StreamTable {
                 Ok(())
             } else {
                 Err(ProtocolViolationError::Unexpected(
-                    "a frame of an unknown stream",
+                    "frame of an unknown stream",
                 ))
             };
         };
@@ -414,7 +414,7 @@ impl StreamTable {
                     .ok_or(ProtocolViolationError::Credit("stream"))?;
                 Self::queue(id, stream, work);
             }
-            _ => return Err(ProtocolViolationError::Unexpected("a frame")),
+            _ => return Err(ProtocolViolationError::Unexpected("frame")),
         }
         self.remove_if_closed(id, work);
         Ok(())

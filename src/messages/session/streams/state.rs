@@ -209,9 +209,7 @@ impl StreamState {
         work: &mut PendingWork,
     ) -> Result<(), ProtocolViolationError> {
         if self.inbound.end.replace(end).is_some() {
-            return Err(ProtocolViolationError::Unexpected(
-                "a second end of a stream",
-            ));
+            return Err(ProtocolViolationError::Unexpected("second end of a stream"));
         }
         if let RecvEnd::Reset(_) = end {
             self.inbound.received.clear();
@@ -355,7 +353,7 @@ impl RecvHalf {
     pub(crate) fn push(&mut self, bytes: Bytes) -> Result<bool, ProtocolViolationError> {
         if self.end.is_some() {
             return Err(ProtocolViolationError::Unexpected(
-                "Data behind the end of a stream",
+                "Data after the end of a stream",
             ));
         }
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);

@@ -143,7 +143,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
         },
     },
     WebpkiDifference {
-        name: "an anchor is held to what it says",
+        name: "the dates and extensions of an anchor are enforced",
         direction: Strictness::Stricter,
         fix: |plan| {
             each_anchor(plan, |facts| {
