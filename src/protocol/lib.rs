@@ -2,13 +2,13 @@
 //! that authenticate datagrams, and has the state machine that a node runs. It reads no clock, no
 //! socket and no source of randomness.
 //!
-//! | floor | module | owns |
+//! | layer | module | owns |
 //! |---|---|---|
 //! | 1 | [`crypto`] | the gossip keys, the tag of a datagram, replay windows |
-//! | 2 | [`admission`] | the handshake that proves both ends of a connection, and joins |
+//! | 2 | [`admission`] | the handshake that authenticates both ends of a connection, and joins |
 //! | 3 | [`membership`] | the state machine, with failure detection from `phalanx-gossip` |
 //!
-//! A module imports only from floors below it. A test checks this.
+//! A module imports only from lower layers. A test checks this.
 //!
 //! `phalanx-gossip` has the wire format and failure detection, and `phalanx-trust` verifies
 //! certificates. Sockets and clocks belong to the program that drives this package. This is
@@ -20,7 +20,7 @@
 //!
 //! # Invariants
 //!
-//! * Keys, pages of the view and metadata are sent only over proven connections.
+//! * Keys, pages of the view and metadata are sent only over authenticated connections.
 //! * If an input returns an error, nothing has changed, except for what the error says.
 //! * Every table has a limit, and every wait has a deadline.
 //!

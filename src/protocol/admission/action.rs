@@ -1,4 +1,4 @@
-//! [`AdmissionAction`] has everything that admission asks its parent to do, or reports to it.
+//! [`AdmissionAction`] is the output of admission: requests and reports to its parent.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use phalanx_time::Timestamp;
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum AdmissionAction {
-    /// A joining node has answered at its advertised address. The parent answers with
+    /// A dial-back has validated the address of a joiner. The parent responds with
     /// [`super::Admission::accept`] or [`super::Admission::decline`].
     Accept {
         /// The id of the join.
         join: JoinId,
-        /// The joining node.
+        /// The joiner.
         peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
@@ -35,15 +35,15 @@ pub enum AdmissionAction {
     Checked {
         /// The number of the check.
         check: u64,
-        /// The reason why the two ends could not prove who they are, or `None` on success.
+        /// The reason why the handshake failed, or `None` on success.
         fault: Option<PeerCheckFailure>,
     },
-    /// The driver must send the queued frames of this connection and close it, or stop dialling it.
+    /// The driver must send the queued frames of this connection and close it, or stop dialing it.
     /// It does not report the end.
     Close(LinkId),
-    /// A joining node has merged this node's view, so it is a member now.
-    /// [`AdmissionAction::Authenticated`] has reported its connection just before, and its pages follow as
-    /// frames.
+    /// A joiner has merged this node's view, so it is a member now.
+    /// [`AdmissionAction::Authenticated`] has reported its connection just before, and its pages
+    /// follow as frames.
     Committed {
         /// The id of the join.
         join: JoinId,
@@ -61,15 +61,15 @@ pub enum AdmissionAction {
     DialFailed {
         /// The connection.
         link: LinkId,
-        /// The dialled member.
+        /// The dialed member.
         id: MemberId,
         /// Its address.
         addr: SocketAddr,
         /// The reason.
         code: RefusalCode,
     },
-    /// Both ends of a connection for messages are proven. Admission neither sends nor takes frames
-    /// on it any more, and only follows its end.
+    /// Both ends of a message connection are authenticated. Admission no longer sends or handles
+    /// frames on it, and only tracks when it closes.
     HandOver {
         /// The connection.
         link: AuthenticatedLink,
@@ -83,36 +83,36 @@ pub enum AdmissionAction {
     },
     /// An attempt by [`super::Admission::join`] or [`super::Admission::dry_run`] has ended.
     JoinEnded {
-        /// The dialled address.
+        /// The dialed address.
         addr: SocketAddr,
         /// The result.
         outcome: JoinOutcome,
-        /// The id of the connection in the logs of both ends, if it is known.
+        /// The correlation id of the connection, if known.
         correlation: Option<CorrelationId>,
     },
-    /// The result of [`super::Admission::verify_fetched`]. If the introduction is trusted,
+    /// The result of [`super::Admission::verify_fetched`]. If the identity is trusted,
     /// [`super::Admission::verified_identity`] returns it.
     IdentityVerified {
-        /// The tag by which records name the introduction.
+        /// The digest by which records refer to the identity.
         digest: IdentityDigest,
         /// Success, or the reason why this node does not trust it.
         outcome: Result<(), RefusalCode>,
-        /// Its fields, if they can be read.
+        /// Its claims, if they can be decoded.
         fields: Option<Box<IdentityClaims>>,
     },
-    /// Asks the parent whether the id of a joining node is free. The parent answers with
+    /// Asks the parent whether the id of a joiner is free. The parent responds with
     /// [`super::Admission::handle_join_verdict`].
     AuthorizeJoin {
         /// The id of the join.
         join: JoinId,
-        /// The joining node.
+        /// The joiner.
         peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
     },
-    /// Asks the parent whether to accept a peer that this node has dialled. The id of the peer must
+    /// Asks the parent whether to accept a peer that this node has dialed. The id of the peer must
     /// be allowed, and the peer must fit the purpose. This node has sent no secret yet. The parent
-    /// answers with [`super::Admission::handle_listener_verdict`].
+    /// responds with [`super::Admission::handle_listener_verdict`].
     AuthorizeListener {
         /// The connection.
         link: LinkId,
@@ -123,7 +123,7 @@ pub enum AdmissionAction {
     },
     /// Asks the parent whether to accept a peer that says it is a member. The view must have the
     /// peer in this generation, and not as left. The peer must also fit the purpose. The parent
-    /// answers with [`super::Admission::handle_member_verdict`].
+    /// responds with [`super::Admission::handle_member_verdict`].
     AuthorizeMember {
         /// The connection.
         link: LinkId,
@@ -141,8 +141,8 @@ pub enum AdmissionAction {
         /// The purpose of the connection.
         purpose: LinkPurpose,
     },
-    /// Both ends are proven. Only from now on may both send all other kinds of frames. If the key
-    /// ids of the two ends differ, the parent sends `Keys` first.
+    /// Both ends are authenticated. Only from now on may both send all other kinds of frames. If
+    /// the key ids of the two ends differ, the parent sends `Keys` first.
     Authenticated {
         /// The connection.
         link: AuthenticatedLink,
@@ -158,12 +158,12 @@ pub enum AdmissionAction {
     Refused(LinkRefusal),
     /// The driver must send one frame on a connection.
     Send(LinkId, Frame),
-    /// A worker must verify an introduction. The result goes to
+    /// A worker must verify a signed identity. The result goes to
     /// [`super::Admission::handle_verified`], even if the connection has closed by then.
     Verify {
         /// The id of the verification.
         id: VerificationId,
-        /// The introduction.
+        /// The identity.
         signed_identity: SignedIdentity,
     },
 }
@@ -179,40 +179,40 @@ pub struct AcceptedJoin {
     pub peer: PeerInfo,
     /// The gossip keys of the cluster. There are none without TLS.
     pub ring: WireKeyring,
-    /// The cluster of the contact point.
+    /// The cluster origin of the contact point.
     pub origin: ClusterOrigin,
-    /// The cluster that this node's hello has named.
+    /// The cluster origin in this node's hello.
     pub hello_origin: Option<ClusterOrigin>,
 }
 
-/// The other end of a connection. With TLS it is proven in every action except [`LinkRefusal`].
+/// The other end of a connection. With TLS it is authenticated in every action except
+/// [`LinkRefusal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerInfo {
-    /// The address of the other end. If this node accepted the connection, the port is a temporary
-    /// one.
+    /// The address of the other end. If this node accepted the connection, the port is ephemeral.
     pub addr: SocketAddr,
     /// Its member id.
     pub id: MemberId,
     /// Its generation.
     pub generation: Generation,
-    /// The hash of its introduction, or `None` without TLS.
+    /// The hash of its identity, or `None` without TLS.
     pub identity: Option<IdentityHash>,
     /// SHA-256 of its own certificate, or `None` without TLS.
     pub leaf: Option<[u8; 32]>,
     /// The ids of the gossip keys in its hello. The active one is first, the newest one last.
     pub key_ids: Vec<u64>,
-    /// The cluster in its hello, or `None` if it has never met another member.
+    /// The cluster origin in its hello, or `None` if it has never met another member.
     pub origin: Option<ClusterOrigin>,
 }
 
 /// The result of an attempt to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinOutcome {
-    /// The contact point has no room now, or the id is not free yet.
+    /// The contact point is at capacity, or the id is not free yet.
     Busy {
         /// The reason, which is [`RefusalCode::Busy`] or [`RefusalCode::IdNotFreeYet`].
         code: RefusalCode,
-        /// The pause before another attempt.
+        /// The delay before another attempt.
         after: Duration,
     },
     /// This node is a member. [`AdmissionAction::Authenticated`] has reported the connection just before.
@@ -223,9 +223,9 @@ pub enum JoinOutcome {
     Refused {
         /// The reason.
         code: RefusalCode,
-        /// The reason why the contact point could not connect back.
+        /// The reason why the contact point could not dial back.
         cause: Option<RefusalCode>,
-        /// The address to which the contact point tried to connect back.
+        /// The address to which the contact point tried to dial back.
         dialed_back: Option<SocketAddr>,
         /// True if another attempt is useless without a change of the configuration.
         is_permanent: bool,
@@ -234,10 +234,10 @@ pub enum JoinOutcome {
     DryRun {
         /// The clock of the contact point.
         clock: Timestamp,
-        /// The reason why the join would fail, with the cause if the contact point could not
-        /// connect back. `None` if the join would succeed.
+        /// The reason why the join would fail, with the cause if the contact point could not dial
+        /// back. `None` if the join would succeed.
         refused: Option<(RefusalCode, Option<RefusalCode>)>,
-        /// The address to which the contact point could not connect back.
+        /// The address to which the contact point could not dial back.
         dialed_back: Option<SocketAddr>,
     },
     /// The generation of this node is too low. The parent sets an identity with at least `min`,
@@ -246,39 +246,39 @@ pub enum JoinOutcome {
         /// The lowest generation that the contact point accepts.
         min: Generation,
     },
-    /// No node answers at the address, or it stopped answering.
+    /// No node responds at the address, or it stopped answering.
     Unreachable {
         /// The reason.
         code: RefusalCode,
     },
 }
 
-/// The decision of the parent about a joining node.
+/// The decision of the parent about a joiner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinVerdict {
     /// Another generation of this id may be alive at another address. Admission connects to that
-    /// address first. If another generation answers and proves itself, the joining node is refused
-    /// with [`RefusalCode::MemberIdInUse`].
+    /// address first. If another generation authenticates there, the joiner is refused with
+    /// [`RefusalCode::MemberIdInUse`].
     CheckOldAddress(OldAddressCheck),
-    /// The joining node is refused for now. It may try again after this time.
+    /// The joiner is refused for now. It may retry after this time.
     Postpone(RefusalCode, Duration),
-    /// The id is free, or belongs to the joining node.
+    /// The id is free, or belongs to the joiner.
     Proceed,
-    /// The joining node is refused.
+    /// The joiner is refused.
     Refuse(RefusalCode),
-    /// The joining node must try again with at least this generation.
+    /// The joiner must retry with at least this generation.
     Retry(Generation),
 }
 
-/// An address at which another generation of the joining node's id may be alive.
+/// An address at which another generation of the joiner's id may be alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OldAddressCheck {
     /// The address.
     pub addr: SocketAddr,
-    /// The time to wait for an answer.
+    /// The timeout for a reply.
     pub timeout: Duration,
-    /// The time after which the joining node may try again if no node answers. `None` if it may
-    /// join at once in that case.
+    /// The time after which the joiner may retry if no node responds. `None` if it may join
+    /// immediately in that case.
     pub retry_delay: Option<Duration>,
 }
 
@@ -289,16 +289,16 @@ pub struct LinkRefusal {
     pub link: LinkId,
     /// The address of the peer.
     pub peer: SocketAddr,
-    /// The member id in the peer's hello, if it has sent one. It is not proven.
+    /// The member id in the peer's hello, if it has sent one. It is not authenticated.
     pub id: Option<MemberId>,
     /// The purpose of the connection, if it is known.
     pub purpose: Option<LinkPurpose>,
     /// The reason.
     pub code: RefusalCode,
-    /// The reason why the contact point could not connect back.
+    /// The reason why the contact point could not dial back.
     pub cause: Option<RefusalCode>,
     /// True if this node refused the peer, false if the peer refused this node.
     pub by_us: bool,
-    /// The id of the connection in the logs of both ends, if it is known.
+    /// The correlation id of the connection, if known.
     pub correlation: Option<CorrelationId>,
 }

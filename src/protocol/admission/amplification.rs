@@ -1,27 +1,25 @@
-//! [`AmplificationLimit`] limits datagrams and dials to addresses that have never answered.
+//! [`AmplificationLimit`] is a token bucket for datagrams and dials to unvalidated addresses.
 //!
-//! Each member can claim that any address belongs to a member, and each joining node can advertise
-//! any address. The address may belong to a third party, which must not be flooded. For this
-//! reason, an address that has never answered gets at most [`BURST`] datagrams or dials at once,
-//! and then one per [`REFILL_INTERVAL`].
+//! A member can claim that any address belongs to a member, and a joiner can advertise any address.
+//! The address may belong to a third party, which must not be flooded. So an address that has never
+//! responded gets a burst of [`BURST`] datagrams or dials, and then one per [`REFILL_INTERVAL`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_time::Timestamp;
 
-/// The most datagrams or dials to an address at once.
+/// The capacity of a bucket, in datagrams or dials.
 const BURST: u32 = 5;
-/// The time after which one more is allowed.
+/// The time in which a bucket gains one token.
 const REFILL_INTERVAL: Duration = Duration::from_secs(60);
-/// The most addresses remembered.
+/// The maximum number of tracked addresses.
 const LEN_MAX: usize = 16_384;
 
-/// The datagrams or dials that are left for each key. A key is an address, or contains one.
+/// One token bucket for each key. A key is an address, or contains one.
 #[derive(Debug)]
 pub(crate) struct AmplificationLimit<K> {
-    /// When the whole allowance is available again. Keys with their whole allowance are not in the
-    /// map.
+    /// When each bucket is full again. Full buckets are not in the map.
     full_at: BTreeMap<K, Timestamp>,
 }
 
@@ -34,7 +32,7 @@ impl<K> Default for AmplificationLimit<K> {
 }
 
 impl<K: Ord> AmplificationLimit<K> {
-    /// Takes one. Returns false if none is left.
+    /// Takes one token. Returns false if the bucket is empty.
     pub(crate) fn try_acquire(&mut self, now: Timestamp, key: K) -> bool {
         if self.full_at.len() >= LEN_MAX {
             self.full_at.retain(|_, full_at| *full_at > now);
@@ -50,7 +48,7 @@ impl<K: Ord> AmplificationLimit<K> {
         is_allowed
     }
 
-    /// Gives `count` back, because a datagram has arrived from there.
+    /// Refunds `count` tokens, because a datagram has arrived from the address.
     pub(crate) fn refund(&mut self, now: Timestamp, key: &K, count: u32) {
         if let Some(full_at) = self.full_at.get_mut(key) {
             *full_at = *full_at - REFILL_INTERVAL * count;
@@ -60,7 +58,7 @@ impl<K: Ord> AmplificationLimit<K> {
         }
     }
 
-    /// Gives all back, because a node has answered there.
+    /// Fills the bucket, because a node has responded at the address.
     pub(crate) fn reset(&mut self, key: &K) {
         self.full_at.remove(key);
     }

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use phalanx_time::Timestamp;
 
-/// Deadlines with their keys, in the order of time. It is fast to read the next one, because every
-/// input does so. To change a deadline takes longer, but there are few, because only handshakes and
-/// joins have one.
+/// Deadlines with their keys, ordered by time. Reading the next one is fast, because every input
+/// does so. Changing one takes linear time, but only handshakes and joins have a deadline.
 #[derive(Debug)]
 pub(super) struct DeadlineQueue<K>(BTreeSet<(Timestamp, K)>);
 

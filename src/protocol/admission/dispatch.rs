@@ -1,4 +1,4 @@
-//! The steps of [`Admission`] that need several parts. They choose the part that continues.
+//! Routes inputs and closed connections to the parts of [`Admission`].
 
 use super::Admission;
 use super::action::AdmissionAction;
@@ -11,7 +11,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl Admission {
-    /// Continues with the part that an input concerns. An error refuses the peer.
+    /// Routes an input to the part that it concerns. An error refuses the peer.
     pub(super) fn handle_received(
         &mut self,
         now: Timestamp,
@@ -49,8 +49,8 @@ impl Admission {
         result
     }
 
-    /// Decides whether to accept a peer that has just proven itself. Nodes that start at the same
-    /// time dial each other before they have an identity. In this case, the peer waits until
+    /// Decides whether to accept a peer that has just authenticated. Nodes that start concurrently
+    /// dial each other before they have an identity. In this case, the peer waits until
     /// [`Admission::set_identity`] calls this again.
     fn handle_peer_authenticated(
         &mut self,
@@ -94,7 +94,8 @@ impl Admission {
                 return Err(RefusalCode::WrongMember);
             }
             LinkTask::Check { check, .. } => {
-                // The listener is proven, and it sends its hello only to a proven dialer.
+                // The listener is authenticated, and it sends its hello only to an authenticated
+                // dialer.
                 let fault = None;
                 context
                     .actions
@@ -118,7 +119,7 @@ impl Admission {
                         purpose,
                     });
             }
-            // This work begins only after the handshake.
+            // These tasks begin only after the handshake.
             LinkTask::HandedOver
             | LinkTask::JoinRequest(_)
             | LinkTask::Authenticated
@@ -127,7 +128,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Ends the work of all closed connections. This can close further connections.
+    /// Ends the tasks of all closed connections. This can close further connections.
     pub(super) fn handle_closed(&mut self, now: Timestamp) {
         while let Some(closed) = self.links.next_closed() {
             let link = closed.link;
@@ -171,7 +172,7 @@ impl Admission {
         }
     }
 
-    /// Returns a connection if its peer is proven and waits for this node's decision.
+    /// Returns a connection if its peer is authenticated and awaits authorization.
     pub(super) fn awaiting_authorization(
         &self,
         link: LinkId,

@@ -1,27 +1,28 @@
-//! [`LinkHandshake`] is the handshake of one connection, which proves both ends.
+//! [`LinkHandshake`] is the handshake of one connection, which authenticates both ends.
 //!
 //! ```text
 //! dialer                                   listener
 //!   |---- Hello, proof ---------------------->|
-//!   |<--- WantIntroduction -------------------|   if h(I) is unknown there
-//!   |---- Introduction ---------------------->|   verified by the driver
-//!   |                                         |   the dialer is proven here
+//!   |<--- WantIdentity -----------------------|   if h(I) is unknown there
+//!   |---- SignedIdentity -------------------->|   verified by the driver
+//!   |                                         |   the dialer is authenticated here
 //!   |<--- Hello, proof -----------------------|
-//!   |---- WantIntroduction ------------------>|   if h(I) is unknown here
-//!   |<--- Introduction -----------------------|
-//!   |   the listener is proven here           |
-//!   |---- Ready ----------------------------->|   both ends are proven: other frames may pass
+//!   |---- WantIdentity ---------------------->|   if h(I) is unknown here
+//!   |<--- SignedIdentity ---------------------|
+//!   |   the listener is authenticated here    |
+//!   |---- Ready ----------------------------->|   the handshake is complete: other frames may pass
 //! ```
 //!
-//! The listener answers only a proven dialer. A peer is proven if all of these are true:
+//! The listener answers only an authenticated dialer. A peer is authenticated if all of these are
+//! true:
 //!
-//! * This node has verified its introduction.
-//! * The introduction agrees with its hello, and with the certificate from the TLS handshake if
-//!   there was one.
-//! * Its gossip key pair has signed the exporter value of this connection. Something between the
-//!   two ends that terminates TLS would have another value.
+//! * This node has verified its identity.
+//! * The identity agrees with its hello, and with the certificate from the TLS handshake if there
+//!   was one.
+//! * Its gossip key pair has signed the TLS exporter value of this connection (channel binding). A
+//!   proxy that terminates TLS would cause different values at the two ends.
 //!
-//! Without TLS, the handshake has no introductions and no proofs, so it proves nothing.
+//! Without TLS, the handshake has no identities and no proofs, so it authenticates nobody.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ use phalanx_gossip::wire::hello::{
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most bytes that a peer may send before it is proven, including frame headers.
+/// The maximum number of bytes that a peer may send before it is authenticated, including frame
+/// headers.
 pub const UNAUTHENTICATED_LEN_MAX: usize = 32 * 1024;
 
 #[derive(Debug)]
@@ -53,17 +55,17 @@ pub(super) struct LinkHandshake {
     theirs: Option<PeerHello>,
 }
 
-/// The next frame that the peer must send.
+/// The state of a handshake, named after the frame or event that it awaits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HandshakeStage {
     Hello,
     SignedIdentity,
-    /// None, because its introduction is being verified.
+    /// No frame is expected while the peer's identity is being verified.
     Verifying,
-    /// None, because this node decides whether to accept it.
+    /// No frame is expected while this node decides whether to accept the peer.
     Authorizing,
     Ready,
-    /// Any frame, because both ends are proven.
+    /// Any frame, because both ends are authenticated.
     Authenticated,
 }
 
@@ -80,12 +82,12 @@ struct PeerHello {
 pub(super) enum HandshakeStep {
     /// Send this frame, and wait for the peer's next one.
     Reply(Frame),
-    /// The peer is proven. Continue with [`LinkHandshake::create_hello`] as the listener or
+    /// The peer is authenticated. Continue with [`LinkHandshake::create_hello`] as the listener or
     /// [`LinkHandshake::create_ready`] as the dialer, or refuse the peer.
     PeerAuthenticated,
-    /// Both ends are proven.
+    /// Both ends are authenticated.
     Complete,
-    /// Verify this introduction, and then call [`LinkHandshake::handle_verified`].
+    /// Verify this identity, and then call [`LinkHandshake::handle_verified`].
     Verify(SignedIdentity),
 }
 
@@ -102,8 +104,8 @@ impl LinkHandshake {
         }
     }
 
-    /// Creates this node's hello. A dialer sends it at once, and a listener after the peer is
-    /// proven.
+    /// Creates this node's hello. A dialer sends it immediately, and a listener after the peer is
+    /// authenticated.
     pub(super) fn create_hello(&mut self, local: &LocalIdentity, hello: Hello) -> Frame {
         let encoded = hello.encode();
         let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
@@ -125,8 +127,8 @@ impl LinkHandshake {
         Frame::Ready
     }
 
-    /// Takes a frame on a connection that is not proven yet. `own_nonces` has the nonces of this
-    /// node's hellos on all connections that it dialled.
+    /// Handles a frame on a connection that is not authenticated yet. `own_nonces` has the nonces
+    /// of this node's hellos on all connections that it dialed.
     pub(super) fn handle_frame(
         &mut self,
         now: Timestamp,
@@ -162,7 +164,7 @@ impl LinkHandshake {
         }
     }
 
-    /// Continues after the verification of the peer's introduction, which is in `cache` now.
+    /// Continues after the verification of the peer's identity, which is in `cache` now.
     pub(super) fn handle_verified(
         &mut self,
         now: Timestamp,
@@ -205,8 +207,8 @@ impl LinkHandshake {
     }
 
     fn send_identity(&mut self, local: &LocalIdentity) -> Result<HandshakeStep, RefusalCode> {
-        // A listener sends its introduction only to a proven dialer. A dialer sends it only after
-        // its hello.
+        // A listener sends its identity only to an authenticated dialer. A dialer sends it only
+        // after its hello.
         let is_allowed = self.ours.is_some() && !self.has_sent_identity;
         let signed_identity = local
             .signed_identity(&self.opened.channel)
@@ -218,7 +220,7 @@ impl LinkHandshake {
         )))
     }
 
-    /// Proves the peer if its introduction is known. Otherwise, asks for the introduction.
+    /// Authenticates the peer if its identity is cached. Otherwise, requests the identity.
     fn authenticate_peer(
         &mut self,
         now: Timestamp,
@@ -239,17 +241,17 @@ impl LinkHandshake {
 
 // Views.
 impl LinkHandshake {
-    /// Returns the connection as a [`AuthenticatedLink`] if both ends are proven.
+    /// Returns the connection as an [`AuthenticatedLink`] if both ends are authenticated.
     pub(super) fn authenticated(&self) -> Option<AuthenticatedLink> {
         (self.stage == HandshakeStage::Authenticated).then(|| AuthenticatedLink::new(self.link))
     }
 
-    /// Returns whether the peer is proven and waits for this node's decision.
+    /// Returns whether the peer is authenticated and awaits authorization.
     pub(super) fn awaits_authorization(&self) -> bool {
         self.stage == HandshakeStage::Authorizing
     }
 
-    /// Returns whether the peer's introduction is being verified.
+    /// Returns whether the peer's identity is being verified.
     pub(super) fn awaits_verification(&self) -> bool {
         self.stage == HandshakeStage::Verifying
     }
@@ -270,8 +272,8 @@ impl LinkHandshake {
         Some(&self.theirs.as_ref()?.hello)
     }
 
-    /// Returns the id of the connection in the logs of both ends, or `None` before the dialer has
-    /// sent its hello.
+    /// Returns the correlation id of the connection, or `None` before the dialer has sent its
+    /// hello.
     pub(super) fn correlation(&self) -> Option<CorrelationId> {
         let dialer = match self.opened.side {
             Side::Dialer => self.ours(),
@@ -326,7 +328,7 @@ impl LinkHandshake {
 }
 
 impl PeerHello {
-    /// Checks that a verified introduction agrees with the hello, the TLS connection and the proof.
+    /// Checks that a verified identity agrees with the hello, the TLS connection and the proof.
     fn verify(&mut self, opened: &OpenedLink, fields: &IdentityClaims) -> Result<(), RefusalCode> {
         let LinkSecurity::Tls {
             exporter,

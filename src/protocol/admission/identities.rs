@@ -1,11 +1,11 @@
-//! [`IdentityCache`] has the introductions that this node has verified, and those that wait
-//! for verification.
+//! [`IdentityCache`] has the identities that this node has verified, and those that wait for
+//! verification.
 //!
-//! The number of simultaneous verifications is limited, because they take much time. Peers in a
-//! handshake share [`VERIFICATIONS_MAX`] places, with at most one for each source. Introductions
-//! that the parent has fetched from members have as many places of their own. All others wait in
-//! two queues. A verified introduction stays until its certificates expire, so that the node
-//! fetches and verifies it only once.
+//! Verification is expensive, so its concurrency is limited. Peers in a handshake share
+//! [`VERIFICATIONS_MAX`] slots, with at most one for each source. Identities that the parent has
+//! fetched from members have as many slots of their own. All others wait in two queues. A verified
+//! identity is cached until its certificates expire, so that the node fetches and verifies it only
+//! once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -19,18 +19,18 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 use phalanx_trust::VerifiedIdentitySignature;
 
-/// The most simultaneous verifications of introductions from peers in a handshake. The same limit
-/// applies separately to introductions that members pass on.
+/// The maximum number of concurrent verifications of identities from peers in a handshake. The same
+/// limit applies separately to identities that members pass on.
 pub const VERIFICATIONS_MAX: usize = 16;
-/// The most verified introductions in memory. If there are more, the oldest is dropped, and fetched
-/// again when it is needed. The parent stores those of its members itself.
+/// The maximum number of verified identities in memory. If there are more, the oldest is dropped,
+/// and fetched again when it is needed. The parent stores those of its members itself.
 pub const CACHED_IDENTITIES_MAX: usize = 16_384;
 
 /// The id of one verification. It is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerificationId(u64);
 
-/// An introduction that this node has verified, and data that follows from it.
+/// A signed identity that this node has verified, and data that follows from it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct VerifiedIdentity {
     signed: SignedIdentity,
@@ -42,7 +42,7 @@ pub struct VerifiedIdentity {
 }
 
 impl VerifiedIdentity {
-    /// Creates a verified introduction if the proof belongs to it.
+    /// Creates a verified identity if the proof belongs to it.
     fn new(signed: SignedIdentity, proof: &VerifiedIdentitySignature) -> Result<Self, RefusalCode> {
         let claims =
             IdentityClaims::decode(&signed.claims).map_err(|_| RefusalCode::ProtocolViolation)?;
@@ -60,7 +60,7 @@ impl VerifiedIdentity {
         })
     }
 
-    /// Returns the introduction in the received bytes. Pass them on unchanged.
+    /// Returns the signed identity as it was received. Forward it unchanged.
     #[must_use]
     pub const fn signed(&self) -> &SignedIdentity {
         &self.signed
@@ -72,7 +72,7 @@ impl VerifiedIdentity {
         self.hash
     }
 
-    /// Returns its fields.
+    /// Returns its claims.
     #[must_use]
     pub const fn claims(&self) -> &IdentityClaims {
         &self.claims
@@ -97,14 +97,14 @@ impl VerifiedIdentity {
     }
 }
 
-/// Stores the verified introductions of all nodes of one process, each only once. Clones refer to
-/// the same store.
+/// Stores the verified identities of all nodes of one process, each only once. Clones refer to the
+/// same store.
 #[derive(Clone, Debug, Default)]
 pub struct IdentityInterner(Arc<Mutex<BTreeMap<IdentityDigest, Weak<VerifiedIdentity>>>>);
 
 impl IdentityInterner {
-    /// Returns the equal introduction of another node if there is one. Otherwise, stores and
-    /// returns this one.
+    /// Returns the equal identity of another node if there is one. Otherwise, stores and returns
+    /// this one.
     fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
         let mut interned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let slot = interned.entry(verified.hash.digest()).or_default();
@@ -130,7 +130,7 @@ pub(super) struct IdentityCache {
     wall_clock: WallClock,
 }
 
-/// The part that waits for the result of a verification.
+/// The waiter for the result of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VerifyWaiter {
     /// A handshake on this connection, from this source.
@@ -152,13 +152,12 @@ pub(super) struct VerifyResult {
 struct InFlightVerification {
     waiter: VerifyWaiter,
     signed: SignedIdentity,
-    /// True if the trusted certificates have changed since it began. Then its result does not
-    /// count.
+    /// True if the truststore has changed since it began. Then its result does not count.
     is_outdated: bool,
 }
 
 impl IdentityCache {
-    /// From now on, keeps introductions in a store that other nodes of this process also use.
+    /// Interns identities from now on, so that the nodes of this process share them.
     pub(super) fn set_interner(&mut self, interner: IdentityInterner) {
         self.interner = Some(interner);
     }
@@ -168,7 +167,7 @@ impl IdentityCache {
         self.wall_clock = wall_clock;
     }
 
-    /// Queues an introduction that a peer has shown in a handshake.
+    /// Queues an identity that a peer has presented in a handshake.
     pub(super) fn enqueue_from_handshake(
         &mut self,
         link: LinkId,
@@ -178,12 +177,12 @@ impl IdentityCache {
         self.from_handshakes.push_back((link, source, signed));
     }
 
-    /// Queues an introduction that the parent has fetched.
+    /// Queues a signed identity that the parent has fetched.
     pub(super) fn enqueue_fetched(&mut self, signed: SignedIdentity) {
         self.fetched.push_back(signed);
     }
 
-    /// Starts as many verifications as there are places.
+    /// Starts queued verifications, up to the concurrency limit.
     pub(super) fn start_queued(&mut self, actions: &mut VecDeque<AdmissionAction>) {
         while let Some((id, signed)) = self.start_next() {
             actions.push_back(AdmissionAction::Verify {
@@ -207,7 +206,7 @@ impl IdentityCache {
     }
 
     /// Ends a verification. Returns `None` if it is unknown, or if it must be repeated because the
-    /// trusted certificates have changed.
+    /// truststore has changed.
     pub(super) fn finish(
         &mut self,
         id: VerificationId,
@@ -242,14 +241,14 @@ impl IdentityCache {
         })
     }
 
-    /// Drops the waiting introduction of a closed connection. A running verification keeps its
-    /// place, because its worker continues.
+    /// Drops the queued identity of a closed connection. A running verification keeps its slot,
+    /// because its worker continues.
     pub(super) fn cancel(&mut self, link: LinkId) {
         self.from_handshakes
             .retain(|(waiting, _, _)| *waiting != link);
     }
 
-    /// Forgets all verified introductions, because the trusted certificates have changed.
+    /// Clears the cache, because the truststore has changed.
     pub(super) fn clear(&mut self) {
         self.verified.clear();
         self.oldest_first.clear();
@@ -258,7 +257,7 @@ impl IdentityCache {
         }
     }
 
-    /// Forgets one verified introduction.
+    /// Evicts one verified identity.
     pub(super) fn forget(&mut self, digest: &IdentityDigest) {
         if self.verified.remove(digest).is_some() {
             self.oldest_first.retain(|other| other != digest);
@@ -270,7 +269,7 @@ impl IdentityCache {
         self.in_flight.len()
     }
 
-    /// Returns the verified introduction with this hash, or `None` if it is unknown or has expired.
+    /// Returns the verified identity with this hash, or `None` if it is unknown or has expired.
     pub(super) fn get(
         &self,
         now: Timestamp,
@@ -280,7 +279,7 @@ impl IdentityCache {
         (verified.hash == *hash).then_some(verified)
     }
 
-    /// Returns the verified introduction with this tag, or `None` if it is unknown or has expired.
+    /// Returns the verified identity with this digest, or `None` if it is unknown or has expired.
     pub(super) fn find(
         &self,
         now: Timestamp,

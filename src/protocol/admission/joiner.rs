@@ -1,6 +1,5 @@
-//! [`Joiner`] has this node's own attempts to join. Several can run at the same time, but only one
-//! for each address. It is no problem if more than one succeeds, because to merge the same views
-//! again changes nothing.
+//! [`Joiner`] tracks this node's own join attempts. Several can run concurrently, but only one for
+//! each address. More than one may succeed, because merging views is idempotent.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,23 +17,23 @@ use phalanx_gossip::wire::hello::{Hello, JoinId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most simultaneous attempts. Further ones end as busy.
+/// The maximum number of concurrent attempts. Further ones end as busy.
 pub const ATTEMPTS_MAX: usize = 16;
-/// The most times in a row that one address can ask for a higher generation.
+/// The maximum number of times in a row that one address can ask for a higher generation.
 pub const RETRIES_MAX: u8 = 3;
-/// The longest wait for the answer to a join request. It is longer than the limit of the contact
-/// point ([`super::PENDING_JOIN_TIMEOUT`]), so that its answer arrives in time.
+/// The timeout for the reply to a join request. It is longer than the limit of the contact point
+/// ([`super::PENDING_JOIN_TIMEOUT`]), so that its reply arrives in time.
 pub const JOIN_REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The limit for generations that a contact point can ask for, from this node's clock. It is a
-/// hundred years, because a clock without a battery starts in 1970. Without a limit, a hostile
+/// hundred years, because a clock without a battery starts in 1970. Without a limit, a Byzantine
 /// contact point could ask for the second highest generation, and no node would accept the next
 /// one.
 const GENERATION_AHEAD_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
-/// The pause before another attempt with a contact point whose id belongs to another key in this
+/// The delay before another attempt with a contact point whose id belongs to another key in this
 /// node's view. After this time, the id may be free.
 const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// The pause before another attempt if there are too many already.
+/// The delay before another attempt if there are too many already.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -49,15 +48,15 @@ struct JoinAttempt {
     addr: SocketAddr,
     link: LinkId,
     stage: AttemptStage,
-    /// True if this node only asks whether a join would succeed.
+    /// True if this node only wants to know whether a join would succeed.
     is_dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AttemptStage {
-    /// This node dials the contact point, and both ends prove themselves.
+    /// This node dials the contact point, and both ends authenticate.
     Dialing,
-    /// The contact point checks the request and connects back.
+    /// The contact point checks the request and dials back.
     Requested,
     /// The contact point sends its view.
     Accepted,
@@ -94,7 +93,7 @@ impl Joiner {
         self.attempts.insert(join, attempt);
     }
 
-    /// Asks the contact point to join. The parent has accepted the contact point before.
+    /// Sends the join request. The parent has authorized the contact point before.
     pub(super) fn request(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -169,7 +168,7 @@ impl Joiner {
         self.end(context, links, join, outcome);
     }
 
-    /// Ends an attempt. The node may start it again at once, in the same generation.
+    /// Ends an attempt. The node may start it again immediately, in the same generation.
     pub(super) fn repeat(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -185,7 +184,8 @@ impl Joiner {
         }
     }
 
-    /// Ends all attempts of a former generation. The node may start them again with at least `min`.
+    /// Ends all attempts of a previous generation. The node may start them again with at least
+    /// `min`.
     pub(super) fn end_all(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -205,8 +205,8 @@ impl Joiner {
 
 // Inputs.
 impl Joiner {
-    /// Takes a frame from the proven contact point. Returns it if the parent must handle it. An
-    /// error refuses the contact point.
+    /// Handles a frame from the authenticated contact point. Returns it if the parent must handle
+    /// it. An error refuses the contact point.
     pub(super) fn handle_frame(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -369,9 +369,9 @@ impl Joiner {
 
 // Views.
 impl Joiner {
-    /// Checks a dial-back. Only the contact point of this join may connect back. With TLS, it must
-    /// have the same introduction as on the first connection. Without TLS, it must know the nonce
-    /// that this node sent there. Returns the nonce that this node must repeat.
+    /// Checks a dial-back. Only the contact point of this join may dial back. With TLS, it must
+    /// have the same identity as on the first connection. Without TLS, it must know the nonce that
+    /// this node sent there. Returns the nonce that this node must repeat.
     pub(super) fn check_dial_back(
         &self,
         local: &LocalIdentity,
@@ -405,7 +405,7 @@ impl Joiner {
     }
 }
 
-/// Returns the id of the join in an answer from a contact point.
+/// Returns the id of the join in a reply from a contact point.
 const fn reply_join_id(frame: &Frame) -> Option<JoinId> {
     match frame {
         Frame::JoinAccept { join, .. }
@@ -433,9 +433,9 @@ impl JoinOutcome {
     }
 }
 
-/// Returns whether another attempt would be refused again. If the contact point could not connect
-/// back, this depends on the cause. If there is no cause, the contact point found the joining node
-/// on another host than the advertised one.
+/// Returns whether another attempt would be refused again. If the contact point could not dial
+/// back, this depends on the cause. If there is no cause, the contact point found the joiner on
+/// another host than the advertised one.
 fn is_permanent(code: RefusalCode, cause: Option<RefusalCode>) -> bool {
     match code {
         RefusalCode::DialBackFailed => cause.is_none_or(RefusalCode::is_permanent),

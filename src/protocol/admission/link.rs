@@ -1,4 +1,4 @@
-//! The id of a connection, the work that needs it, and its end.
+//! The id of a link (a connection as admission tracks it), its task, and how it closes.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -23,13 +23,13 @@ impl LinkId {
         Self(2 * n + 1)
     }
 
-    /// Returns the id of the n-th dialled connection.
+    /// Returns the id of the n-th dialed connection.
     #[must_use]
     pub const fn dialed(n: u64) -> Self {
         Self(2 * n)
     }
 
-    /// Returns whether this node dialled it.
+    /// Returns whether this node dialed it.
     #[must_use]
     pub const fn is_dialed(self) -> bool {
         self.0.is_multiple_of(2)
@@ -42,9 +42,9 @@ impl fmt::Display for LinkId {
     }
 }
 
-/// A connection whose other end is proven. Only admission creates this type, so a function that
-/// takes a `AuthenticatedLink` cannot send to an unproven node. The connection may have closed since. Then
-/// frames for it are lost.
+/// A connection whose other end is authenticated. Only admission creates this type, so a function
+/// that takes an `AuthenticatedLink` cannot send to an unauthenticated node. The connection may
+/// have closed since. Then frames for it are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AuthenticatedLink(LinkId);
 
@@ -66,18 +66,19 @@ pub enum LinkChange {
     /// The peer or the network closed it. The code is [`RefusalCode::Unreachable`] if the reason is not
     /// known. The driver does not report connections that admission asked it to close.
     Closed(RefusalCode),
-    /// The host of the peer has closed it (FIN), but the peer has not said goodbye.
+    /// The peer's host has closed it (FIN), but the peer has not sent `Bye`.
     Ended,
     /// The dial or the TLS handshake failed.
     Failed(RefusalCode),
-    /// It is open, and the TLS handshake is complete if there is one. Neither end is proven yet.
+    /// It is open, and the TLS handshake is complete if there is one. Neither end is authenticated
+    /// yet.
     Opened(OpenedLink),
 }
 
-/// Facts about a connection for the log. They are not proven.
+/// Unauthenticated information about a connection, for the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkInfo {
-    /// The id of the connection in the logs of both ends.
+    /// The correlation id of the connection.
     pub correlation: Option<CorrelationId>,
     /// Its purpose.
     pub purpose: Option<LinkPurpose>,
@@ -96,8 +97,8 @@ pub struct OpenedLink {
     pub peer: SocketAddr,
     /// The security of the connection.
     pub channel: LinkSecurity,
-    /// The id of the connection in the logs of both ends, if there is TLS. Without TLS, it is
-    /// derived from the nonce in the dialer's hello.
+    /// The correlation id of the connection, if there is TLS. Without TLS, it is derived from the
+    /// nonce in the dialer's hello.
     pub correlation: Option<CorrelationId>,
 }
 
@@ -111,17 +112,16 @@ impl OpenedLink {
     }
 }
 
-/// The work that needs a connection and ends with it.
+/// The task that needs a connection and ends with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LinkTask {
-    /// The peer dialled this node. The purpose is in its hello.
+    /// The peer dialed this node. The purpose is in its hello.
     Accepted,
-    /// The parent wants to know whether this member and this node can prove themselves to each
-    /// other.
+    /// The parent wants to know whether this member and this node can authenticate each other.
     Check { check: u64, id: MemberId },
-    /// This node dials the advertised address of a joining node.
+    /// This node dials the advertised address of a joiner.
     DialBack(JoinId),
-    /// None, because the parent uses the connection for messages.
+    /// No task, because the parent uses the connection for messages.
     HandedOver,
     /// This node joins through the peer.
     JoinAttempt(JoinId),
@@ -131,13 +131,12 @@ pub(super) enum LinkTask {
     Member(MemberId),
     /// This node dials a member to exchange messages with it.
     Messages(MemberId),
-    /// This node dials the address of a joining node's earlier generation, to find out whether that
-    /// one still answers. The duration is the time limit.
+    /// This node dials the address of a joiner's previous generation, to find out whether that one
+    /// still answers. The duration is the timeout.
     OldAddress(JoinId, Duration),
-    /// None, because the parent uses the connection for frames.
+    /// No task, because the parent uses the connection for frames.
     Authenticated,
-    /// The peer asks whether a join through this node would succeed. This node forgets its
-    /// introduction afterwards.
+    /// The peer does a dry-run join. This node evicts its identity from the cache afterwards.
     DryRun {
         join: JoinId,
         identity: Option<IdentityDigest>,
@@ -145,7 +144,7 @@ pub(super) enum LinkTask {
 }
 
 impl LinkTask {
-    /// Returns the purpose if this node dialled the connection.
+    /// Returns the purpose if this node dialed the connection.
     pub(super) const fn purpose(&self) -> Option<LinkPurpose> {
         match self {
             Self::Check { .. } | Self::JoinAttempt(_) | Self::OldAddress(..) => {
@@ -162,7 +161,7 @@ impl LinkTask {
         }
     }
 
-    /// Returns whether the peer dialled the connection and may not be a member.
+    /// Returns whether the peer dialed the connection and may not be a member.
     pub(super) const fn is_from_non_member(&self) -> bool {
         matches!(
             self,
@@ -170,7 +169,7 @@ impl LinkTask {
         )
     }
 
-    /// Returns the time limit for dial and handshake together, if it is shorter than the usual one.
+    /// Returns the timeout for dial and handshake together, if it is shorter than the usual one.
     pub(super) fn timeout(&self, handshake_timeout: Duration) -> Option<Duration> {
         match self {
             Self::Check { .. } | Self::DialBack(_) => {
@@ -182,15 +181,15 @@ impl LinkTask {
     }
 }
 
-/// The end of a connection.
+/// The way in which a connection closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkClosure {
-    /// This node closes it with a goodbye, or stops dialling. The code is the reason for the work
-    /// that needed it.
+    /// This node closes it with a `Bye`, or stops dialing. The code is the reason for the task that
+    /// needed it.
     Bye(RefusalCode),
     /// The connection is closed already.
     Lost(RefusalCode),
-    /// This node refuses the peer. The peer may try again `retry_delay` this time.
+    /// This node refuses the peer. The peer may retry after the delay.
     Refuse { code: RefusalCode, after: Duration },
     /// The peer refuses this node.
     Refused { code: RefusalCode, after: Duration },
@@ -219,7 +218,7 @@ impl LinkClosure {
     }
 }
 
-/// A closed connection, and the work that ended with it.
+/// A closed connection, and the task that ended with it.
 #[derive(Debug)]
 pub(super) struct ClosedLink {
     pub(super) link: LinkId,
@@ -232,7 +231,7 @@ pub(super) struct ClosedLink {
 }
 
 impl ClosedLink {
-    /// Returns the reason for the end, and which end has found it.
+    /// Returns why the connection closed, and which end detected the failure.
     pub(super) fn fault(self) -> PeerCheckFailure {
         let code = self.end.code();
         let is_network = matches!(

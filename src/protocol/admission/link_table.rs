@@ -1,8 +1,8 @@
 //! [`LinkTable`] has all connections of this node.
 //!
-//! Each entry has the handshake and the [`LinkTask`] that needs the connection. Only [`LinkTable::close`]
-//! removes an entry. It queues a [`ClosedLink`], and admission ends the work in it. This uses a
-//! `match`, so the compiler reports a kind of work that is not handled.
+//! Each entry has the handshake and the [`LinkTask`] that needs the connection. Only
+//! [`LinkTable::close`] removes an entry. It queues a [`ClosedLink`], and admission ends the task
+//! in it. This uses a `match`, so the compiler reports a kind of task that is not handled.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -21,11 +21,11 @@ use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most accepted connections that are not proven yet or whose joins are pending. Further peers
-/// are told to try again later.
+/// The maximum number of accepted connections that are not authenticated yet or whose joins are
+/// pending. Further peers are told to retry later.
 pub const UNAUTHENTICATED_MAX: usize = 1_024;
 
-/// The pause for further peers.
+/// The retry delay for peers above the limit.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ pub(super) struct LinkTable {
     closed: VecDeque<ClosedLink>,
     deadlines: DeadlineQueue<LinkId>,
     dialed: u64,
-    /// The nonces of this node's hellos on open connections that it dialled. If a received hello
-    /// has one of them, this node has dialled itself.
+    /// The nonces of this node's hellos on open connections that it dialed. If a received hello has
+    /// one of them, this node has dialed itself.
     own_nonces: BTreeSet<[u8; 32]>,
 }
 
@@ -47,7 +47,7 @@ struct LinkEntry {
     task: LinkTask,
     /// The problem with the certificate of the peer.
     rejection: Option<String>,
-    /// The id in the logs of both ends, if the dial fails before there is a connection.
+    /// The correlation id, if the dial fails before there is a connection.
     failed_correlation: Option<CorrelationId>,
 }
 
@@ -56,15 +56,15 @@ struct LinkEntry {
 pub(super) enum LinkInput {
     /// The contact point of this node's join has sent this frame.
     FromContact(JoinId, Frame),
-    /// A proven node that joins through this one has sent this frame.
+    /// An authenticated node that joins through this one has sent this frame.
     FromJoiner(Frame),
-    /// The peer is proven. Admission must decide whether to accept it.
+    /// The peer is authenticated. Admission must decide whether to accept it.
     PeerAuthenticated,
     /// There is nothing more to do.
     Nothing,
     /// The parent must handle this frame.
     ForParent(Frame),
-    /// The introduction of the peer must be verified. The address is the peer's.
+    /// The identity of the peer must be verified. The address is the peer's.
     Verify(IpAddr, SignedIdentity),
 }
 
@@ -80,7 +80,7 @@ impl LinkTable {
         let purpose = task.purpose().expect("only work with a purpose dials");
         let link = LinkId::dialed(self.dialed);
         self.dialed += 1;
-        // A driver limits the TCP connection and the TLS handshake to one handshake time-out each.
+        // A driver limits the TCP connection and the TLS handshake to one handshake timeout each.
         // This limit is for drivers that do not.
         let handshake_timeout = context.local.options().handshake_timeout;
         let timeout = task
@@ -107,9 +107,9 @@ impl LinkTable {
         let Some(entry) = self.open.get_mut(&link) else {
             return context.actions.push_back(AdmissionAction::Close(link));
         };
-        // On connections between members, this node shows the introduction for the certificate of
-        // the TLS handshake. On all others it shows the current introduction, because its record
-        // names that one.
+        // On connections between members, this node presents the identity for the certificate of
+        // the TLS handshake. On all others it presents the current identity, because its record
+        // refers to that one.
         let opened = match entry.task {
             LinkTask::Member(_) | LinkTask::Messages(_) => opened,
             _ => opened.without_our_leaf(),
@@ -134,7 +134,7 @@ impl LinkTable {
         context.send(link, frame);
     }
 
-    /// Waits for the hello of a peer that has dialled this node.
+    /// Waits for the hello of a peer that has dialed this node.
     pub(super) fn handle_accepted(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -174,7 +174,7 @@ impl LinkTable {
     }
 
     /// Removes a connection, and tells the peer, the driver and the log. [`LinkTable::next_closed`]
-    /// returns its work. Does nothing if the connection has ended before.
+    /// returns its task. Does nothing if the connection has ended before.
     pub(super) fn close(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -220,12 +220,12 @@ impl LinkTable {
         });
     }
 
-    /// Removes and returns the connection that was closed first. The caller must end its work.
+    /// Removes and returns the connection that was closed first. The caller must end its task.
     pub(super) fn next_closed(&mut self) -> Option<ClosedLink> {
         self.closed.pop_front()
     }
 
-    /// Returns whether the work of a closed connection must still be ended.
+    /// Returns whether the task of a closed connection must still be ended.
     pub(super) fn has_closed(&self) -> bool {
         !self.closed.is_empty()
     }
@@ -243,8 +243,8 @@ impl LinkTable {
                 && matches!(handshake.purpose(), Some(LinkPurpose::DialBack(_)))
         });
         let end = match (&entry.handshake, &entry.task) {
-            // The dial-back was successful, and only the goodbye of the contact point is lost. So
-            // this is not a refusal.
+            // The dial-back succeeded, and only the contact point's `Bye` is lost. So this is not a
+            // refusal.
             (Some(_), _) if is_authenticated_dial_back => {
                 LinkClosure::Bye(RefusalCode::HandshakeTimeout)
             }
@@ -259,7 +259,7 @@ impl LinkTable {
         self.close(context, link, end);
     }
 
-    /// Sets the deadline of a connection to one handshake time-out from now.
+    /// Sets the deadline of a connection to one handshake timeout from now.
     pub(super) fn restart_deadline(&mut self, context: &AdmissionContext<'_>, link: LinkId) {
         self.set_deadline(
             link,
@@ -271,7 +271,7 @@ impl LinkTable {
         self.deadlines.set(link, at);
     }
 
-    /// Replaces the work of a connection, and removes its deadline. The new work has its own
+    /// Replaces the task of a connection, and removes its deadline. The new task has its own
     /// deadline or none.
     pub(super) fn set_task(&mut self, link: LinkId, task: LinkTask) {
         self.deadlines.clear(link);
@@ -281,7 +281,7 @@ impl LinkTable {
 
 // The handshake.
 impl LinkTable {
-    /// Takes a frame. An error refuses the peer.
+    /// Handles a frame. An error refuses the peer.
     pub(super) fn handle_frame(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -328,8 +328,8 @@ impl LinkTable {
         Ok(LinkInput::Nothing)
     }
 
-    /// Continues a handshake after the verification of the peer's introduction. An error refuses
-    /// the peer.
+    /// Continues a handshake after the verification of the peer's identity. An error refuses the
+    /// peer.
     pub(super) fn handle_verified(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -408,7 +408,7 @@ impl LinkTable {
         }
     }
 
-    /// Gives a proven connection to the parent, which exchanges frames on it.
+    /// Gives an authenticated connection to the parent, which exchanges frames on it.
     pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
         self.set_task(link, LinkTask::Authenticated);
         let handshake = self.handshake_mut(link);
@@ -422,7 +422,8 @@ impl LinkTable {
         });
     }
 
-    /// Gives a proven connection to the parent, which exchanges messages instead of frames on it.
+    /// Gives an authenticated connection to the parent, which exchanges messages instead of frames
+    /// on it.
     fn hand_over(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -470,7 +471,7 @@ impl LinkTable {
         self.open.get(&link)?.correlation()
     }
 
-    /// Returns facts about a connection for the log. The field `first` is always `None`.
+    /// Returns information about a connection for the log. The field `join_link` is always `None`.
     pub(super) fn info(&self, link: LinkId) -> LinkInfo {
         let Some(entry) = self.open.get(&link) else {
             return LinkInfo::default();
@@ -542,7 +543,7 @@ impl LinkEntry {
             .or(self.failed_correlation)
     }
 
-    /// Returns the member id in the peer's hello. It is not proven.
+    /// Returns the member id in the peer's hello. It is not authenticated.
     fn claimed_id(&self) -> Option<MemberId> {
         Some(self.handshake.as_ref()?.theirs()?.id.clone())
     }
@@ -567,7 +568,8 @@ impl LinkEntry {
     }
 }
 
-/// Passes a frame on a proven connection to the parent, unless it belongs to a handshake or a join.
+/// Passes a frame on an authenticated connection to the parent, unless it belongs to a handshake or
+/// a join.
 fn check_parent_frame(frame: Frame) -> Result<LinkInput, RefusalCode> {
     match frame {
         Frame::Hello { .. }

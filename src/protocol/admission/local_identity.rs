@@ -21,7 +21,7 @@ pub(super) struct LocalIdentity {
     options: AdmissionOptions,
     identity: Option<NodeIdentity>,
     /// The credentials before the last change of the certificate in this generation. They are
-    /// needed for connections whose TLS handshake used the former certificate.
+    /// needed for connections whose TLS handshake used the previous certificate.
     previous: Option<GossipCredentials>,
     key_ids: Vec<u64>,
     origin: Option<ClusterOrigin>,
@@ -40,7 +40,7 @@ impl LocalIdentity {
         }
     }
 
-    /// Sets the identity that this node shows from now on.
+    /// Sets the identity that this node presents from now on.
     pub(super) fn set_identity(&mut self, identity: NodeIdentity) {
         let existing = self.identity.take();
         let is_same_generation =
@@ -59,17 +59,17 @@ impl LocalIdentity {
         self.identity = Some(identity);
     }
 
-    /// Sets the ids of the gossip keys that each hello names.
+    /// Sets the ids of the gossip keys that each hello contains.
     pub(super) fn set_key_ids(&mut self, key_ids: Vec<u64>) {
         self.key_ids = key_ids;
     }
 
-    /// Sets the cluster that each hello names.
+    /// Sets the cluster origin that each hello contains.
     pub(super) const fn set_origin(&mut self, origin: ClusterOrigin) {
         self.origin = Some(origin);
     }
 
-    /// Returns the cluster that each hello names.
+    /// Returns the cluster origin that each hello contains.
     pub(super) const fn origin(&self) -> Option<ClusterOrigin> {
         self.origin
     }
@@ -123,13 +123,13 @@ impl LocalIdentity {
         })
     }
 
-    /// Returns the introduction for the certificate that this node uses on a connection.
+    /// Returns the identity for the certificate that this node uses on a connection.
     pub(super) fn signed_identity(&self, channel: &LinkSecurity) -> Option<&SignedIdentity> {
         Some(&self.credentials(channel)?.signed_identity)
     }
 
-    /// Returns the credentials for a connection. If the TLS handshake used the former certificate,
-    /// these are the former credentials. Both have the same gossip key pair.
+    /// Returns the credentials for a connection. If the TLS handshake used the previous
+    /// certificate, these are the previous credentials. Both have the same gossip key pair.
     fn credentials(&self, channel: &LinkSecurity) -> Option<&GossipCredentials> {
         let current = self.identity.as_ref()?.credentials.as_ref()?;
         let LinkSecurity::Tls {
@@ -158,8 +158,8 @@ impl LocalIdentity {
         }
     }
 
-    /// Checks the hello of a peer that is not proven yet. Returns the first fault. `is_same_origin` is true
-    /// if the hello is this node's own, because this node has dialled itself.
+    /// Validates the hello of a peer that is not authenticated yet. Returns the first error. The
+    /// flag is true if the hello is this node's own, because this node has dialed itself.
     pub(super) fn check_hello(
         &self,
         channel: &LinkSecurity,
@@ -198,8 +198,8 @@ impl LocalIdentity {
         }
     }
 
-    /// Checks the record of a joining node. The record must be the node's own and not say that it
-    /// has left. It must have a signature of the gossip key pair in the node's introduction.
+    /// Checks the record of a joiner. The record must be the node's own and not say that it has
+    /// left. It must have a signature of the gossip key pair in the node's identity.
     pub(super) fn check_record(
         &self,
         now: Timestamp,
@@ -267,8 +267,8 @@ impl LocalIdentity {
         }
     }
 
-    /// Returns whether a joining node may send these gossip keys. With TLS, it may send any number
-    /// up to the limit. Without TLS, it may send none.
+    /// Returns whether a joiner may send these gossip keys. With TLS, it may send any number up to
+    /// the limit. Without TLS, it may send none.
     pub(super) const fn accepts_joiner_keys(&self, ring: &WireKeyring) -> bool {
         ring.keys.len() <= KEY_IDS_MAX && (ring.keys.is_empty() || self.options.tls)
     }

@@ -1,33 +1,33 @@
-//! [`Admission`] proves both ends of each connection, and carries out joins. It does no I/O.
+//! [`Admission`] authenticates both ends of each connection, and carries out joins. It does no I/O.
 //!
 //! | module | owns |
 //! |---|---|
 //! | `link_table` | `LinkTable`: all connections, one entry each, with their deadlines |
-//! | `handshake` | `Connection`: one handshake, after which both ends are proven |
-//! | `identities` | `IdentityCache`: the introductions that are verified or wait for that |
+//! | `handshake` | `LinkHandshake`: one handshake, after which both ends are authenticated |
+//! | `identities` | `IdentityCache`: verified identities, and the queue of verifications |
 //! | `joiner` | `Joiner`: this node's own attempts to join |
 //! | `acceptor` | `Acceptor`: other nodes that join through this one |
 //! | `local_identity` | `LocalIdentity`: this node's hello and proofs, and the checks of each peer |
-//! | `link` | the id of a connection, its work, and its end |
-//! | `context` | `Context`: the shared state, which the parts borrow for the length of a call |
-//! | `dispatch` | chooses the part that continues after an input, or cleans up after a connection |
+//! | `link` | the id of a connection, its task, and how it closes |
+//! | `context` | `AdmissionContext`: the shared state, which the parts borrow during a call |
+//! | `dispatch` | routes inputs and closed connections to the parts |
 //! | `deadlines` | `DeadlineQueue`: at most one for each connection or join |
-//! | `amplification` | `AmplificationLimit`: limits datagrams and dials to addresses that have never answered |
+//! | `amplification` | `AmplificationLimit`: limits datagrams and dials to unvalidated addresses |
 //! | `options`, `action` | the settings from the parent, and the actions for it |
 //!
 //! The parent is `Membership`. It owns the view and the keys, and decides which refusal ends the
 //! process.
 //!
-//! Each part limits the unproven nodes that use it. `links` limits connections, `introductions`
-//! limits verifications, and `acceptor` limits joins.
+//! Each part bounds what unauthenticated peers can use. `link_table` limits connections,
+//! `identities` limits verifications, and `acceptor` limits joins.
 //!
-//! This is a join. Both ends are proven before they send anything else:
+//! This is a join. Both ends are authenticated before they send anything else:
 //!
 //! ```text
 //! joiner J                                     contact C
-//!   |==== 1st connection, purpose join ==========>|   see `connection`
-//!   |---- JoinRequest{join id, record, token} --->|   the parent judges the id; C may ask the
-//!   |                                             |   address of an earlier generation
+//!   |==== 1st connection, purpose join ==========>|   see `handshake`
+//!   |---- JoinRequest{join id, record, token} --->|   the parent authorizes the id; C may dial the
+//!   |                                             |   address of a previous generation
 //!   |<=== 2nd connection, purpose dial-back ======|   to the address that J advertises; both ends
 //!   |                                             |   must be those of the 1st connection
 //!   |<--- JoinAccept{keys, token}, pages ---------|   the first secret that passes
@@ -36,7 +36,7 @@
 //!
 //! # Invariants
 //!
-//! * Secrets are sent only over a [`AuthenticatedLink`].
+//! * Secrets are sent only over an [`AuthenticatedLink`].
 //! * Every table has a limit, and every wait has a deadline.
 //! * If a join ends early, both ends remove all its state.
 
@@ -96,8 +96,8 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 use phalanx_trust::VerifiedIdentitySignature;
 
-/// A frame that breaks the protocol, because of a fault of the peer. Admission has already queued
-/// the refusal and the end of the connection, so the caller only logs the error.
+/// A protocol violation by the peer. Admission has already queued the refusal and closed the
+/// connection, so the caller only logs the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{frame} is out of place: {code}")]
 pub struct FrameError {
@@ -110,7 +110,7 @@ pub struct FrameError {
 /// The connections and joins of one node. See the [module documentation](self).
 ///
 /// * **Inputs**: `handle_*`. **Commands**: all other methods that take `&mut self`.
-/// * After each of them, call [`Admission::poll`] until it returns `None`, and answer the questions
+/// * After each of them, call [`Admission::poll`] until it returns `None`, and answer the requests
 ///   among the actions.
 /// * The first argument is the time, `now`. It never goes back.
 #[derive(Debug)]
@@ -124,7 +124,7 @@ pub struct Admission {
 
 // Inputs.
 impl Admission {
-    /// Creates the admission of a node without connections. Its peers get no answer before
+    /// Creates the admission of a node without connections. Its peers get no reply before
     /// [`Admission::set_identity`].
     #[must_use]
     pub fn new(options: AdmissionOptions, secrets: SecretGenerator) -> Self {
@@ -141,7 +141,7 @@ impl Admission {
         }
     }
 
-    /// Takes a change of a connection. Ignores connections that have ended here already.
+    /// Handles a change of a connection. Ignores connections that have ended here already.
     pub fn handle_link(&mut self, now: Timestamp, link: LinkId, change: LinkChange) {
         let context = &mut self.state.context(now);
         match change {
@@ -168,7 +168,7 @@ impl Admission {
         self.handle_closed(now);
     }
 
-    /// Takes a frame. Returns it if the parent must handle it. This is the case for all frames
+    /// Handles a frame. Returns it if the parent must handle it. This is the case for all frames
     /// after [`AdmissionAction::Authenticated`], and for pages after [`AdmissionAction::Accepted`].
     ///
     /// # Errors
@@ -192,8 +192,8 @@ impl Admission {
         }
     }
 
-    /// Takes the result of [`AdmissionAction::Verify`]. A code is the reason why the introduction
-    /// is not trusted.
+    /// Handles the result of [`AdmissionAction::Verify`]. A code is the reason why the identity is
+    /// not trusted.
     pub fn handle_verified(
         &mut self,
         now: Timestamp,
@@ -244,8 +244,9 @@ impl Admission {
 
 // Commands about this node.
 impl Admission {
-    /// Sets the identity that this node shows to others. If the generation changes, all connections
-    /// of the former generation close, and all running joins end with [`JoinOutcome::Retry`].
+    /// Sets the identity that this node presents to others. If the generation changes, all
+    /// connections of the previous generation close, and all running joins end with
+    /// [`JoinOutcome::Retry`].
     pub fn set_identity(&mut self, now: Timestamp, identity: NodeIdentity) {
         let min = identity.generation;
         let previous = self
@@ -278,12 +279,12 @@ impl Admission {
         self.state.local.set_key_ids(key_ids);
     }
 
-    /// Sets the cluster that each hello names from now on.
+    /// Sets the cluster origin that each hello contains from now on.
     pub const fn set_origin(&mut self, origin: ClusterOrigin) {
         self.state.local.set_origin(origin);
     }
 
-    /// Refuses all joining nodes from now on, including those whose joins are pending.
+    /// Refuses all joiners from now on, including those whose joins are pending.
     pub fn set_leaving(&mut self, now: Timestamp) {
         self.state.local.set_leaving();
         let context = &mut self.state.context(now);
@@ -293,20 +294,18 @@ impl Admission {
         self.handle_closed(now);
     }
 
-    /// From now on, keeps verified introductions in a store that other nodes of this process also
-    /// use.
+    /// Interns verified identities from now on, so that the nodes of this process share them.
     pub fn share_identities(&mut self, interner: IdentityInterner) {
         self.identities.set_interner(interner);
     }
 
-    /// Forgets all verified introductions, because the trusted certificates have changed.
-    /// Connections stay open.
+    /// Clears the identity cache, because the truststore has changed. Connections stay open.
     pub fn clear_identities(&mut self) {
         self.identities.clear();
     }
 
-    /// Verifies an introduction that another member has passed on. [`AdmissionAction::IdentityVerified`]
-    /// follows.
+    /// Verifies a signed identity that another member has passed on.
+    /// [`AdmissionAction::IdentityVerified`] follows.
     pub fn verify_fetched(&mut self, signed_identity: SignedIdentity) {
         self.identities.enqueue_fetched(signed_identity);
         self.identities.start_queued(&mut self.state.actions);
@@ -328,8 +327,8 @@ impl Admission {
         self.links.dial(&mut self.state.context(now), addr, task)
     }
 
-    /// Tests whether a member and this node can prove themselves to each other. The connection
-    /// closes afterwards. [`AdmissionAction::Checked`] follows.
+    /// Tests whether a member and this node can authenticate each other. The connection closes
+    /// afterwards. [`AdmissionAction::Checked`] follows.
     pub fn check_member(&mut self, now: Timestamp, check: u64, id: &MemberId, addr: SocketAddr) {
         let id = id.clone();
         let task = LinkTask::Check { check, id };
@@ -411,7 +410,7 @@ impl Admission {
         }
     }
 
-    /// Refuses a peer that this node has dialled. If this was an attempt to join through the peer,
+    /// Refuses a peer that this node has dialed. If this was an attempt to join through the peer,
     /// the attempt ends as busy, because the peer may be acceptable later.
     pub fn refuse_listener(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
         if let Some(LinkTask::JoinAttempt(join)) = self.links.task(link) {
@@ -444,8 +443,8 @@ impl Admission {
     }
 
     /// Asks the node at `addr` whether a join through it would succeed, without joining. The node
-    /// also connects back, as in a join. [`AdmissionAction::JoinEnded`] has
-    /// [`JoinOutcome::DryRun`], or the failure before it.
+    /// also dials back, as in a join. [`AdmissionAction::JoinEnded`] has [`JoinOutcome::DryRun`],
+    /// or the failure before it.
     pub fn dry_run(&mut self, now: Timestamp, addr: SocketAddr) {
         let context = &mut self.state.context(now);
         self.joiner.start(context, &mut self.links, addr, true);
@@ -489,7 +488,7 @@ impl Admission {
     }
 
     /// Answers [`AdmissionAction::Accept`] with a refusal, because the id belongs to another node
-    /// now. The joining node may try again `after` this time.
+    /// now. The joiner may retry after the given delay.
     pub fn decline(&mut self, now: Timestamp, join: JoinId, after: Duration) {
         let context = &mut self.state.context(now);
         let links = &mut self.links;
@@ -506,8 +505,8 @@ impl Admission {
         self.state.actions.pop_front()
     }
 
-    /// Returns the verified introduction with this tag, which is in records. Returns `None` if this
-    /// node does not know it, or if it has expired.
+    /// Returns the verified identity with this digest. Returns `None` if it is not cached or has
+    /// expired.
     #[must_use]
     pub fn verified_identity(
         &self,
@@ -517,14 +516,14 @@ impl Admission {
         self.identities.find(now, digest)
     }
 
-    /// Returns the other end of a connection, or `None` before it has sent its hello. It is proven
-    /// if the connection is.
+    /// Returns the other end of a connection, or `None` before it has sent its hello. It is
+    /// authenticated if the connection is.
     #[must_use]
     pub fn peer(&self, link: LinkId) -> Option<PeerInfo> {
         self.links.handshake(link)?.peer()
     }
 
-    /// Returns facts about a connection for the log. If it has ended, there are none.
+    /// Returns information about a connection for the log. If it has ended, there are none.
     #[must_use]
     pub fn link_info(&self, link: LinkId) -> LinkInfo {
         let info = self.links.info(link);
@@ -536,14 +535,14 @@ impl Admission {
         LinkInfo { join_link, ..info }
     }
 
-    /// Returns whether a joining node has this node's view, but is not a member yet.
+    /// Returns whether a joiner has this node's view, but is not a member yet.
     #[must_use]
     pub fn has_pending_join(&self) -> bool {
         self.acceptor.has_pending_join()
     }
 
-    /// Returns the cluster that each hello names, or `None` if this node has never met another
-    /// member.
+    /// Returns the cluster origin that each hello contains, or `None` if this node has never met
+    /// another member.
     #[must_use]
     pub const fn origin(&self) -> Option<ClusterOrigin> {
         self.state.local.origin()

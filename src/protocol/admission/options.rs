@@ -16,30 +16,29 @@ pub struct AdmissionOptions {
     pub cluster_id: Option<String>,
     /// The member id of this node.
     pub id: MemberId,
-    /// The advertised address of this node. A joining node with the same address is refused.
+    /// The advertised address of this node. A joiner with the same address is refused.
     pub advertised: SocketAddr,
     /// True if all connections use TLS, false if none does.
     pub tls: bool,
-    /// The time limit for the handshake on an open connection, and for each step of a join after
-    /// that.
+    /// The timeout for the handshake on an open connection, and for each step of a join after that.
     pub handshake_timeout: Duration,
-    /// The addresses at which this node connects back to joining nodes.
+    /// The addresses at which this node dials back joiners.
     pub dial_back: DialBackPolicy,
     /// The join token, if there is one. Both ends of a join must prove that they know it.
     pub token: Option<JoinToken>,
 }
 
-/// The addresses at which a contact point connects back to a joining node.
+/// The policy for the address at which a contact point dials back a joiner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DialBackPolicy {
     /// The advertised address.
     Any,
-    /// None. So a joining node need not be reachable at its advertised address, and without TLS a
-    /// node can pretend to be another one.
+    /// No dial-back. A joiner need not be reachable at its advertised address, and without TLS a
+    /// node can impersonate another one.
     Off,
-    /// The advertised address, but only if its host is the one from which the joining node's
-    /// connection comes.
+    /// The advertised address, but only if its host is the one from which the joiner's connection
+    /// comes.
     SameHost,
 }
 
@@ -54,11 +53,11 @@ pub struct NodeIdentity {
     pub credentials: Option<GossipCredentials>,
 }
 
-/// The credentials with which a node with TLS proves who it is.
+/// The credentials with which a node authenticates if it has TLS.
 #[derive(Clone, Debug)]
 pub struct GossipCredentials {
     /// The gossip key pair of this generation.
     pub key_pair: GossipKeyPair,
-    /// The introduction that contains its public keys.
+    /// The identity that contains its public keys.
     pub signed_identity: SignedIdentity,
 }

@@ -54,13 +54,13 @@ impl GossipKeyPair {
         }
     }
 
-    /// Returns the public key for signatures. Introductions contain it.
+    /// Returns the public key for signatures. Identities contain it.
     #[must_use]
     pub const fn public(&self) -> [u8; 32] {
         self.public
     }
 
-    /// Returns the public key for key agreement. Introductions contain it.
+    /// Returns the public key for key agreement. Identities contain it.
     #[must_use]
     pub const fn agreement(&self) -> [u8; 32] {
         self.agreement

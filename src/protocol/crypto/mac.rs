@@ -1,4 +1,4 @@
-//! The tag of a datagram is the first 128 bits of HMAC-SHA-256 with a gossip key (RFC 2104 §5).
+//! The MAC tag of a datagram is the first 128 bits of HMAC-SHA-256 with a gossip key (RFC 2104 §5).
 //! [`SequenceCounter`] numbers the datagrams.
 //!
 //! The tag covers the pair secret of sender and recipient, followed by all bytes of the datagram

@@ -1,5 +1,5 @@
 //! [`PairSecret`] is a secret that only two members share. It proves which of them has sent a
-//! datagram, and that the target of a probe has answered a relay.
+//! datagram, and that the target of a probe has acked to a relay.
 
 use std::fmt;
 
@@ -22,10 +22,10 @@ impl PairSecret {
         &*self.0
     }
 
-    /// Creates a proof for the other member of the pair that `by` has received the number of a
-    /// probe. It is the first 16 bytes of HMAC-SHA-256 over `Phalanx answer v1`, the number (8
-    /// bytes, big endian) and the id of `by`. The id is necessary, because otherwise a proof by one
-    /// member would also be valid as a proof by the other.
+    /// Returns the MAC of an ack. It proves to the other member of the pair that `by` has received
+    /// a probe. It is the first 16 bytes of HMAC-SHA-256 over `Phalanx answer v1`, the probe's
+    /// sequence number (8 bytes, big endian) and the id of `by`. Without the id, a MAC of one
+    /// member would also be valid for the other.
     #[must_use]
     pub fn ack_mac(&self, by: &str, probe: u64) -> AckMac {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.bytes());
@@ -39,7 +39,7 @@ impl PairSecret {
             .expect("HMAC-SHA-256 has 32 bytes")
     }
 
-    /// Returns whether this proves that `by` has received the number.
+    /// Checks in constant time that the MAC proves that `by` has received the probe.
     #[must_use]
     pub fn verify_ack_mac(&self, by: &str, probe: u64, mac: &AckMac) -> bool {
         verify_slices_are_equal(&self.ack_mac(by, probe), mac).is_ok()

@@ -1,4 +1,5 @@
-//! [`ReplayWindows`] remembers the numbers of received datagrams, so that none counts twice.
+//! [`ReplayWindows`] tracks the sequence numbers of received datagrams, so that none is accepted
+//! twice.
 //!
 //! Each sender has a sliding window as in IPsec (RFC 4303 §3.4.3), 64 numbers wide. A sender
 //! numbers all its datagrams in one sequence, so that each recipient sees only some of the numbers.
@@ -27,8 +28,8 @@ struct ReplayWindow {
 }
 
 impl ReplayWindows {
-    /// Records a datagram of a sender's current generation. Returns whether it counts, because its
-    /// number is new and inside the window.
+    /// Records a datagram of a sender's current generation. Returns whether its sequence number is
+    /// new and inside the window.
     pub fn accept(&mut self, sender: &MemberId, generation: Generation, sequence: u64) -> bool {
         let fresh = ReplayWindow {
             generation,

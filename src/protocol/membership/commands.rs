@@ -1,4 +1,4 @@
-//! The commands of [`Membership`], which are the wishes of the application.
+//! The commands of [`Membership`], which the application calls.
 
 use std::net::SocketAddr;
 
@@ -14,13 +14,13 @@ use phalanx_gossip::member::{MemberId, MemberRecord, MetadataError};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_time::{Timestamp, WallClock};
 
-/// A change in the surroundings of a running node.
+/// A change in the environment of a running node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum EnvironmentChange {
     /// There is a new join token.
     JoinToken(JoinToken),
-    /// The application wants to know whether the node is with the majority.
+    /// The application wants to know the quorum status.
     QuorumNeeded,
     /// The wall clock was set.
     WallClock(WallClock),
@@ -45,7 +45,8 @@ impl Membership {
     }
 
     /// Removes this node from the [`LiveView`](super::LiveView) of all members permanently. It
-    /// still takes part, sends and answers, so that it can hand over its work before it leaves.
+    /// remains a member and still exchanges messages, so that it can hand over its work before it
+    /// leaves.
     pub fn drain(&mut self, now: Timestamp) {
         self.now = now;
         let (mut context, parts) = self.split();
@@ -53,8 +54,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Says goodbye. [`Event::LeaveFinished`] follows when enough members have acknowledged it, or
-    /// at `deadline`.
+    /// Leaves the cluster gracefully. [`Event::LeaveFinished`] follows when enough members have
+    /// acknowledged it, or at `deadline`.
     pub fn leave(&mut self, now: Timestamp, deadline: Timestamp) {
         self.now = now;
         let (mut context, parts) = self.split();
@@ -85,7 +86,7 @@ impl Membership {
     }
 
     /// Makes a new gossip key and spreads it. The key becomes active when all members have it, and
-    /// later the old keys are dropped. Any member can do this, even several at the same time.
+    /// later the old keys are dropped. Any member can do this, even several concurrently.
     ///
     /// # Errors
     ///
@@ -108,9 +109,9 @@ impl Membership {
     /// same. The new offer replaces an earlier one. If the node presents this certificate already,
     /// nothing follows.
     ///
-    /// [`Output::SignIdentity`] asks for an introduction, which the key of the new certificate
-    /// must sign. After that, the node's record names the introduction, with the next incarnation.
-    /// Use the new certificate in TLS only then. Without TLS, nothing happens.
+    /// [`Output::SignIdentity`] asks for a signed identity, which the key of the new certificate
+    /// must sign. After that, the node's record names the identity, with the next incarnation. Use
+    /// the new certificate in TLS only then. Without TLS, nothing happens.
     pub fn offer_certificate(&mut self, now: Timestamp, offer: CertificateOffer) {
         self.now = now;
         if let Some(current) = self.options.certificate {
@@ -132,10 +133,10 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Takes a change in the surroundings of this node. After a change of the wall clock, this node
-    /// verifies all members again, because only the dates of certificates depend on it. A new join
-    /// token is valid for the next joins of this node and of others. A voter needs no
-    /// [`EnvironmentChange::QuorumNeeded`], because it asks the other voters in any case.
+    /// Handles a change in the environment of this node. After a change of the wall clock, this
+    /// node verifies all members again, because only the validity of certificates depends on that
+    /// clock. A new join token applies to the next joins of this node and of others. A voter needs
+    /// no [`EnvironmentChange::QuorumNeeded`], because it always probes the other voters.
     pub fn handle_environment_change(&mut self, now: Timestamp, change: EnvironmentChange) {
         self.now = now;
         match change {
@@ -143,7 +144,7 @@ impl Membership {
             EnvironmentChange::QuorumNeeded => self.parts.quorum.begin(now),
             EnvironmentChange::WallClock(wall_clock) => {
                 let (mut context, parts) = self.split();
-                // If the whole machine stood still, so did the clock of the node.
+                // If the whole machine was suspended, the monotonic clock stopped too.
                 parts.quorum.clear_acks();
                 parts.identities.set_wall_clock(&mut context, wall_clock);
             }
@@ -199,8 +200,8 @@ impl Membership {
         Ok(link)
     }
 
-    /// Ends a connection for messages, because it has ended regularly or is no longer needed. This
-    /// is not a sign that the member has died. If a connection was lost, report that to
+    /// Ends a message connection, because it has ended regularly or is no longer needed. This is
+    /// not a sign that the member has died. If a connection was lost, report that to
     /// [`Membership::handle_link`] instead.
     pub fn disconnect(&mut self, now: Timestamp, link: LinkId) {
         self.now = now;
@@ -216,7 +217,7 @@ impl Membership {
     ///
     /// # Errors
     ///
-    /// [`ConnectivityCheckError`] if there is no test. Then no member was asked.
+    /// [`ConnectivityCheckError`] if the check cannot start. Then no request was sent.
     pub fn check_connectivity(
         &mut self,
         now: Timestamp,

@@ -54,7 +54,7 @@ impl MembershipContext<'_> {
     }
 
     /// Returns up to `count` different live members at random, from those that this node has
-    /// reached.
+    /// validated.
     pub(super) fn random_live(&mut self, count: usize) -> Vec<MemberId> {
         let sample = self
             .swim
@@ -67,14 +67,14 @@ impl MembershipContext<'_> {
             .collect()
     }
 
-    /// Returns the other live members that this node has reached.
+    /// Returns the other live members that this node has validated.
     pub(super) fn live(&self) -> impl Iterator<Item = &Member> {
         self.swim
             .members()
             .filter(|member| is_live_and_validated(member))
     }
 
-    /// Returns whether a live member that this node has reached is at this address.
+    /// Returns whether a live member that this node has validated is at this address.
     pub(super) fn is_member_address(&self, addr: SocketAddr) -> bool {
         self.live().any(|member| member.record().addr == addr)
     }
@@ -88,7 +88,7 @@ impl MembershipContext<'_> {
         self.options.certificate.is_some()
     }
 
-    /// Applies all updates of a body without any check. Only sabotage uses this.
+    /// Applies all updates of a body without any check. Only fault injection uses this.
     #[cfg(any(test, feature = "fault-injection"))]
     pub(super) fn apply_unchecked(&mut self, body: &[u8]) {
         let updates = GossipBody::decode(body).ok().into_iter();

@@ -1,7 +1,7 @@
 //! [`DatagramCodec`] checks received datagrams, and adds header and tag to sent ones. A body is used
 //! only if all of this is true:
 //!
-//! 1. The datagram belongs to this protocol, to this cluster and to the same security mode, with or
+//! 1. The datagram belongs to this protocol, to this cluster and to the same TLS mode, with or
 //!    without TLS.
 //! 2. This node is the recipient.
 //! 3. With TLS, its tag fits a gossip key of this node and the pair secret that this node shares
@@ -52,7 +52,7 @@ pub enum DatagramError {
         /// The recipient.
         recipient: String,
     },
-    /// It has arrived before, or it is too old to know.
+    /// It is a duplicate, or older than the replay window.
     #[error("datagram {sequence} is a duplicate or older than the replay window")]
     Replayed {
         /// Its sequence number.
@@ -81,7 +81,7 @@ pub struct DatagramStats {
     pub received_bytes: u64,
     /// Datagrams that are invalid or have an invalid body.
     pub malformed: u64,
-    /// Datagrams with the other security mode.
+    /// Datagrams with the other TLS mode.
     pub other_mode: u64,
     /// Datagrams of another cluster.
     pub other_cluster: u64,
@@ -91,9 +91,9 @@ pub struct DatagramStats {
     pub bad_tag: u64,
     /// Datagrams for another recipient.
     pub other_recipient: u64,
-    /// Datagrams from a sender that is not a member, or from an earlier generation of one.
+    /// Datagrams from a sender that is not a member, or from a previous generation of one.
     pub unknown_sender: u64,
-    /// Datagrams that have arrived before, or are too old to know.
+    /// Datagrams that are duplicates, or older than the replay window.
     pub replayed: u64,
     /// The sent datagrams by the kind of their message, in the order of [`MessageKind::ALL`].
     pub sent_by_kind: [TrafficStats; MessageKind::ALL.len()],
@@ -129,7 +129,7 @@ pub(super) struct DatagramCodec {
     generation: Generation,
     sequence: SequenceCounter,
     replay: ReplayWindows,
-    /// The datagrams that are left for addresses at which this node has never reached a member.
+    /// Limits datagrams to unvalidated addresses.
     unvalidated_limit: AmplificationLimit<SocketAddr>,
     stats: DatagramStats,
 }
@@ -197,7 +197,7 @@ impl DatagramCodec {
         }
         self.check_group(context, local, &mut deps, from, &datagram)?;
         self.check_replay(context, &header)?;
-        // This allows an answer to it, and one ping by this node.
+        // This allows a reply to it, and one ping by this node.
         self.unvalidated_limit.refund(context.now, &from, 2);
         if let DatagramScope::Tagged { key, newest } = header.scope {
             let advertised = AdvertisedKeys {
@@ -333,7 +333,7 @@ impl DatagramCodec {
     }
 
     /// Adds the header and the tag to a body. The body has spare memory for both, so that it need
-    /// not be copied. With TLS, returns `None` if the introduction of the member is not known.
+    /// not be copied. With TLS, returns `None` if the identity of the member is not known.
     pub(super) fn seal(
         &mut self,
         context: &MembershipContext<'_>,

@@ -11,14 +11,14 @@ use phalanx_trust::SignatureCache;
 pub struct Interned {
     /// Their records and suspicions.
     pub(super) records: RecordStore,
-    /// The introductions of the members.
+    /// The identities of the members.
     pub(super) identities: IdentityInterner,
     pub(super) signatures: SignatureCache,
 }
 
 impl Interned {
-    /// Returns the signatures that the nodes have verified. Their [`Trust`](phalanx_trust::Trust)
-    /// can use them too.
+    /// Returns the signatures that the nodes have verified. Their
+    /// [`TlsContext`](phalanx_trust::TlsContext) can use them too.
     #[must_use]
     pub const fn signatures(&self) -> &SignatureCache {
         &self.signatures

@@ -1,4 +1,4 @@
-//! [`LocalNode`] has the generation, the stage and the introduction of this node.
+//! [`LocalNode`] has the generation, the stage and the identity of this node.
 //!
 //! ```text
 //! Signing ──> Running ──> Leaving ──> Stopped
@@ -6,8 +6,8 @@
 //! ```
 //!
 //! With TLS, each generation has its own gossip key pair. The key of the node's certificate signs
-//! an introduction, which connects the certificate with the key pair. If the node gets a new
-//! certificate, it makes another introduction in the same generation.
+//! an identity, which binds the key pair to the certificate. If the node gets a new certificate, it
+//! signs another identity in the same generation.
 
 use std::net::SocketAddr;
 
@@ -32,29 +32,28 @@ use phalanx_time::Timestamp;
 pub(super) struct LocalNode {
     stage: NodeStage,
     generation: Generation,
-    /// True if the node is retiring. This also applies to later generations.
+    /// True if the node is draining. This also applies to later generations.
     is_draining: bool,
-    /// When the node stops waiting for answers to its goodbye.
+    /// When the node stops waiting for acks of its leave.
     leave_deadline: Option<Timestamp>,
     /// The gossip key pair of this generation, with TLS.
     key_pair: Option<GossipKeyPair>,
-    /// The introduction that is being signed. The next field has the serial number of the latest
-    /// introduction.
+    /// The claims that are being signed. `serial` is the serial number of the latest identity.
     pending_claims: Option<IdentityClaims>,
     serial: u32,
     credentials: Option<GossipCredentials>,
-    /// The version of this node's record that admission shows to contact points.
+    /// The version of this node's record that admission presents to contact points.
     published: Option<(Generation, Incarnation)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeStage {
-    /// Its introduction is being signed. Without TLS, there is no introduction, and the node runs
-    /// at once.
+    /// Its identity is being signed. Without TLS, there is no identity, and the node runs
+    /// immediately.
     Signing,
-    /// It takes part.
+    /// It runs the protocol.
     Running,
-    /// It has said goodbye and waits for acknowledgements.
+    /// It has announced its leave and waits for acks.
     Leaving,
     /// It has ended, and sends nothing any more.
     Stopped,
@@ -75,8 +74,7 @@ impl LocalNode {
         }
     }
 
-    /// Starts a generation. With TLS, its introduction must be signed before the node can take
-    /// part.
+    /// Starts a generation. With TLS, its identity must be signed before the node can run.
     pub(super) fn begin(&mut self, context: &mut MembershipContext<'_>, generation: Generation) {
         self.generation = generation;
         self.stage = NodeStage::Signing;
@@ -87,8 +85,8 @@ impl LocalNode {
         }
     }
 
-    /// Starts to take part, if the generation is new and its introduction is signed. Returns
-    /// whether this has happened now.
+    /// Enters [`NodeStage::Running`] if the generation is new and its identity is signed. Returns
+    /// whether it did.
     pub(super) fn try_start(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -138,7 +136,7 @@ impl LocalNode {
         context.admission.set_identity(context.now, identity);
     }
 
-    /// Asks for an introduction with the next serial number, because the node has another
+    /// Asks for a signed identity with the next serial number, because the node has another
     /// certificate.
     pub(super) fn renew(&mut self, context: &mut MembershipContext<'_>) {
         let key_pair = self.key_pair.clone();
@@ -147,7 +145,7 @@ impl LocalNode {
         }
     }
 
-    /// Asks for a signature of the introduction with the key of the certificate.
+    /// Asks for a signature of the identity with the key of the certificate.
     fn request_signature(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -162,8 +160,8 @@ impl LocalNode {
         }
     }
 
-    /// Takes a signed introduction if it is the latest requested one. If the node takes part
-    /// already, it issues a new record that names the introduction.
+    /// Accepts a signed identity if it is the latest requested one. If the node is running already,
+    /// it issues a new record that refers to the identity.
     pub(super) fn handle_signed(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -211,7 +209,7 @@ impl LocalNode {
         }
     }
 
-    /// Says goodbye. [`Event::LeaveFinished`] follows.
+    /// Starts a graceful leave. [`Event::LeaveFinished`] follows.
     pub(super) fn leave(&mut self, context: &mut MembershipContext<'_>, deadline: Timestamp) {
         match self.stage {
             NodeStage::Running => {
@@ -225,7 +223,7 @@ impl LocalNode {
         }
     }
 
-    /// Stops waiting for acknowledgements of this node's goodbye, if that is due.
+    /// Ends the leave if its deadline has passed.
     pub(super) fn handle_timeout(&mut self, context: &mut MembershipContext<'_>) {
         if self.leave_deadline.is_some_and(|at| at <= context.now) {
             self.finish_leave(context, 0);
@@ -268,12 +266,12 @@ impl LocalNode {
         self.generation
     }
 
-    /// Returns whether the node takes part and is not leaving.
+    /// Returns whether the node has started and is not leaving.
     pub(super) fn is_running(&self) -> bool {
         self.stage == NodeStage::Running
     }
 
-    /// Returns whether the node exchanges datagrams, because it runs or says goodbye.
+    /// Returns whether the node exchanges datagrams, because it is running or leaving.
     pub(super) const fn is_active(&self) -> bool {
         matches!(self.stage, NodeStage::Running | NodeStage::Leaving)
     }
@@ -296,7 +294,7 @@ impl LocalNode {
         self.key_pair.as_ref()
     }
 
-    /// Returns the introduction of this node, if it is signed.
+    /// Returns the identity of this node, if it is signed.
     pub(super) fn signed_identity(&self) -> Option<&SignedIdentity> {
         let credentials = self.credentials.as_ref();
         credentials.map(|credentials| &credentials.signed_identity)
@@ -337,7 +335,7 @@ pub(super) fn local_record(
     }
 }
 
-/// Returns the fields of the introduction. Without TLS, there are none.
+/// Returns the identity claims of this node, or `None` without TLS.
 pub(super) fn identity_claims(
     options: &MembershipOptions,
     generation: Generation,

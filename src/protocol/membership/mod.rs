@@ -6,7 +6,7 @@
 //!
 //! * **Inputs**, `handle_*`, report what has happened. If an input returns an error, nothing has
 //!   changed.
-//! * **Commands** are the wishes of the application.
+//! * **Commands** come from the application, such as `join` and `leave`.
 //! * **Output** comes from [`Membership::poll_output`]. After every input and command, call it
 //!   until it returns [`Output::Wait`].
 //! * **Views** change nothing.
@@ -15,22 +15,22 @@
 //! give the same outputs, byte for byte.
 //!
 //! `Membership` itself only passes each input to the right part. Each part owns its state, and only
-//! its own methods change it. For the length of a call, a part gets a `Context` with the time, the
-//! options, the state machines `Swim` and `Admission`, and the queue of outputs. It borrows other
-//! parts if it needs them, and never calls `Membership`.
+//! its own methods change it. For the length of a call, a part gets a `MembershipContext` with the
+//! time, the options, the state machines `Swim` and `Admission`, and the queue of outputs. It
+//! borrows other parts if it needs them, and never calls `Membership`.
 //!
 //! | part | owns |
 //! |---|---|
-//! | `local_member` | this node's generation, stage and introduction |
-//! | `connections` | all proven connections, each with its unfinished work |
+//! | `local_member` | this node's generation, stage and identity |
+//! | `connections` | all authenticated connections, each with its unfinished work |
 //! | `identities` | the signatures of records, and the certificates of members |
 //! | `replication::gossip_keys` | the gossip keys, and their rotation |
 //! | `datagrams` | the checks of received datagrams, and the headers and tags of sent ones |
 //! | `replication::metadata` | the metadata of all members |
 //! | `joining` | joins of this node and of others, and the search for members after a partition |
-//! | `connections::connectivity` | a test for operators, in which all members connect to each other |
-//! | `status::flapping` | the decision which deaths and returns the application hears of |
-//! | `status::quorum` | the voters and their answers |
+//! | `connections::connectivity` | the connectivity check, in which all members dial each other |
+//! | `status::flapping` | flap damping: which deaths and returns are reported to the application |
+//! | `status::quorum` | the voters and their acks |
 //!
 //! A part uses only parts that stand above it in this table.
 //!
@@ -42,8 +42,9 @@
 //! | `replication::fetcher` | requests for contents of which records have only the hash |
 //! | `options`, `output` | the settings of the application, and the requests to the driver |
 //! | `interned` | data that the nodes of one process share |
-//! | `replication::barrier` | news that all live members must know before a node continues |
+//! | `replication::barrier` | waits until an update has reached all live members |
 //! | `status::live_view` | the members that an application can give work to, and which of them owns a key |
+//! | `byzantine` | attacks for tests, only with the feature `fault-injection` |
 
 #[cfg(any(test, feature = "fault-injection"))]
 mod byzantine;
@@ -245,7 +246,7 @@ pub struct MembershipStats {
     pub records: RecordStats,
     /// The counters of syncs.
     pub syncs: SyncStats,
-    /// The number of proven connections with members.
+    /// The number of authenticated connections with members.
     pub links: usize,
     /// The number of updates that wait to be sent.
     pub updates_queued: usize,
@@ -256,7 +257,7 @@ pub struct MembershipStats {
 // Inputs.
 impl Membership {
     /// Creates a node. Its generation comes from `now`. With TLS, the first output asks for a
-    /// signature of its introduction.
+    /// signature of its identity.
     #[must_use]
     pub fn new(now: Timestamp, options: MembershipOptions, seed: Seed) -> Self {
         let mut secrets = SecretGenerator::new(seed);
@@ -305,12 +306,12 @@ impl Membership {
         membership
     }
 
-    /// Takes a datagram.
+    /// Handles a datagram.
     ///
     /// # Errors
     ///
     /// [`DatagramError`] if a check failed. Then the datagram has changed nothing, and there is no
-    /// answer to it.
+    /// reply to it.
     pub fn handle_datagram(
         &mut self,
         now: Timestamp,
@@ -330,7 +331,7 @@ impl Membership {
         result
     }
 
-    /// Takes a frame from a connection.
+    /// Handles a frame from a connection.
     ///
     /// # Errors
     ///
@@ -384,7 +385,7 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::SignIdentity`].
+    /// Handles the result of [`Output::SignIdentity`].
     pub fn handle_signed(&mut self, now: Timestamp, signed_identity: SignedIdentity) {
         self.now = now;
         let (mut context, parts) = self.split();
@@ -392,7 +393,7 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::VerifyIdentity`].
+    /// Handles the result of [`Output::VerifyIdentity`].
     pub fn handle_verified(
         &mut self,
         now: Timestamp,
@@ -404,14 +405,14 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::CheckPort`].
+    /// Handles the result of [`Output::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
         self.now = now;
         self.swim.handle_port(now, check, state);
         self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::Resolve`]. Pass no addresses if the name could not be
+    /// Handles the result of [`Output::Resolve`]. Pass no addresses if the name could not be
     /// resolved.
     pub fn handle_resolved(
         &mut self,
@@ -426,8 +427,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Takes the result of [`Output::VerifyChain`]. `fault` is `None` if this node would accept the
-    /// certificates.
+    /// Handles the result of [`Output::VerifyChain`]. `fault` is `None` if this node would accept
+    /// the certificates.
     pub fn handle_chain_verified(
         &mut self,
         now: Timestamp,
@@ -442,9 +443,9 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Does everything that is due. If the process stood still and you call this late, pass in all
-    /// waiting datagrams and frames first. Otherwise, answers that have already arrived would count
-    /// as missing.
+    /// Does everything that is due. If the process was paused and you call this late, pass in all
+    /// waiting datagrams and frames first. Otherwise, acks that have already arrived would count as
+    /// missing.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         self.now = now;
         self.report_late_wakeup();
@@ -557,7 +558,7 @@ impl Membership {
         &self.swim
     }
 
-    /// Returns the proven connections.
+    /// Returns the authenticated connections.
     pub const fn connections(&self) -> &PeerConnections {
         &self.parts.connections
     }
@@ -583,13 +584,13 @@ impl Membership {
         }
     }
 
-    /// Returns facts about a connection for the log. There are none after it has ended.
+    /// Returns information about a connection for the log. There are none after it has ended.
     #[must_use]
     pub fn link_info(&self, link: LinkId) -> LinkInfo {
         self.admission.link_info(link)
     }
 
-    /// Breaks this node in one way, for tests.
+    /// Injects a fault into this node, for tests.
     #[cfg(any(test, feature = "fault-injection"))]
     #[doc(hidden)]
     pub fn inject_fault(&mut self, fault: FaultSwitch) {

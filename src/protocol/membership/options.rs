@@ -23,9 +23,9 @@ pub struct MembershipOptions {
     pub certificate: Option<LocalCertificate>,
     /// The settings of failure detection, gossip and syncs.
     pub params: SwimConfig,
-    /// The longest time for an unproven connection, and for a pause in a sync.
+    /// The timeout for a handshake, and for a sync that makes no progress.
     pub handshake_timeout: Duration,
-    /// The addresses at which this node connects back to joining nodes.
+    /// The addresses at which this node dials back joiners.
     pub dial_back: DialBackPolicy,
     /// The time after which the member with the lowest id makes a new gossip key, from the moment
     /// at which it got the last one. With `None`, there is no rotation by schedule. It has no
@@ -34,13 +34,13 @@ pub struct MembershipOptions {
     /// True if the node continues to try although every contact point refuses it for a permanent
     /// reason.
     pub join_retry_refused: bool,
-    /// True if this node may be ready although its contact points have the other security mode, so
-    /// that only one of the two ends has TLS. A rolling update from one mode to the other needs
-    /// this, because the next node is updated only after this one is ready. During the update, the
-    /// nodes of each mode are a separate cluster.
+    /// True if this node may be ready although its contact points have the other TLS mode, so that
+    /// only one of the two ends has TLS. A rolling update from one mode to the other needs this,
+    /// because the next node is updated only after this one is ready. During the update, the nodes
+    /// of each mode are a separate cluster.
     pub ready_on_tls_mismatch: bool,
-    /// The number of live members, including this node, that it must have reached before it is
-    /// ready for the first time.
+    /// The number of validated live members, including this node, that it needs before it is ready
+    /// for the first time.
     pub ready_members: usize,
     /// The reaction to a member whose certificate has expired.
     pub expired_member: CertExpiryPolicy,
@@ -50,7 +50,7 @@ pub struct MembershipOptions {
     pub trust_age_max: Option<Duration>,
     /// The join token that both ends of a join must have, if there is one.
     pub token: Option<JoinToken>,
-    /// The members that decide where the majority is, even if they do not run. There are at most
+    /// The members that form the quorum, even if they are not running. There are at most
     /// [`VOTERS_MAX`](super::VOTERS_MAX).
     pub voters: Vec<MemberId>,
 }
@@ -101,7 +101,7 @@ pub struct LocalMember {
     pub host: Option<String>,
     /// True if it uses UDP.
     pub udp: bool,
-    /// The UDP port for QUIC connections with messages, on the host of `advertised`. `None` if the
+    /// The UDP port for message connections over QUIC, on the host of `advertised`. `None` if the
     /// node accepts no QUIC. It has no effect without TLS.
     pub quic: Option<u16>,
     /// Its first metadata.
@@ -109,7 +109,7 @@ pub struct LocalMember {
 }
 
 impl LocalMember {
-    /// Returns the address for the introduction as `host:port`, with the host name if there is one.
+    /// Returns the address for the identity as `host:port`, with the host name if there is one.
     pub(super) fn advertised_text(&self) -> String {
         match &self.host {
             Some(host) => ContactPoint {

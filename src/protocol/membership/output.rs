@@ -1,4 +1,4 @@
-//! [`Output`] has everything that a membership asks its driver to do.
+//! [`Output`] is a request from the state machine to its driver.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ pub use phalanx_gossip::event::Event;
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum Output {
-    /// Try a TCP connection to this address, close it at once, and pass the outcome to
+    /// Try a TCP connection to this address, close it immediately, and pass the outcome to
     /// [`super::Membership::handle_port`]. Give up after
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).
     CheckPort {
@@ -39,8 +39,8 @@ pub enum Output {
     Event(Event),
     /// Pass the result to the caller of [`super::Membership::check_connectivity`].
     ConnectivityChecked(Vec<PeerCheckReport>),
-    /// Use a connection for messages from now on. Both ends are proven, and the other end is a live
-    /// member. It carries no more frames. When it has ended, call
+    /// Use a message connection from now on. Both ends are authenticated, and the other end is a
+    /// live member. It carries no more frames. When it has ended, call
     /// [`super::Membership::disconnect`], or report [`super::LinkChange::Closed`] if it was lost.
     /// End it if [`Output::Close`] names it.
     HandOver {
@@ -56,7 +56,7 @@ pub enum Output {
     /// Verify certificates as in a handshake, both as a client and as a server, and pass the result
     /// to [`super::Membership::handle_chain_verified`].
     VerifyChain {
-        /// The id for the answer.
+        /// The id for the reply.
         id: ChainId,
         /// The certificates.
         chain: ChainToVerify,
@@ -77,8 +77,8 @@ pub enum Output {
     Resolve(ContactPoint),
     /// Send one frame on a connection.
     Send(LinkId, Frame),
-    /// Sign these fields of an introduction with the key of the certificate, and pass the
-    /// introduction to [`super::Membership::handle_signed`].
+    /// Sign these identity claims with the key of the certificate, and pass the signed identity to
+    /// [`super::Membership::handle_signed`].
     SignIdentity(Vec<u8>),
     /// Send one datagram. It is not longer than the configured limit.
     Transmit {
@@ -87,14 +87,14 @@ pub enum Output {
         /// The bytes.
         payload: Vec<u8>,
     },
-    /// An event that the application need not know. It is about an unstable member, or
+    /// An event that the application need not know. It is about a flapping member, or
     /// [`Event::JoinRefused`] reports the same refusal. You can log it for developers.
     SuppressedEvent(Event),
-    /// Verify an introduction, and pass the result to [`super::Membership::handle_verified`].
+    /// Verify a signed identity, and pass the result to [`super::Membership::handle_verified`].
     VerifyIdentity {
-        /// The id for the answer.
+        /// The id for the reply.
         id: VerificationId,
-        /// The introduction.
+        /// The identity.
         signed_identity: SignedIdentity,
     },
     /// There is nothing more to do. Call [`super::Membership::handle_timeout`] at this time, if
@@ -131,11 +131,11 @@ pub enum MembershipTimer {
     Bootstrap,
     /// The next attempt to find members on the other side of a partition.
     Healing,
-    /// The end of the wait for answers to the goodbye.
+    /// The deadline for acks of a leave.
     Leave,
-    /// A sync or a request without progress, a gossip key, or a question to voters.
+    /// A sync or a request without progress, a gossip key, or a quorum probe.
     Links,
-    /// The next check whether an unstable member is steady again or dead.
+    /// The next check whether a flapping member is stable again or dead.
     Flapping,
     /// Failure detection, gossip or a tombstone.
     Swim(phalanx_gossip::swim::SwimTimer),

@@ -1,4 +1,4 @@
-//! The dial-back checks that a joining node is at the address that it advertises.
+//! The dial-back checks that a joiner is at the address that it advertises.
 
 use std::net::SocketAddr;
 
@@ -18,12 +18,12 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl Acceptor {
-    /// Checks the advertised address of a joining node, and queues the node for a dial-back there.
+    /// Checks the advertised address of a joiner, and queues the node for a dial-back there.
     ///
-    /// With [`DialBackPolicy::SameHost`], only the host from which the connection comes may be dialled.
-    /// If the joining node advertises another host, this node dials the allowed one to find the
-    /// fault. If the joining node answers there, it advertises a wrong address. If not, its
-    /// connection comes through a proxy.
+    /// With [`DialBackPolicy::SameHost`], only the host from which the connection comes may be
+    /// dialed. If the joiner advertises another host, this node dials the allowed one to find the
+    /// fault. If the joiner answers there, it advertises a wrong address. If not, its connection
+    /// comes through a proxy.
     pub(super) fn check_address(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -51,8 +51,8 @@ impl Acceptor {
             _ if dialed != addr && source.is_loopback() => {
                 (RefusalCode::AddressMismatch, None, Some(addr))
             }
-            // The address may belong to a third party. A hostile node could use this node to flood
-            // it.
+            // The address may belong to a third party. A Byzantine node could use this node to
+            // flood it.
             _ if !self.try_reserve_dial(context.now, join, dialed) => (
                 RefusalCode::DialBackFailed,
                 Some(RefusalCode::Unreachable),
@@ -69,7 +69,8 @@ impl Acceptor {
         self.refuse(context, links, join, refusal);
     }
 
-    /// Returns whether this node may dial an address again for a joining node.
+    /// Charges one dial to the amplification limit of a joiner and address. Returns false if the
+    /// limit is exhausted.
     pub(super) fn try_reserve_dial(
         &mut self,
         now: Timestamp,
@@ -81,7 +82,7 @@ impl Acceptor {
             .try_acquire(now, dial_back_target(joiner, addr))
     }
 
-    /// Connects back to joining nodes in the queue, up to [`DIAL_BACKS_MAX`] at the same time.
+    /// Starts queued dial-backs, up to [`DIAL_BACKS_MAX`] at a time.
     pub(super) fn dial_back(&mut self, context: &mut AdmissionContext<'_>, links: &mut LinkTable) {
         while let Some(join) = self.next_to_dial_back() {
             let addr = self.pending[&join].dialed;
@@ -90,8 +91,7 @@ impl Acceptor {
         }
     }
 
-    /// Removes and returns the first joining node in the queue for whose source no other dial-back
-    /// runs.
+    /// Dequeues the first joiner whose source address has no dial-back in flight.
     pub(super) fn next_to_dial_back(&mut self) -> Option<JoinId> {
         let is_dialed =
             |pending: &&PendingJoin| matches!(pending.stage, PendingJoinStage::DialingBack(_));
@@ -110,8 +110,8 @@ impl Acceptor {
         }
     }
 
-    /// Returns the nonce that a dial-back without TLS repeats. The joining node sent it on the
-    /// first connection.
+    /// Returns the nonce that a dial-back without TLS repeats. The joiner sent it on the first
+    /// connection.
     pub(in crate::admission) fn joiner_nonce(
         &self,
         local: &LocalIdentity,
@@ -122,7 +122,7 @@ impl Acceptor {
         Some(links.handshake(link)?.theirs()?.nonce)
     }
 
-    /// Handles a proven node at the dialled address. It must be the joining node itself.
+    /// Handles an authenticated node at the dialed address. It must be the joiner itself.
     pub(in crate::admission) fn handle_dial_back(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -176,7 +176,7 @@ impl Acceptor {
     ) {
         if self.stage(join) == Some(PendingJoinStage::DialingBack(link)) {
             let refusal = match cause {
-                // The joining node is leaving already.
+                // The joiner is leaving already.
                 RefusalCode::Leaving => (cause, None, None),
                 _ => self.pending[&join].dial_back_refusal(cause),
             };
@@ -185,8 +185,7 @@ impl Acceptor {
         self.dial_back(context, links);
     }
 
-    /// Asks the parent for keys and view. If the node only asked whether a join would succeed,
-    /// tells it so instead.
+    /// Asks the parent for keys and view. In a dry run, reports success to the joiner instead.
     pub(super) fn admit(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -211,7 +210,7 @@ impl Acceptor {
 }
 
 impl PendingJoin {
-    /// Returns the refusal for a joining node that did not answer at the dialled address.
+    /// Returns the refusal for a joiner that did not answer at the dialed address.
     pub(super) fn dial_back_refusal(
         &self,
         cause: RefusalCode,

@@ -1,8 +1,8 @@
 //! [`Acceptor`] handles the nodes that join through this one.
 //!
-//! A joining node must prove itself before it may ask. Its request waits here until this node has
-//! connected back to the address that it advertises. It gets no part of the view before that. All
-//! limits for joining nodes are in this file.
+//! A joiner must authenticate before it may send a request. The request stays pending until a
+//! dial-back has validated the advertised address. The joiner gets no part of the view before that.
+//! All limits for joiners are in this file.
 
 mod dial_back;
 
@@ -24,47 +24,46 @@ use phalanx_gossip::wire::hello::JoinId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most pending joins. Further joining nodes are told when to try again.
+/// The maximum number of pending joins. Further joiners get a retry delay.
 pub const PENDING_JOINS_MAX: usize = 64;
-/// The most pending joins from one IP address, while at least half of [`PENDING_JOINS_MAX`] are pending.
-/// While there are fewer, there is no such limit, because a whole cluster may start on one host.
+/// The maximum number of pending joins from one IP address, while at least half of
+/// [`PENDING_JOINS_MAX`] are pending. While there are fewer, there is no such limit, because a
+/// whole cluster may start on one host.
 pub const PENDING_PER_SOURCE_MAX: usize = 4;
-/// The most dial-backs at the same time. For each source, there is only one at a time. Further
-/// joining nodes wait in a queue.
+/// The maximum number of concurrent dial-backs. Each source has only one at a time. Further joiners
+/// wait in a queue.
 pub const DIAL_BACKS_MAX: usize = 16;
-/// The time limit from a join request to its acceptance, and again from there to the end of the
-/// join.
+/// The timeout from a join request to its acceptance, and again from there to the end of the join.
 pub const PENDING_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time limit of a dial-back.
+/// The timeout of a dial-back.
 pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for an answer at the address of an earlier generation of the joining node.
+/// The timeout for a reply at the address of a previous generation of the joiner.
 pub const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same, if that generation is alive in this node's view. Its process may only pause, for
-/// example because its virtual machine is moved to another host.
+/// Replaces [`OLD_ADDRESS_TIMEOUT`] if that generation is alive in this node's view. Its process
+/// may only be paused, for example during the live migration of its virtual machine.
 pub const LIVE_OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The pause for the first joining node without a place. After this time, some joins have ended.
+/// The retry delay for the first joiner above the limit. After this time, some joins have ended.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
-/// The additional delay for each further joining node, so that they do not all come at the same
-/// time.
+/// The additional delay for each further joiner, so that their retries are staggered.
 const RETRY_DELAY_STEP: Duration = Duration::from_millis(2);
-/// The longest pause for a joining node.
+/// The maximum retry delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Acceptor {
     pending: BTreeMap<JoinId, PendingJoin>,
     deadlines: DeadlineQueue<JoinId>,
-    /// The joining nodes that wait for a dial-back, in order.
+    /// The joiners that wait for a dial-back, in order.
     queue: VecDeque<JoinId>,
-    /// When the last joining node without a place will try again.
+    /// When the last postponed joiner will retry.
     last_retry_at: Timestamp,
-    /// The dials that each joining node may still cause to an address at which it was not found.
+    /// Limits the dials that a joiner can cause to an address at which it was not found.
     dial_limit: AmplificationLimit<DialBackTarget>,
 }
 
-/// A joining node, and an address that this node dials because of it. The joining node is
-/// identified by its certificate, or without TLS by its host.
+/// A joiner, and an address that this node dials because of it. The joiner is identified by its
+/// certificate, or without TLS by its host.
 type DialBackTarget = (Result<[u8; 32], IpAddr>, SocketAddr);
 
 fn dial_back_target(joiner: &PeerInfo, at: SocketAddr) -> DialBackTarget {
@@ -77,11 +76,11 @@ struct PendingJoin {
     peer: PeerInfo,
     record: MemberRecord,
     encoded: Vec<u8>,
-    /// The address to which this node connects back. It has the advertised host, or the host from
-    /// which the joining node's connection comes.
+    /// The dial-back address. Its host is the advertised one, or the source of the joiner's
+    /// connection.
     dialed: SocketAddr,
     stage: PendingJoinStage,
-    /// True if the node only asks whether a join would succeed.
+    /// True if the joiner only wants to know whether a join would succeed.
     is_dry_run: bool,
 }
 
@@ -89,15 +88,15 @@ struct PendingJoin {
 enum PendingJoinStage {
     /// The parent decides whether the id is free.
     Authorizing,
-    /// This node dials the address of an earlier generation.
+    /// This node dials the address of a previous generation.
     CheckingOldAddress(LinkId, OldAddressCheck),
-    /// The joining node waits for a dial-back.
+    /// The joiner waits for a dial-back.
     Queued,
-    /// This node connects back to the joining node.
+    /// This node dials back the joiner.
     DialingBack(LinkId),
     /// The dial-back was successful. The parent provides keys and view.
     AddressValidated,
-    /// The joining node has keys and view.
+    /// The joiner has keys and view.
     Accepted,
 }
 
@@ -132,7 +131,7 @@ impl Acceptor {
         }
     }
 
-    /// Sends keys and view to a joining node after a successful dial-back.
+    /// Sends keys and view to a joiner after a successful dial-back.
     pub(super) fn accept(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -165,8 +164,7 @@ impl Acceptor {
         self.deadlines.set(join, context.now + PENDING_JOIN_TIMEOUT);
     }
 
-    /// Refuses a joining node after a successful dial-back, because its id belongs to another node
-    /// now.
+    /// Refuses a joiner after a successful dial-back, because its id belongs to another node now.
     pub(super) fn decline(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -198,8 +196,8 @@ impl Acceptor {
 
 // The request.
 impl Acceptor {
-    /// Takes a frame from a proven node that asks to join. Returns it if the parent must handle it.
-    /// An error refuses the node.
+    /// Handles a frame from an authenticated node that asks to join. Returns it if the parent must
+    /// handle it. An error refuses the node.
     pub(super) fn handle_frame(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -228,14 +226,14 @@ impl Acceptor {
                 self.insert(context, links, join, pending)?;
             }
             Frame::JoinDone { join, ring } => self.commit(context, links, link, join, ring)?,
-            // The joining node has this node's view, but lacks introductions of some members in it.
+            // The joiner has this node's view, but lacks identities of some members in it.
             Frame::WantIdentities(_) if self.has_accepted(link) => return Ok(Some(frame)),
             _ => return Err(RefusalCode::ProtocolViolation),
         }
         Ok(None)
     }
 
-    /// Gives a joining node a place, or tells it when to try again.
+    /// Adds a pending join. If the table is full, refuses the joiner with a retry delay.
     fn insert(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -284,8 +282,8 @@ impl Acceptor {
             || is_half_full && from_source >= PENDING_PER_SOURCE_MAX
     }
 
-    /// Returns the pause for the next joining node without a place. The pauses differ, so that the
-    /// nodes come back one after the other.
+    /// Returns the retry delay for the next postponed joiner. The delays differ, so that the
+    /// retries are staggered.
     fn reserve_retry_delay(&mut self, now: Timestamp) -> Duration {
         let earliest = now + RETRY_DELAY_MIN;
         self.last_retry_at = (self.last_retry_at + RETRY_DELAY_STEP)
@@ -295,10 +293,11 @@ impl Acceptor {
     }
 }
 
-// The address of an earlier generation.
+// The address of a previous generation.
 impl Acceptor {
-    /// Handles a proven node at the address of an earlier generation. The parent has accepted this
-    /// node. If it has the same id as the joining node and another generation, the id is in use.
+    /// Handles an authenticated node at the address of a previous generation. The parent has
+    /// accepted this node. If it has the same id as the joiner and another generation, the id is in
+    /// use.
     pub(super) fn handle_old_address(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -326,8 +325,8 @@ impl Acceptor {
         links.close(context, link, LinkClosure::Bye(RefusalCode::WrongMember));
     }
 
-    /// Handles the end of the connection to the address of an earlier generation. If the join is
-    /// still pending, no such generation has answered.
+    /// Handles the end of the connection to the address of a previous generation. If the join is
+    /// still pending, no such generation has responded.
     pub(super) fn handle_old_address_closed(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -360,7 +359,7 @@ impl Acceptor {
 
 // The end of joins.
 impl Acceptor {
-    /// Makes the joining node a member, because it has merged this node's view.
+    /// Makes the joiner a member, because it has merged this node's view.
     fn commit(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -388,7 +387,7 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Tells a joining node to try again after some time.
+    /// Tells a joiner to retry after some time.
     fn postpone(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -406,7 +405,7 @@ impl Acceptor {
         }
     }
 
-    /// Tells a joining node to try again with a higher generation.
+    /// Tells a joiner to retry with a higher generation.
     fn demand_generation(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -421,8 +420,8 @@ impl Acceptor {
         }
     }
 
-    /// Refuses a joining node, and tells it the cause and the address of the dial-back. The joining
-    /// node is proven, so it may know both.
+    /// Refuses a joiner, and tells it the cause and the address of the dial-back. The joiner is
+    /// authenticated, so it may know both.
     fn refuse(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -452,8 +451,8 @@ impl Acceptor {
         links.close(context, link, LinkClosure::Bye(code));
     }
 
-    /// Refuses a joining node that has this node's view already. It no longer expects
-    /// `JoinRefused`, so its connection is refused instead.
+    /// Refuses a joiner that has this node's view already. It no longer expects `JoinRefused`, so
+    /// its connection is refused instead.
     fn refuse_accepted(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -497,7 +496,8 @@ impl Acceptor {
         self.dial_back(context, links);
     }
 
-    /// Drops a join, because its first connection is closed. No other node has heard of the join.
+    /// Drops a join, because its first connection is closed. No other node knows about the join
+    /// yet.
     pub(super) fn handle_closed(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -534,7 +534,7 @@ impl Acceptor {
         Some(self.pending.get(&join)?.link.id())
     }
 
-    /// Returns whether a joining node has this node's view, but is not a member yet.
+    /// Returns whether a joiner has this node's view, but is not a member yet.
     pub(super) fn has_pending_join(&self) -> bool {
         self.pending
             .values()
@@ -577,8 +577,8 @@ impl PendingJoin {
 }
 
 /// Returns whether an advertised address belongs to the host from which a connection comes. A
-/// connection over loopback comes from this node's own host. In this case, the joining node may
-/// advertise the same host as this node.
+/// connection over loopback comes from this node's own host. In this case, the joiner may advertise
+/// the same host as this node.
 fn is_same_host(advertised: IpAddr, source: IpAddr, ours: IpAddr) -> bool {
     let advertised = advertised.to_canonical();
     let source = source.to_canonical();

@@ -1,4 +1,4 @@
-//! Tests of nodes that only ask whether a join would succeed.
+//! Tests of dry-run joins and peer checks.
 
 use super::harness::{AdmissionNetwork, options};
 use crate::admission::*;
@@ -95,8 +95,7 @@ fn dry_run_with_id_of_contact_is_refused() {
     }
 }
 
-/// If a contact point treated a rehearsal as a join, a node could become a member without wanting
-/// to.
+/// If a contact point treated a dry run as a join, a node could become a member without wanting to.
 #[test]
 fn dry_run_rejects_join_accept() {
     for mut world in AdmissionNetwork::both(2) {
@@ -116,8 +115,7 @@ fn dry_run_rejects_join_accept() {
     }
 }
 
-/// A check proves both ends to each other. Afterwards, neither has an additional connection or
-/// member.
+/// A check authenticates both ends. Afterwards, neither has an additional connection or member.
 #[test]
 fn peer_check_succeeds_and_leaves_no_state() {
     for mut world in AdmissionNetwork::both(2) {

@@ -492,7 +492,7 @@ fn second_identity_request_is_refused() {
     assert_eq!(world.sent(1), ["Hello", "Identity", "Refused"]);
 }
 
-/// Nodes that start at the same time dial each other while their introductions are being signed.
+/// Nodes that start concurrently dial each other while their identities are being signed.
 #[test]
 fn early_peer_waits_for_local_identity() {
     for mut world in AdmissionNetwork::both(2) {

@@ -1,5 +1,5 @@
-//! [`AdmissionNetwork`] runs several [`Admission`]s in memory and virtual time. Frames arrive at once. Only
-//! [`AdmissionNetwork::advance`] moves the clock.
+//! [`AdmissionNetwork`] runs several [`Admission`]s in memory and virtual time. Frames arrive
+//! immediately. Only [`AdmissionNetwork::advance`] moves the clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -30,7 +30,7 @@ pub(super) struct AdmissionNetwork {
     pub(super) nodes: Vec<AdmissionNode>,
     /// Every frame that was sent, with its sender.
     pub(super) frames: Vec<(usize, Frame)>,
-    /// Dials to these addresses get no answer.
+    /// Dials to these addresses get no reply.
     pub(super) black_holes: BTreeSet<SocketAddr>,
     /// Connections to these addresses go to another node.
     pub(super) diverted: BTreeMap<SocketAddr, usize>,
@@ -59,7 +59,7 @@ pub(super) struct AdmissionNode {
     pub(super) verdict_on_listeners: Result<(), RefusalCode>,
     pub(super) errors: Vec<FrameError>,
     pub(super) is_down: bool,
-    /// True if it verifies introductions with the trusted certificates of the other nodes.
+    /// True if it verifies identities with the trusted certificates of the other nodes.
     pub(super) trusts_default_cert: bool,
     /// True if it stores verifications instead of answering them.
     pub(super) defers_verification: bool,
@@ -96,7 +96,7 @@ impl AdmissionNetwork {
         Self::new((0..nodes).map(|n| options(n, true)).collect())
     }
 
-    /// Creates one world without TLS and one with it.
+    /// Creates one network without TLS and one with it.
     pub(super) fn both(nodes: usize) -> [Self; 2] {
         [Self::plain(nodes), Self::tls(nodes)]
     }
@@ -155,8 +155,8 @@ impl AdmissionNetwork {
         self.run();
     }
 
-    /// Gives a node a new introduction for another certificate, in the same generation. TLS still
-    /// uses the former certificate.
+    /// Gives a node a new identity for another certificate, in the same generation. TLS still uses
+    /// the previous certificate.
     pub(super) fn renew_before_tls(&mut self, n: usize) {
         let previous = self.nodes[n].trust.replace(another_trust());
         self.set_generation(n, 1);
@@ -686,7 +686,7 @@ impl AdmissionNetwork {
         self.nodes[n].events.iter().filter_map(refusal).collect()
     }
 
-    /// Returns the ids in the logs for the connections of its refusals.
+    /// Returns the correlation ids of a node's refusals.
     pub(super) fn refusal_correlations(&self, n: usize) -> Vec<Option<CorrelationId>> {
         let name = |event: &AdmissionAction| match event {
             AdmissionAction::Refused(refusal) => Some(refusal.correlation),

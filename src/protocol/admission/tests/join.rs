@@ -221,7 +221,7 @@ fn same_host_policy_refuses_other_advertised_host() {
 }
 
 /// The connection comes from a proxy, or from a sidecar on the host of the contact point. The
-/// joining node is on another host.
+/// joiner is on another host.
 #[test]
 fn joiner_behind_proxy_gets_address_mismatch() {
     for proxy in [
@@ -629,7 +629,7 @@ fn stalled_dial_back_does_not_block_other_joins() {
     world.assert_idle(0);
 }
 
-/// The joiner delays its answer to a dial-back until the join has timed out. Then it joins with the
+/// The joiner delays its reply to a dial-back until the join has timed out. Then it joins with the
 /// same join id, and nobody answers at its address.
 #[test]
 fn stale_dial_back_validates_no_address() {

@@ -17,7 +17,7 @@ fn world(tls: bool, tokens: [Option<&str>; 2]) -> AdmissionNetwork {
     AdmissionNetwork::new(options.collect())
 }
 
-/// Returns the proofs of the joining node and of the contact point.
+/// Returns the proofs of the joiner and of the contact point.
 fn proofs(world: &AdmissionNetwork) -> Vec<[u8; 32]> {
     let proof = |(_, frame): &(usize, Frame)| match frame {
         Frame::JoinRequest { token, .. } | Frame::JoinAccept { token, .. } => *token,
@@ -106,8 +106,8 @@ fn replayed_token_proof_is_refused() {
         let [joiners, contacts] = proofs(&recorded)[..] else {
             panic!("one join");
         };
-        // A node without the token sends a recorded proof. This is the joining node's proof on a
-        // later connection, or the contact point's own proof.
+        // A node without the token sends a recorded proof. This is the joiner's proof on a later
+        // connection, or the contact point's own proof.
         for (replayed, is_request) in [(joiners, true), (contacts, false)] {
             let tokens = [Some(TOKEN), None];
             let mut world = world(
@@ -136,7 +136,7 @@ fn replayed_token_proof_is_refused() {
                 Some(&(RefusalCode::TokenMismatch, None))
             );
         }
-        // Here, the joining node gets its own proof back.
+        // Here, the joiner gets its own proof back.
         let mut world = world(tls, [None, Some(TOKEN)]);
         let mut seen = None;
         world.interceptor = Some(Box::new(move |_, frame| {

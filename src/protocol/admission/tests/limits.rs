@@ -7,7 +7,7 @@ use super::harness::{AdmissionNetwork, ip};
 use crate::admission::*;
 use phalanx_gossip::wire::hello::SignedIdentity;
 
-/// Lets the nodes 1..=n join through node 0, which cannot connect back to them.
+/// Lets the nodes 1..=n join through node 0, which leaves their joins pending.
 fn pending_joins(n: usize) -> AdmissionNetwork {
     let mut world = AdmissionNetwork::plain(n + 1);
     world.nodes[0].accepts = false;
@@ -15,7 +15,7 @@ fn pending_joins(n: usize) -> AdmissionNetwork {
     world
 }
 
-/// Puts these nodes on one host. Dials to their advertised addresses get no answer.
+/// Puts these nodes on one host. Dials to their advertised addresses get no reply.
 fn share_host(world: &mut AdmissionNetwork, nodes: std::ops::Range<usize>) {
     let host = world.nodes[nodes.start].addr.ip();
     for node in &mut world.nodes[nodes] {
@@ -95,7 +95,7 @@ fn dial_backs_to_one_host_are_serialized() {
     world.assert_idle(0);
 }
 
-/// The joining node repeatedly advertises an address at which no node answers.
+/// The joiner repeatedly advertises an address at which no node responds.
 #[test]
 fn dial_backs_to_silent_address_are_rate_limited() {
     let mut world = AdmissionNetwork::plain(2);
@@ -235,7 +235,7 @@ fn thousand_nodes_join_within_three_seconds() {
     let start = world.now;
     (1..=n).for_each(|joiner| world.start_join(joiner, 0));
     world.run();
-    // Each node that is told to try again later does so at that time.
+    // Each node that is told to retry later does so at that time.
     let mut seen = vec![0; n + 1];
     let mut due: BTreeMap<Timestamp, Vec<usize>> = BTreeMap::new();
     loop {

@@ -1,4 +1,4 @@
-//! Tests of connections for messages. After the handshake, admission leaves them to the parent.
+//! Tests of message connections. After the handshake, admission leaves them to the parent.
 
 use super::handshake::assert_refused;
 use super::harness::AdmissionNetwork;
@@ -68,7 +68,7 @@ fn message_connection_requires_authenticated_member() {
         world.dial_for_messages(0, 1);
         assert_eq!(world.dial_failures(0), [RefusalCode::WrongMember]);
         assert!((0..3).all(|n| world.handed_over(n).is_empty()));
-        // The parent can refuse the peer that has answered.
+        // The parent can refuse the peer that has responded.
         world.diverted.clear();
         world.add_member(0, 1);
         world.nodes[1].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);

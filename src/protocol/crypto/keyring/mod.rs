@@ -14,17 +14,19 @@
 //! names the key that its sender uses, and the newest key that its sender has. The newest key
 //! becomes active
 //!
-//! * when all live members have shown it, or
-//! * after the time in which all members must have received it, if half of those that have shown
-//!   any key show this one. This time begins with the first key that is newer than the active one.
+//! * when all live members have advertised it, or
+//! * after the time in which all members must have received it, if half of those that have
+//!   advertised any key advertise this one. This time begins with the first key that is newer than
+//!   the active one.
 //!
 //! A node also follows the others. It uses the key that most members are known to use, unless that
-//! key is older than its own. So two clusters that merge, or many nodes that start at the same
-//! time, soon use one key, even if their epochs are very different.
+//! key is older than its own. So two clusters that merge, or many nodes that start concurrently,
+//! soon use one key, even if their epochs are very different.
 //!
-//! This counts voices ([`KeyGroup`]) instead of members, because the holder of one certificate can
-//! invent many members. Each voice can replace the newest key only once until another key becomes
-//! active. Otherwise, a member that shows newer and newer keys could delay a rotation for ever.
+//! The ring counts key groups ([`KeyGroup`]) instead of members, because the holder of one
+//! certificate can create many Sybil members. Each key group can replace the newest key only once
+//! until another key becomes active. Otherwise, a member that advertises ever newer keys could
+//! delay a rotation forever.
 //!
 //! A node always keeps the key that it uses and the keys that the other members use. Other keys
 //! cannot replace these.
@@ -44,10 +46,10 @@ use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::KEY_IDS_MAX;
 use phalanx_time::Timestamp;
 
-/// The most epochs that a key may be ahead of another one to count as newer.
+/// The maximum number of epochs that a key may be ahead of another one to count as newer.
 pub const EPOCH_JUMP_MAX: u64 = 1 << 16;
-/// The most keys that are kept although no member is known to use them. If there are more, the
-/// oldest is dropped.
+/// The maximum number of keys that are kept although no member is known to use them. If there are
+/// more, the oldest is dropped.
 pub const SUPERSEDED_MAX: usize = 8;
 
 /// One gossip key. Its secret is overwritten with zeros when it is dropped, and is never printed.
@@ -56,8 +58,7 @@ pub struct GossipKey {
     epoch: u64,
     id: KeyId,
     secret: Zeroizing<[u8; 32]>,
-    /// The prepared HMAC key. To prepare it for each datagram would double the time for a short
-    /// one.
+    /// The prepared HMAC key. Preparing it for each datagram would double the time for a short one.
     mac: hmac::Key,
 }
 
@@ -121,7 +122,7 @@ impl fmt::Debug for GossipKey {
     }
 }
 
-/// The keys that a member says it has.
+/// The keys that a member advertises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdvertisedKeys {
     /// The key that it uses.
@@ -146,8 +147,8 @@ impl AdvertisedKeys {
     }
 }
 
-/// A member that shows its keys, and its voice if that is known. All members with an unknown voice
-/// count as one.
+/// A member that advertises its keys, and its key group if that is known. All members with an
+/// unknown key group count as one.
 pub(super) type KeyReporter<'a> = (&'a MemberId, Option<KeyGroup>);
 
 /// The gossip keys of a cluster. There is always at least one.
@@ -159,9 +160,9 @@ pub struct Keyring {
     newest: KeyId,
     /// When this node received the first key that is newer than the active one.
     newest_since: Timestamp,
-    /// The voices that have replaced the newest key since the current one became active.
+    /// The key groups that have replaced the newest key since the current one became active.
     replaced_by: BTreeSet<Option<KeyGroup>>,
-    /// The keys that each live member has shown most recently.
+    /// The keys that each live member has advertised most recently.
     advertised: BTreeMap<MemberId, (Option<KeyGroup>, AdvertisedKeys)>,
     /// The time in which every member must receive a new key. After the same time again, every
     /// member must use it.
@@ -173,10 +174,10 @@ pub struct Keyring {
 
 // Changes of keys.
 impl Keyring {
-    /// Creates a ring with one key, which is active at once. `propagation_time` is the time in which every
-    /// member must receive a new key, such as a few sync intervals. After this time, a new key
-    /// becomes active if half of the members have shown it. After the same time again, the keys
-    /// that it supersedes are dropped.
+    /// Creates a ring with one key, which is active immediately. `propagation_time` is the time in
+    /// which every member must receive a new key, such as a few sync intervals. After this time, a
+    /// new key becomes active if half of the members have advertised it. After the same time again,
+    /// the keys that it supersedes are dropped.
     #[must_use]
     pub fn new(now: Timestamp, key: GossipKey, propagation_time: Duration) -> Self {
         Self {
@@ -204,9 +205,9 @@ impl Keyring {
         is_near
     }
 
-    /// Takes the keys that another member shows on a proven connection. This is always the key that
-    /// the member uses, and also its newest one if that is newer than this node's. Returns whether
-    /// this node has a new newest key. If so, send it to the other members.
+    /// Handles the keys that another member advertises on an authenticated connection. This is
+    /// always the key that the member uses, and also its newest one if that is newer than this
+    /// node's. Returns whether this node has a new newest key. If so, send it to the other members.
     pub fn install(
         &mut self,
         now: Timestamp,
@@ -239,8 +240,8 @@ impl Keyring {
 
     /// Takes over the keys of a cluster that this node joins while it is alone. It drops the node's
     /// own key, because no other node has it. If another node does have it, because two nodes join
-    /// each other at the same time, this does the same as [`Keyring::install`]. The returned value
-    /// has the same meaning.
+    /// each other concurrently, this does the same as [`Keyring::install`]. The returned value has
+    /// the same meaning.
     pub fn adopt(&mut self, now: Timestamp, from: KeyReporter<'_>, ring: &WireKeyring) -> bool {
         let Some(first) = ring.keys.first().filter(|_| !self.shared) else {
             return self.install(now, from, ring);
@@ -254,7 +255,7 @@ impl Keyring {
         self.install(now, from, ring) || is_newer
     }
 
-    /// Records the keys that a live member shows. Returns whether they have changed.
+    /// Records the keys that a live member advertises. Returns whether they have changed.
     pub fn record_advertised(
         &mut self,
         (member, key_group): KeyReporter<'_>,
@@ -305,7 +306,7 @@ impl Keyring {
         is_due
     }
 
-    /// Returns the keys for a frame. Send them only over a proven connection.
+    /// Returns the keys for a frame. Send them only over an authenticated connection.
     #[must_use]
     pub fn export(&mut self) -> WireKeyring {
         self.shared = true;
@@ -387,7 +388,7 @@ impl Keyring {
     }
 
     /// Returns the keys that must stay. These are this node's own keys, and the keys of members
-    /// that have not shown the active one as their newest. The other members will soon use the
+    /// that have not advertised the active one as their newest. The other members will soon use the
     /// active one.
     fn needed(&self) -> Vec<KeyId> {
         let mut needed: Vec<_> = self
@@ -406,7 +407,7 @@ impl Keyring {
 
 // Views.
 impl Keyring {
-    /// Returns the number of voices with such keys, including this node.
+    /// Returns the number of key groups with such keys, including this node.
     fn count_key_groups(&self, has: impl Fn(&AdvertisedKeys) -> bool) -> usize {
         let active = self.active;
         let newest = self.newest;
@@ -443,8 +444,8 @@ impl Keyring {
         self.cleanup_at
     }
 
-    /// Returns whether another key may become active after a member has shown these keys. If so,
-    /// call [`Keyring::advance`].
+    /// Returns whether another key may become active after a member has advertised these keys. If
+    /// so, call [`Keyring::advance`].
     #[must_use]
     pub fn is_undecided(&self, advertised: AdvertisedKeys) -> bool {
         advertised.active != self.active || self.newest != self.active

@@ -24,18 +24,18 @@ fn id(number: usize) -> MemberId {
     MemberId::new(&number.to_string()).unwrap()
 }
 
-/// Returns a member with its own voice.
+/// Returns a member with its own key group.
 fn reporter(id: &MemberId) -> KeyReporter<'_> {
     (id, id.as_str().parse().ok().map(KeyGroup::Member))
 }
 
-/// Lets another member show these keys, beginning with the one that it uses.
+/// Lets another member advertise these keys, beginning with the one that it uses.
 fn install(ring: &mut Keyring, from: usize, keys: &[WireKey]) -> bool {
     let keys = keys.to_vec();
     ring.install(NOW, reporter(&id(from)), &WireKeyring { keys })
 }
 
-/// Some members that exchange keys. The last `liars` of them do not follow the rules.
+/// Some members that exchange keys. The last `byzantine` of them do not follow the rules.
 struct KeyringCluster {
     now: Timestamp,
     rings: Vec<Keyring>,
@@ -60,8 +60,8 @@ impl KeyringCluster {
         0..self.rings.len() - self.byzantine
     }
 
-    /// Lets each honest member sync with the next ones, as after news, and receive datagrams from
-    /// all members whose keys it has.
+    /// Lets each honest member sync with the next ones, as after a rotation, and receive datagrams
+    /// from all members whose keys it has.
     fn gossip_round(&mut self) {
         let honest = self.honest();
         for from in honest.clone() {

@@ -1,5 +1,4 @@
-//! Lies that prevent others from noticing a death. Each method does one round, which a test
-//! repeats.
+//! Attacks on failure detection. Each method does one round, which a test repeats.
 
 use super::ByzantineNode;
 use phalanx_gossip::member::MemberId;
@@ -75,7 +74,7 @@ impl ByzantineNode<'_> {
         }
     }
 
-    /// Asks every member for more probes than it does at the same time.
+    /// Sends every member more ping-reqs than it relays at a time.
     pub fn flood_ping_reqs(&mut self) {
         let live = self.live();
         for to in &live {

@@ -1,4 +1,4 @@
-//! Lies about gossip keys.
+//! Attacks on gossip keys.
 
 use super::ByzantineNode;
 use crate::crypto::GossipKey;
@@ -7,7 +7,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKey, WireKeyring};
 
 impl ByzantineNode<'_> {
-    /// Shows keys to a member over an existing connection. Returns whether there was one.
+    /// Sends keys to a member over an existing connection. Returns whether there was one.
     pub fn send_keys(&mut self, to: &MemberId, keys: Vec<WireKey>) -> bool {
         let (mut context, parts) = self.0.split();
         let mut links = parts.connections.members();

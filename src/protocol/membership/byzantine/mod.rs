@@ -23,7 +23,7 @@ use phalanx_trust::TlsContext;
 #[derive(Debug)]
 pub struct ByzantineNode<'a>(&'a mut Membership);
 
-/// Signs an introduction with any content.
+/// Signs arbitrary identity claims.
 ///
 /// # Panics
 ///
@@ -40,14 +40,14 @@ pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdent
     }
 }
 
-/// Returns the introduction of a node, if it is signed.
+/// Returns the identity of a node, if it is signed.
 #[must_use]
 pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
     node.parts.local.signed_identity()
 }
 
 impl<'a> MemberCertificates<'a> {
-    /// Returns the verified introduction of a member.
+    /// Returns the verified identity of a member.
     #[must_use]
     pub fn of(&self, id: &MemberId) -> Option<&'a VerifiedIdentity> {
         self.identities.of(id).map(std::sync::Arc::as_ref)
@@ -59,11 +59,11 @@ impl<'a> MemberCertificates<'a> {
         self.identities.verified_at()
     }
 
-    /// Returns whether this introduction may use its id now.
+    /// Returns whether this identity may use its id now.
     ///
     /// # Panics
     ///
-    /// If this node has not verified the introduction.
+    /// If this node has not verified the identity.
     #[must_use]
     pub fn claim_of_identity(&self, digest: &IdentityDigest) -> IdAvailability {
         self.claim(self.find(digest).expect("it was verified here"))
@@ -114,7 +114,7 @@ impl<'a> ByzantineNode<'a> {
         gossip.expect("a TLS node has a key").sign(statement)
     }
 
-    /// Takes an entry as if it had arrived in a page from `from`.
+    /// Handles an entry as if it had arrived in a page from `from`.
     pub fn receive_entry(&mut self, from: MemberId, entry: PageEntry) -> Option<Option<PageEntry>> {
         let (mut context, parts) = self.0.split();
         let identities = &mut parts.identities;
@@ -123,7 +123,7 @@ impl<'a> ByzantineNode<'a> {
         result
     }
 
-    /// Verifies an introduction as if it had been fetched.
+    /// Verifies a signed identity as if it had been fetched.
     pub fn verify(&mut self, signed_identity: SignedIdentity) {
         self.0.admission.verify_fetched(signed_identity);
         self.0.run_to_quiescence();
@@ -153,7 +153,7 @@ impl<'a> ByzantineNode<'a> {
         self.0.parts.keys.export()
     }
 
-    /// Makes a joining node a member without any check.
+    /// Makes a joiner a member without any check.
     pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8], ring: &WireKeyring) {
         let link = LinkId::accepted(u64::from(u32::MAX));
         let (mut context, parts) = self.0.split();

@@ -1,5 +1,5 @@
-//! Members that do not exist. A certificate is valid for any free id, so its holder can invent any
-//! number of members, at any address.
+//! Sybil members, which have no process. A certificate is valid for any free id, so its holder can
+//! create any number of members, at any address.
 
 use std::net::SocketAddr;
 
@@ -15,20 +15,20 @@ use phalanx_gossip::wire::update::{
 };
 use phalanx_trust::TlsContext;
 
-/// A member that does not exist, with all data that proves it.
+/// A member without a process, with the keys and the identity that authenticate it.
 #[derive(Clone, Debug)]
 pub struct SybilMember {
     record: MemberRecord,
     signed_identity: SignedIdentity,
     gossip: GossipKeyPair,
-    /// The gossip keys at the time of its invention.
+    /// The gossip keys at the time of its creation.
     keyring: Keyring,
     sequence: u64,
 }
 
 impl ByzantineNode<'_> {
-    /// Invents a member at `addr` with this certificate. Announce it after this node has had time
-    /// to verify it.
+    /// Creates a Sybil member at `addr` with this certificate. Announce it after this node has had
+    /// time to verify it.
     ///
     /// # Panics
     ///
@@ -74,19 +74,19 @@ impl ByzantineNode<'_> {
         }
     }
 
-    /// Returns whether this node has verified an invention, so that it can be announced.
+    /// Returns whether this node has verified a Sybil member, so that it can be announced.
     #[must_use]
     pub fn is_verified(&self, sybil: &SybilMember) -> bool {
         let digest = sybil.signed_identity.hash().digest();
         self.0.certificates().find(&digest).is_some()
     }
 
-    /// Adds an invented member to the view of this node, which then tells the others about it. Each
-    /// call makes a new version of the member.
+    /// Adds a Sybil member to the view of this node, which then gossips about it. Each call
+    /// increments the member's incarnation.
     ///
     /// # Panics
     ///
-    /// If this node has not verified the invention yet.
+    /// If this node has not verified the member yet.
     pub fn announce(&mut self, sybil: &mut SybilMember) {
         let SybilMember { record, gossip, .. } = sybil;
         record.incarnation = record.incarnation.next().expect("there are many");
@@ -108,7 +108,7 @@ impl ByzantineNode<'_> {
         self.0.run_to_quiescence();
     }
 
-    /// Returns a datagram that an invented member would send.
+    /// Returns a datagram that a Sybil member would send.
     pub fn datagram_from(
         &mut self,
         sybil: &mut SybilMember,

@@ -2,10 +2,10 @@
 //! other.
 //!
 //! ```text
-//! asker A              every member X                    every other member Y
-//!   |--- Examine -------->|                                   |
+//! requester A          every member X                    every other member Y
+//!   |--- CheckPeers ----->|                                   |
 //!   |                     |==== TLS, hello, proof, Bye ======>|   neither end keeps anything
-//!   |<-- Examined --------|   what X finds of each Y, and what each Y says of X
+//!   |<-- PeerCheckReport -|   the result of X's dial to each Y
 //! ```
 //!
 //! A dials the others too. Each connection tests both directions, because both ends verify each
@@ -15,9 +15,9 @@
 //! certificates of A. This is for operators, and A also does it before it presents a new
 //! certificate.
 //!
-//! Only members may ask, and only one question at a time. A node does surveys for up to
-//! [`INBOUND_CHECKS_MAX`] members at the same time, and verifies certificates for up to [`CHAIN_VERIFICATIONS_MAX`].
-//! Every survey has a deadline.
+//! Only members may send requests, and only one at a time. A node runs checks for up to
+//! [`INBOUND_CHECKS_MAX`] members concurrently, and verifies certificates for up to
+//! [`CHAIN_VERIFICATIONS_MAX`]. Every check has a deadline.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -33,31 +33,31 @@ use phalanx_gossip::wire::frame::{Frame, PEER_CHECKS_MAX, PeerCheck, PeerCheckFa
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most members for which this node does surveys at the same time.
+/// The maximum number of members for which this node does connectivity checks concurrently.
 pub(in crate::membership) const INBOUND_CHECKS_MAX: usize = 4;
-/// The most members for which this node verifies certificates at the same time. The limit is high,
-/// because all members may get new certificates at the same time.
+/// The maximum number of members for which this node verifies certificates concurrently. The limit
+/// is high, because all members may get new certificates concurrently.
 const CHAIN_VERIFICATIONS_MAX: usize = 128;
-/// The most simultaneous dials for one survey. The limit is low, because all members dial at the
-/// same time, and many of them may be on one machine.
+/// The maximum number of concurrent dials for one connectivity check. The limit is low, because all
+/// members dial concurrently, and many of them may be on one machine.
 const DIALS_MAX: usize = 4;
-/// The longest time in which a member connects to all others.
+/// The time that a member has to connect to all others.
 const INBOUND_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
-/// The longest wait for all answers.
+/// The timeout for all replies.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The longest wait for answers about the next certificate of this node. It is short, because a
-/// caller waits for the first answers.
+/// The timeout for replies about the next certificate of this node. It is short, because a caller
+/// waits for the first replies.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The reason why there is no test.
+/// The reason why a connectivity check cannot start.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectivityCheckError {
-    /// Another test already runs.
+    /// Another check is running.
     #[error("another test of the connections is running. Try again when it is over")]
     Busy,
-    /// The node does not take part, because it is starting or has ended.
+    /// The node is starting or has stopped.
     #[error("the node has not joined a cluster, or has left it")]
     NotRunning,
     /// There are too many members for all of them to dial each other.
@@ -65,7 +65,7 @@ pub enum ConnectivityCheckError {
     TooMany {
         /// The number of members.
         count: usize,
-        /// The most members.
+        /// The maximum number of members.
         max: usize,
     },
 }
@@ -75,22 +75,22 @@ phalanx_time::debug_as_text! { ConnectivityCheckError; }
 /// The results of a member for all others, or the reason why it has none.
 type CheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
 
-/// The survey that this node has asked for, and those that it does for others. See the [module
-/// documentation](self).
+/// The connectivity check that this node has asked for, and those that it does for others. See the
+/// [module documentation](self).
 #[derive(Debug, Default)]
 pub(in crate::membership) struct ConnectivityCheck {
-    /// The last number for questions, checks and chains.
+    /// The last id that was assigned to a request, a dial or a chain.
     last_id: u64,
     outbound: Option<OutboundCheck>,
-    /// The question to members about the next certificate of this node.
+    /// The poll of members about the next certificate of this node.
     chain_poll: Option<OutboundCheck>,
     inbound: BTreeMap<MemberId, InboundCheck>,
-    /// The certificates that the driver verifies. Each has the connection for the answer, and the
-    /// number of the question.
+    /// The certificates that the driver verifies. Each has the connection for the reply, and the
+    /// request id.
     chains: BTreeMap<ChainId, (LinkId, u64)>,
 }
 
-/// The survey that this node has asked for.
+/// The connectivity check that this node has asked for.
 #[derive(Debug)]
 struct OutboundCheck {
     request: u64,
@@ -103,11 +103,10 @@ struct OutboundCheck {
     deadline: Timestamp,
 }
 
-/// The part of a survey that this node does for a member or for itself.
+/// The part of a connectivity check that this node does for a member or for itself.
 #[derive(Debug)]
 struct InboundCheck {
-    /// The connection for the answer, and the number of the question. `None` if this node has
-    /// asked.
+    /// The connection for the reply, and the request id. `None` if this node has asked.
     reply_to: Option<(LinkId, u64)>,
     todo: VecDeque<(MemberId, SocketAddr)>,
     in_flight: BTreeMap<u64, MemberId>,
@@ -115,9 +114,9 @@ struct InboundCheck {
     deadline: Timestamp,
 }
 
-// Asking.
+// Outbound checks.
 impl ConnectivityCheck {
-    /// Begins a survey of all live members. Returns the number of the question and the members to
+    /// Begins a connectivity check of all live members. Returns the request id and the members to
     /// ask.
     pub(in crate::membership) fn start(
         &mut self,
@@ -151,8 +150,7 @@ impl ConnectivityCheck {
         Ok((request, others))
     }
 
-    /// Begins to ask members about the next certificate of this node. Returns the number of the
-    /// question.
+    /// Starts a poll of members about the next certificate of this node. Returns the request id.
     pub(in crate::membership) fn start_chain_poll(
         &mut self,
         context: &MembershipContext<'_>,
@@ -171,8 +169,8 @@ impl ConnectivityCheck {
         request
     }
 
-    /// Returns the answers about the next certificate, if all members have answered or the time is
-    /// over.
+    /// Returns the verdicts about the next certificate, if all members have replied or the poll has
+    /// timed out.
     pub(in crate::membership) fn take_verdicts(
         &mut self,
         now: Timestamp,
@@ -205,8 +203,8 @@ impl ConnectivityCheck {
             .find(|outbound| outbound.request == request)
     }
 
-    /// Sends a question to the member at the other end of a connection, if the question still needs
-    /// answers.
+    /// Sends a request to the member at the other end of a connection, if the request still needs
+    /// replies.
     pub(in crate::membership) fn send_request(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -226,7 +224,7 @@ impl ConnectivityCheck {
         context.send(link, frame);
     }
 
-    /// Takes a member's answer to a question.
+    /// Handles a member's reply to a request.
     pub(in crate::membership) fn receive(
         &mut self,
         from: &MemberId,
@@ -240,7 +238,7 @@ impl ConnectivityCheck {
         }
     }
 
-    /// Records the reason why a member will not answer a question.
+    /// Records the reason why a member will not answer a request.
     pub(in crate::membership) fn handle_no_reply(
         &mut self,
         from: &MemberId,
@@ -255,7 +253,7 @@ impl ConnectivityCheck {
         }
     }
 
-    /// Reports the result if all members have answered or the time is over.
+    /// Reports the result if all members have replied or the check has timed out.
     fn finish(&mut self, context: &mut MembershipContext<'_>) {
         let is_finished = |outbound: &mut OutboundCheck| {
             outbound.is_complete() || outbound.deadline <= context.now
@@ -282,7 +280,7 @@ impl ConnectivityCheck {
     }
 }
 
-// Being asked.
+// Inbound checks.
 impl ConnectivityCheck {
     /// Starts to dial all members, because a member has asked for that.
     pub(in crate::membership) fn handle_check_peers(
@@ -309,7 +307,7 @@ impl ConnectivityCheck {
         let mut todo = live_others(context);
         todo.truncate(PEER_CHECKS_MAX);
         // Each member begins with the one after itself, so that they do not all dial the same
-        // member at the same time.
+        // member concurrently.
         let own = &context.options.local.id;
         let behind = todo.partition_point(|(id, _)| id < own);
         todo.rotate_left(behind);
@@ -323,12 +321,12 @@ impl ConnectivityCheck {
         self.inbound.insert(requester.clone(), inbound);
     }
 
-    /// Gives up a survey, because the member that has asked for it is gone.
+    /// Cancels an inbound check, because its requester has disconnected.
     pub(in crate::membership) fn abandon(&mut self, requester: &MemberId) {
         self.inbound.remove(requester);
     }
 
-    /// Takes the result of dialling a member.
+    /// Handles the result of dialing a member.
     pub(in crate::membership) fn handle_checked(
         &mut self,
         check: u64,
@@ -466,7 +464,7 @@ impl OutboundCheck {
 }
 
 impl InboundCheck {
-    /// Returns the findings, and a fault for each member that was not tested in time.
+    /// Returns the results, with a failure for each member that was not checked in time.
     fn finish(self) -> Vec<PeerCheck> {
         let late = |id: MemberId, code| PeerCheck {
             id: id.to_string(),
@@ -493,7 +491,7 @@ fn live_others(context: &MembershipContext<'_>) -> Vec<(MemberId, SocketAddr)> {
     others
 }
 
-/// Answers a question on the connection on which it arrived, if that is still open.
+/// Answers a request on the connection on which it arrived, if that is still open.
 fn send_reply(
     context: &mut MembershipContext<'_>,
     connections: &PeerConnections,
@@ -514,7 +512,7 @@ fn send_reply(
     }
 }
 
-/// Returns the answers of the members about certificates of `own`.
+/// Returns the replies of the members about certificates of `own`.
 fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
     replies
         .into_iter()
@@ -544,10 +542,9 @@ fn matrix(replies: &BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
         .collect()
 }
 
-/// Returns the reason why `from` does not reach or trust `to`, or `None` if it does. If `from`
-/// refused a connection from `to`, that is the answer. Otherwise, it is the result of `from` when
-/// it connected to `to`. If `to` refused that connection, `from` trusts `to`, because it had
-/// verified `to` before.
+/// Returns the reason why `from` does not reach or trust `to`, or `None` if it does. A refusal of
+/// `to`'s connection by `from` takes precedence. Otherwise, the result of `from`'s own dial counts.
+/// If `to` refused that dial, `from` trusts `to`, because it had verified `to` before.
 fn pair_failure(
     replies: &BTreeMap<MemberId, CheckReply>,
     from: &MemberId,
@@ -606,7 +603,7 @@ mod tests {
             .collect()
     }
 
-    /// Member c trusts no other member, so it answers no question. The others know that it refuses
+    /// Member c trusts no other member, so it answers no request. The others know that it refuses
     /// them, which gives the row of c.
     #[test]
     fn distrustful_member_fails_only_its_matrix_row() {
@@ -629,7 +626,7 @@ mod tests {
         assert_eq!(failures(&matrix), expected);
     }
 
-    /// Member b stands still, so it answers no question, and no other member reaches it.
+    /// Member b is paused, so it answers no request, and no other member reaches it.
     #[test]
     fn paused_member_fails_matrix_row_and_column() {
         use RefusalCode::HandshakeTimeout;

@@ -1,4 +1,5 @@
-//! [`PendingDials`] has the members that are being dialled, and the jobs that wait for each connection.
+//! [`PendingDials`] has the members that are being dialed, and the jobs that wait for each
+//! connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,7 +9,8 @@ use crate::admission::{AmplificationLimit, LinkId};
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
 
-/// The most jobs that wait for one connection. Further ones are dropped, like lost datagrams.
+/// The maximum number of jobs that wait for one connection. Further ones are dropped, like lost
+/// datagrams.
 const JOBS_MAX: usize = 16;
 
 /// The running dials to members.
@@ -17,9 +19,9 @@ pub(in crate::membership) struct PendingDials {
     /// The dials for jobs, at most one for each member.
     for_jobs: BTreeMap<MemberId, JobDial>,
     for_messages: BTreeMap<LinkId, MemberId>,
-    /// The members at whose address a node with the same id and another key has answered.
+    /// The members at whose address a node with the same id and another key has responded.
     address_reused: BTreeSet<MemberId>,
-    /// The dials that are left for addresses at which this node has never reached a member.
+    /// Limits dials to unvalidated addresses.
     unvalidated_limit: AmplificationLimit<SocketAddr>,
 }
 
@@ -30,8 +32,8 @@ struct JobDial {
 }
 
 impl PendingDials {
-    /// Returns the address of a member if this node may dial it now. Dials to a member that was
-    /// never reached are limited, because another member may have invented it.
+    /// Returns the address of a member if this node may dial it now. Dials to an unvalidated member
+    /// are rate-limited, because it may be a Sybil member at the address of a third party.
     pub(in crate::membership) fn reserve_dial(
         &mut self,
         context: &MembershipContext<'_>,
@@ -49,12 +51,12 @@ impl PendingDials {
         self.for_jobs.insert(id.clone(), JobDial { link, jobs });
     }
 
-    /// Returns whether a member is being dialled for another purpose than messages.
+    /// Returns whether a member is being dialed for another purpose than messages.
     pub(super) fn is_dialed(&self, id: &MemberId) -> bool {
         self.for_jobs.contains_key(id)
     }
 
-    /// Lets a job wait for a running dial. Returns the job if there is no dial.
+    /// Queues a job on a running dial. Returns the job if there is no dial.
     pub(super) fn enqueue(&mut self, id: &MemberId, job: PeerJob) -> Result<(), PeerJob> {
         let Some(dial) = self.for_jobs.get_mut(id) else {
             return Err(job);
@@ -76,7 +78,7 @@ impl PendingDials {
         dial.map(|dial| dial.jobs).unwrap_or_default()
     }
 
-    /// Ends a failed dial for jobs. Returns the member and the jobs.
+    /// Removes a failed dial. Returns its member and the jobs queued on it.
     pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<PeerJob>)> {
         let id = self
             .for_jobs
@@ -98,7 +100,7 @@ impl PendingDials {
         self.for_messages.remove(&link).is_some()
     }
 
-    /// Returns the member that is being dialled for messages with this connection.
+    /// Returns the member that is being dialed for messages with this connection.
     pub(in crate::membership) fn for_messages(&self, link: LinkId) -> Option<&MemberId> {
         self.for_messages.get(&link)
     }
@@ -111,12 +113,12 @@ impl PendingDials {
             .count()
     }
 
-    /// Records that a node with this member's id and another key has answered at its address.
+    /// Records that a node with this member's id and another key has responded at its address.
     pub(in crate::membership) fn mark_address_reused(&mut self, id: MemberId) {
         self.address_reused.insert(id);
     }
 
-    /// Returns whether a node with another key answered the last connection to this member.
+    /// Returns whether a node with another key responded the last connection to this member.
     pub(in crate::membership) fn is_address_reused(&self, id: &MemberId) -> bool {
         self.address_reused.contains(id)
     }

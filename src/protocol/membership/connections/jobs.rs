@@ -14,7 +14,7 @@ use phalanx_time::Timestamp;
 pub(in crate::membership) enum PeerJob {
     /// A gossip body that cannot be sent as a datagram.
     Body(Vec<u8>),
-    /// A request for introductions whose hashes are in records.
+    /// A request for identities whose hashes are in records.
     Identities,
     /// A request for metadata whose hashes are in records.
     Metadata,
@@ -22,7 +22,7 @@ pub(in crate::membership) enum PeerJob {
     Probe(u64),
     /// A sync.
     Sync,
-    /// The question with this number from this node's survey.
+    /// The connectivity check request with this id.
     PeerCheck(u64),
 }
 
@@ -34,11 +34,11 @@ pub(in crate::membership) enum ConnectionWork {
     Join(Box<JoinProgress>),
     /// This node has started a sync.
     Sync(SyncRound),
-    /// This node has asked the question with this number for its survey.
+    /// This node has sent the connectivity check request with this id.
     PeerCheck(u64),
     /// This node has asked for contents whose hashes are in records.
     Fetch(FetchRequest),
-    /// The member at the other end waits for a survey that this node does for it.
+    /// The member at the other end waits for a connectivity check that this node does for it.
     InboundCheck,
 }
 
@@ -47,20 +47,20 @@ impl ConnectionWork {
         match self {
             Self::Sync(round) => Some(round.deadline()),
             Self::Fetch(request) => Some(request.deadline),
-            // Admission and the survey have their own deadlines.
+            // Admission and the connectivity check have their own deadlines.
             Self::Join(_) | Self::PeerCheck(_) | Self::InboundCheck => None,
         }
     }
 }
 
-/// The contents that a member can be asked for by their hash.
+/// The kinds of content that can be fetched by digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::membership) enum ContentKind {
     Identities,
     Metadata,
 }
 
-/// The first 16 bytes of the hash of an introduction or of metadata. Records contain it.
+/// The first 16 bytes of the hash of a signed identity or of metadata. Records contain it.
 pub(in crate::membership) type ContentDigest = [u8; 16];
 
 /// A request for contents that the other end has not answered completely.
@@ -72,7 +72,7 @@ pub(in crate::membership) struct FetchRequest {
     pub(in crate::membership) deadline: Timestamp,
 }
 
-/// The last steps of a join on the joining node.
+/// The last steps of a join on the joiner.
 #[derive(Debug)]
 pub(in crate::membership) struct JoinProgress {
     pub(in crate::membership) id: JoinId,
@@ -122,7 +122,7 @@ impl PageCorrections {
 pub(in crate::membership) enum JoinStage {
     /// More pages from the contact point will follow.
     Receiving,
-    /// The last page has arrived. Some records may still wait for their introductions.
+    /// The last page has arrived. Some records may still wait for their identities.
     Received,
     /// This node has told the contact point that it has joined.
     Done,

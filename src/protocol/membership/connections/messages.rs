@@ -1,6 +1,6 @@
 //! Connections for messages and streams. This node dials one when the application wants it, and
-//! accepts them from members. When both ends are proven, the driver takes the connection over, and
-//! it carries no more frames.
+//! accepts them from members. When both ends are authenticated, the driver takes the connection
+//! over, and it carries no more frames.
 //!
 //! ```text
 //! connect ──> Open ──> handshake ──┬─> HandOver ──> (messages) ──┬─> handle_link(Closed)
@@ -21,9 +21,9 @@ use phalanx_gossip::wire::hello::Side;
 #[cfg(doc)]
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The most connections for messages with one member. Further ones are refused with [`RefusalCode::Busy`].
-/// There can be several, because both ends may dial at the same time, and each may open a new
-/// connection before it closes the old one.
+/// The maximum number of message connections with one member. Further ones are refused with
+/// [`RefusalCode::Busy`]. There can be several, because both ends may dial concurrently, and each
+/// may open a new connection before it closes the old one.
 pub const MESSAGE_LINKS_MAX: usize = 8;
 
 /// The reason why there is no attempt to connect to a member. Nothing has changed.
@@ -32,10 +32,10 @@ pub enum ConnectError {
     /// No live member has this id, or it is the node's own.
     #[error("no live member has this id")]
     NotAMember,
-    /// The node does not take part yet, is leaving, or has stopped.
+    /// The node is starting, is leaving, or has stopped.
     #[error("the node has not joined the cluster, or has left it")]
     NotRunning,
-    /// No node has ever answered at its address, and it was dialled several times.
+    /// Its address is not validated, and the amplification limit for dials is exhausted.
     #[error("nothing has answered at this member's address so far")]
     AddressNotValidated,
     /// There are [`MESSAGE_LINKS_MAX`] connections with it already.
@@ -65,7 +65,7 @@ impl PeerConnections {
         Ok(link)
     }
 
-    /// Hands a connection over to the driver, because both ends are proven.
+    /// Hands a connection over to the driver, because both ends are authenticated.
     pub(in crate::membership) fn hand_over(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -83,15 +83,15 @@ impl PeerConnections {
         });
     }
 
-    /// Returns the number of connections for messages with a member, including those that are being
-    /// dialled.
+    /// Returns the number of message connections with a member, including those that are being
+    /// dialed.
     pub(in crate::membership) fn messages_len(&self, id: &MemberId) -> usize {
         let open = self.with_member(id);
         let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
         self.dials.for_messages_len(id) + open.count()
     }
 
-    /// Closes the connections for messages with generations of a member before this one.
+    /// Closes the message connections with generations of a member before this one.
     pub(in crate::membership) fn close_outdated_message_links(
         &mut self,
         context: &mut MembershipContext<'_>,

@@ -1,25 +1,26 @@
-//! [`PeerConnections`] has all proven connections of this node.
+//! [`PeerConnections`] has all authenticated connections of this node.
 //!
 //! | module | owns |
 //! |---|---|
 //! | `jobs` | the work on a connection, and the jobs that wait for one |
-//! | `dials` | the members that are being dialled, and the jobs that wait for them |
-//! | `messages` | connections for messages, which the driver takes over |
+//! | `dials` | the members that are being dialed, and the jobs that wait for them |
+//! | `messages` | message connections, which the driver takes over |
 //! | `sync` | the progress of a sync, and its frames |
 //! | `refusals` | the number of refusals for each reason |
+//! | `connectivity` | the connectivity check, in which all members dial each other |
 //!
-//! Admission opens connections and proves their other ends. After that, each connection has an
+//! Admission opens connections and authenticates their peers. After that, each connection has an
 //! entry here, with the peer, the purpose and the unfinished work. When a connection closes, its
-//! entry is removed, and [`PeerConnections::next_unfinished`] returns its unfinished work. `Membership`
-//! gives each kind of work back to the part that has begun it.
+//! entry is removed, and [`PeerConnections::next_unfinished`] returns its unfinished work.
+//! `Membership` gives each kind of work back to the part that started it.
 //!
-//! | purpose | dialled by | content |
+//! | purpose | dialed by | content |
 //! |---|---|---|
 //! | join | this node, which joins | the view of the contact point |
 //! | member | either end | frames between members; both ends use it |
 //! | messages | either end, for the application | no frames, because the driver has taken it over |
 //!
-//! If there is no connection to a member, a job for it waits while the member is being dialled. The
+//! If there is no connection to a member, a job for it waits while the member is being dialed. The
 //! number of waiting jobs is limited.
 
 pub(super) mod connectivity;
@@ -54,14 +55,14 @@ pub(super) use sync::{DigestStep, pages, paginate, reply_to_sync, send_pages};
 use dials::PendingDials;
 use refusals::RefusalCounters;
 
-/// The most connections with members. If there are more, this node closes one of the voice with the
-/// most connections. Among these, it closes the one that was not used for the longest time.
+/// The maximum number of connections with members. Above it, this node closes the least recently
+/// used connection of the key group that has the most.
 const LINKS_MAX: usize = 128;
-/// The number of voices with which this node keeps a connection only to notice the end of their
-/// processes.
+/// The number of key groups to which this node keeps an idle connection, to detect when their
+/// processes end.
 const MONITORED_GROUPS_MAX: usize = 64;
 
-/// The proven connections of this node.
+/// The authenticated connections of this node.
 #[derive(Debug, Default)]
 pub struct PeerConnections {
     open: BTreeMap<LinkId, PeerLink>,
@@ -104,9 +105,9 @@ pub(super) struct UnfinishedWork {
     pub(super) peer: MemberId,
     /// The reason why there is no connection.
     pub(super) code: RefusalCode,
-    /// The member's generation and the way in which the connection ended, if it ended without a
-    /// goodbye. The way is `None` for connections for messages. If there is another connection with
-    /// the member, the loss of one is no news.
+    /// The member's generation and how the connection ended, if it ended without a `Bye`. The
+    /// second value is `None` for message connections. A loss is not reported while another
+    /// connection with the member exists.
     pub(super) lost: Option<(Generation, Option<LinkEnd>)>,
     /// The unfinished work of the connection.
     pub(super) work: Vec<ConnectionWork>,
@@ -116,13 +117,13 @@ pub(super) struct UnfinishedWork {
 
 // Views.
 impl PeerConnections {
-    /// Returns the proven connections with members that carry frames.
+    /// Returns the authenticated connections with members that carry frames.
     pub fn members(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let open = self.open.iter().filter(|(_, open)| open.is_member_link());
         open.map(|(link, open)| (*link, &open.peer))
     }
 
-    /// Returns the connections for messages that were handed over to the driver and have not ended.
+    /// Returns the message connections that were handed over to the driver and have not ended.
     pub fn messages(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let open = self.open.iter();
         let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
@@ -193,7 +194,7 @@ impl PeerConnections {
             .map(|(.., link)| link)
     }
 
-    /// Counts the connections with members by voice.
+    /// Counts the connections with members by key group.
     fn count_by_key_group(&self, swim: &Swim) -> BTreeMap<Option<KeyGroup>, usize> {
         let mut groups = BTreeMap::new();
         for (_, peer) in self.members() {
@@ -212,7 +213,7 @@ impl PeerConnections {
         open.purpose = purpose;
     }
 
-    /// Closes a connection. If there is a code, the peer is refused. Otherwise, it gets a goodbye.
+    /// Closes a connection. If there is a code, the peer is refused. Otherwise, it gets a `Bye`.
     pub(super) fn close(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -241,7 +242,7 @@ impl PeerConnections {
         }
     }
 
-    /// Removes a connection that has ended. `end` is `None` if one of the ends has said goodbye.
+    /// Removes a connection that has ended. `end` is `None` if one of the ends has sent `Bye`.
     pub(super) fn remove(&mut self, link: LinkId, end: Option<LinkEnd>) {
         let Some(connection) = self.open.remove(&link) else {
             return;
@@ -297,8 +298,7 @@ impl PeerConnections {
         self.unfinished.pop_front()
     }
 
-    /// Counts a refusal. Unless it is an ordinary one, reports it with the output that `to_output`
-    /// creates.
+    /// Counts a refusal. Unless it is routine, reports it with the output that `to_output` creates.
     pub(super) fn record_refusal(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -326,7 +326,7 @@ impl PeerConnections {
     }
 }
 
-// Dialling.
+// Dialing.
 impl PeerConnections {
     /// Returns a connection to a member for a job. If there is none, dials the member, and the job
     /// waits.
@@ -360,8 +360,8 @@ impl PeerConnections {
         None
     }
 
-    /// Opens a connection with a member if there is none and there is room. It carries nothing.
-    /// When it ends, the process of the member has probably ended.
+    /// Opens an idle connection with a member if there is none and the limit allows it. When it
+    /// closes, the member's process has probably ended.
     pub(super) fn ensure_monitored(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         let is_connected = self.is_connected(id) || self.dials.is_dialed(id);
         if is_connected || self.count_by_key_group(context.swim).len() >= MONITORED_GROUPS_MAX {
@@ -373,7 +373,7 @@ impl PeerConnections {
         }
     }
 
-    /// Dials a member that is connected, but whose address is not validated. An answer over the
+    /// Dials a member that is connected, but whose address is not validated. A reply over the
     /// existing connection proves nothing, because the member may have opened it from anywhere.
     pub(super) fn validate_address(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         let member = context.swim.member(id.as_str());
@@ -387,7 +387,7 @@ impl PeerConnections {
         }
     }
 
-    /// Returns whether there is a proven connection with a member that carries frames.
+    /// Returns whether there is an authenticated connection with a member that carries frames.
     pub(super) fn is_connected(&self, id: &MemberId) -> bool {
         self.with_member(id).any(|(_, open)| open.is_member_link())
     }

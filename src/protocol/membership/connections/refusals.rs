@@ -20,7 +20,7 @@ pub struct RefusalStats {
     pub last_peer: SocketAddr,
     /// The time of the last one.
     pub last_at: Timestamp,
-    /// The id of the last connection in the logs of both nodes, if it is known.
+    /// The correlation id of the last connection, if known.
     pub last_correlation: Option<CorrelationId>,
 }
 
@@ -33,7 +33,7 @@ pub struct FailedHandshake {
     pub code: RefusalCode,
     /// True if this node refused, false if the peer did.
     pub by_us: bool,
-    /// The id of the connection in the logs of both nodes, if it is known.
+    /// The correlation id of the connection, if known.
     pub correlation: Option<CorrelationId>,
 }
 

@@ -1,19 +1,20 @@
-//! Syncs. Two members compare their views over a connection, and each sends the entries that the
-//! other lacks. The member that starts a sync keeps a [`SyncRound`]. The one that answers keeps no
-//! state.
+//! Push-pull syncs (anti-entropy). Two members compare their views over a connection, and each
+//! sends the entries that the other lacks. The initiator keeps a [`SyncRound`]. The responder keeps
+//! no state.
 //!
 //! ```text
-//! starter                                answerer
+//! initiator                              responder
 //!    |---- Sync{key ids, view hash} ------->|
-//!    |<--- Keys ----------------------------|   if the keys differ; the starter sends its own
+//!    |<--- Keys ----------------------------|   if the keys differ; the initiator sends its own
 //!    |<--- Same ----------------------------|   the end, or
 //!    |<--- Digest ... Digest(last) ---------|
-//!    |---- Want{id hashes}, Page(last) ---->|   what the starter lacks; what the answerer lacks
+//!    |---- Want{id hashes}, Page(last) ---->|   what the initiator lacks; what the responder lacks
 //!    |<--- Page ... Page(last) -------------|
 //! ```
 //!
 //! Each end merges every page when it arrives, also without a sync. If its own view supersedes an
-//! entry, it answers with its own entry. Versions only increase, so this exchange of answers ends.
+//! entry, it replies with its own entry as a correction. Versions only increase, so the exchange of
+//! corrections ends.
 
 use super::jobs::{ConnectionWork, JoinStage, PageCorrections};
 use super::{MembershipContext, PeerConnections};
@@ -23,12 +24,13 @@ use phalanx_gossip::swim::{MEMBERS_MAX, SyncOutcome, UNTRUSTED_MAX};
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, PAGE_LEN_MAX, PageEntry};
 use phalanx_time::Timestamp;
 
-/// The most digest entries in one sync. A digest has its sender, the live members, and the members
-/// that its sender does not trust.
+/// The maximum number of digest entries in one sync. A digest has its sender, the live members, and
+/// the members that its sender does not trust.
 pub(in crate::membership) const DIGEST_ENTRIES_MAX: usize = 1 + MEMBERS_MAX + UNTRUSTED_MAX;
 
-/// The most entries of incomplete digests, in all syncs together. A digest that fits into one frame
-/// is never stored, so this limit concerns only clusters with more than 10,000 members.
+/// The maximum number of entries of incomplete digests, in all syncs together. A digest that fits
+/// into one frame is never stored, so this limit concerns only clusters with more than 10,000
+/// members.
 const DIGEST_BUDGET: usize = 8 * DIGEST_ENTRIES_MAX;
 
 /// Counters of the syncs that this node has started, since its start.
@@ -78,7 +80,7 @@ impl SyncRound {
         self.deadline
     }
 
-    /// Takes a part of the digest from the other end.
+    /// Handles a part of the digest from the other end.
     pub(super) fn receive_digest(
         &mut self,
         entries: Vec<DigestEntry>,
@@ -131,7 +133,7 @@ impl PeerConnections {
         true
     }
 
-    /// Takes a part of the digest from the other end.
+    /// Handles a part of the digest from the other end.
     pub(in crate::membership) fn receive_digest(
         &mut self,
         link: LinkId,
@@ -243,7 +245,7 @@ pub(in crate::membership) fn send_pages(
     }
 }
 
-/// Answers the first frame of a sync. If the views differ, the answer is this node's digest.
+/// Answers the first frame of a sync. If the views differ, the reply is this node's digest.
 pub(in crate::membership) fn reply_to_sync(
     context: &mut MembershipContext<'_>,
     link: LinkId,

@@ -10,7 +10,7 @@ use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
 impl Membership {
-    /// Takes a frame from a proven peer that is not for admission.
+    /// Handles a frame from an authenticated peer that is not for admission.
     pub(in crate::membership) fn dispatch_frame(
         &mut self,
         link: LinkId,
@@ -25,7 +25,7 @@ impl Membership {
             return Ok(());
         }
         if let (Frame::WantIdentities(digests), true) = (&frame, context.is_tls()) {
-            // Every proven peer may ask for them, including a joining node that this one has
+            // Every authenticated peer may ask for them, including a joiner that this one has
             // accepted.
             parts
                 .identities
@@ -61,7 +61,8 @@ impl Membership {
                     let local = &parts.local;
                     let from = peer.as_str();
                     let result = identities.receive_body(context, local, from, generation, &body);
-                    // If the sender is no longer a member, it breaks no rule. It will hear of that.
+                    // A sender that is no longer a member violates no rule. It will learn its state
+                    // later.
                     !matches!(result, Err(BodyError::Malformed(_)))
                 }
                 Err(_) => false,

@@ -1,5 +1,6 @@
-//! The internal steps of [`Membership`]. They pass each action of admission and failure detection
-//! to the right part. No part calls `Membership`, so this file shows every path through the parts.
+//! Routes each action of admission and failure detection to the right part of [`Membership`].
+//! `frames` does the same for frames. No part calls `Membership`, so these two files show every
+//! path through the parts.
 
 mod frames;
 
@@ -22,7 +23,7 @@ use phalanx_gossip::wire::hello::{LinkPurpose, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::decode_record;
 
-/// The pause for a joining node if this node only tests joins for `phalanx doctor`.
+/// The retry delay for a joiner if this node only does dry runs for `phalanx doctor`.
 const DRY_RUN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Membership {
@@ -40,7 +41,25 @@ impl Membership {
         (context, &mut self.parts)
     }
 
-    /// Does everything that follows from the last input or command.
+    /// Processes all consequences of the last input or command, until no part has work left.
+    ///
+    /// The order of the steps matters:
+    ///
+    /// 1. A late wakeup is reported first, so that failure detection knows about the delay before
+    ///    it acts on anything.
+    /// 2. The work of closed connections goes back to its parts, so that the later steps can retry
+    ///    it on another connection.
+    /// 3. A new generation starts before joins advance, because only a running node can join.
+    /// 4. Each round dispatches one action, because it can close a connection or change the view,
+    ///    and the next action must see that. Admission comes first, so that failure detection
+    ///    finds the connections that are authenticated by now.
+    /// 5. Requests to members and the `Ready` event wait until both queues are empty. So the
+    ///    requests are batched, and are based on the final view.
+    ///
+    /// The loop ends because nothing in it waits for the network or advances the clock. Each round
+    /// consumes an action or unfinished work, and these cause only finitely many others. A dial or
+    /// a request stays in flight until a later input ends it. If one fails immediately, it uses up
+    /// one of a limited number of attempts, or its retry has a deadline in the future.
     pub(super) fn run_to_quiescence(&mut self) {
         self.report_late_wakeup();
         loop {
@@ -78,8 +97,7 @@ impl Membership {
         }
     }
 
-    /// Reports to failure detection if the driver has called later than requested. Only the first
-    /// call after a wakeup can be late.
+    /// Reports a late wakeup to failure detection. Only the first call after a wakeup can be late.
     pub(super) fn report_late_wakeup(&mut self) {
         let now = self.now;
         if let Some(wakeup) = self.wakeup.take_if(|wakeup| wakeup.at < now) {
@@ -88,7 +106,7 @@ impl Membership {
         }
     }
 
-    /// Asks members for missing introductions and metadata, and whether they would trust the next
+    /// Asks members for missing identities and metadata, and whether they would trust the next
     /// certificate of this node.
     fn send_requests(&mut self) {
         let (mut context, parts) = self.split();
@@ -248,7 +266,7 @@ impl Membership {
                 context.admission.handle_member_verdict(now, link, verdict);
             }
             AdmissionAction::Open { link, addr, .. } => {
-                // A member that was never reached may have named the port of a third party for
+                // A member that was never validated may have named the port of a third party for
                 // QUIC.
                 let to = parts.connections.dials.for_messages(link);
                 let transport = match to.filter(|id| is_validated(context, id)) {
@@ -480,8 +498,8 @@ impl Parts {
         }
     }
 
-    /// Gives a connection for messages to the driver, unless this node has stopped accepting the
-    /// peer since the handshake.
+    /// Gives a message connection to the driver, unless this node has stopped accepting the peer
+    /// since the handshake.
     fn hand_over(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -505,7 +523,7 @@ impl Parts {
         }
     }
 
-    /// Decides whether to accept a peer that this node has dialled.
+    /// Decides whether to accept a peer that this node has dialed.
     fn authorize_listener(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -554,8 +572,8 @@ impl Parts {
                 }
                 self.connections
                     .close_outdated_message_links(context, id, generation);
-                // Another node may have answered at its address before. Now the member may be there
-                // again.
+                // Another node may have responded at its address before. Now the member may be
+                // there again.
                 self.connections.dials.forget(id);
                 if matches!(event, Event::MemberJoined(_)) {
                     self.joining.handle_peer_joined();
@@ -573,8 +591,8 @@ impl Parts {
             }
             Event::MemberDied { record, .. } | Event::MemberLeft(record) => {
                 match event {
-                    // This node does not look for a member that it never reached, because the
-                    // member may be invented.
+                    // This node does not redial a member that it never validated, because it may be
+                    // a Sybil member.
                     _ if !is_validated(context, &record.id) => {}
                     Event::MemberLeft(_) => self.joining.handle_found(record),
                     _ => {
@@ -594,8 +612,8 @@ impl Parts {
     }
 }
 
-/// Reports to failure detection that a member is reached, if this node has dialled it at its
-/// address.
+/// Reports to failure detection that a member's address is validated, if this node has dialed it
+/// there.
 fn record_address_validated(context: &mut MembershipContext<'_>, link: LinkId, peer: &PeerInfo) {
     let is_at_address = |member: &&Member| {
         let record = member.record();

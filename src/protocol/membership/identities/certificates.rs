@@ -1,5 +1,5 @@
-//! [`MemberCertificates`] answers questions about the certificates of others. For example, it tells which
-//! key may use an id, and whether a peer is a known member. It changes nothing.
+//! [`MemberCertificates`] is a read-only view of the certificates of other members. For example, it
+//! determines which key may use an id, and whether a peer is a known member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use phalanx_gossip::swim::{Member, Swim};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The most members with one key that this node has not reached, including tombstones. Each reached
+/// The maximum number of unvalidated members with one key, including tombstones. Each validated
 /// member with this key allows two more.
 pub const UNVALIDATED_PER_KEY_MAX: usize = 64;
 
@@ -32,11 +32,11 @@ pub struct SoonestExpiry {
 pub struct UntrustedMember {
     /// Its record, which its own key has signed.
     pub record: MemberRecord,
-    /// The reason why its introduction is not trusted.
+    /// The reason why its identity is not trusted.
     pub code: RefusalCode,
 }
 
-/// The answer to whether a key may use an id.
+/// Whether a key may use a member id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     not(any(test, feature = "fault-injection")),
@@ -52,7 +52,7 @@ pub enum IdAvailability {
     Refused,
 }
 
-/// Borrows the state that is necessary to answer questions about certificates.
+/// A read-only view of the certificates of other members.
 #[derive(Debug)]
 pub struct MemberCertificates<'a> {
     pub(in crate::membership) now: Timestamp,
@@ -64,7 +64,7 @@ pub struct MemberCertificates<'a> {
 
 // For operators.
 impl<'a> MemberCertificates<'a> {
-    /// Returns the verified introductions of the other live members, in the order of their ids.
+    /// Returns the verified identities of the other live members, in the order of their ids.
     pub fn live(&self) -> impl Iterator<Item = &'a Arc<VerifiedIdentity>> + use<'a> {
         let swim = self.swim;
         self.identities.verified.iter().filter(|verified| {
@@ -73,7 +73,7 @@ impl<'a> MemberCertificates<'a> {
         })
     }
 
-    /// Returns the verified introductions of all other members, including tombstones.
+    /// Returns the verified identities of all other members, including tombstones.
     pub fn all(&self) -> impl Iterator<Item = &'a Arc<VerifiedIdentity>> + use<'a> {
         self.identities.verified.iter()
     }
@@ -147,7 +147,7 @@ impl<'a> MemberCertificates<'a> {
 
 // For other parts.
 impl<'a> MemberCertificates<'a> {
-    /// Returns the introduction with this tag, if this node has verified it.
+    /// Returns the identity with this digest, if this node has verified it.
     pub(in crate::membership) fn find(
         &self,
         digest: &IdentityDigest,
@@ -156,8 +156,8 @@ impl<'a> MemberCertificates<'a> {
         verified.or_else(|| self.admission.verified_identity(self.now, digest))
     }
 
-    /// Returns whether the certificate of an introduction may use its id. An id belongs to the
-    /// public key of the first certificate that was seen with it.
+    /// Returns whether the certificate of an identity may use its id. An id belongs to the public
+    /// key of the first certificate that was seen with it.
     pub(in crate::membership) fn claim(&self, verified: &VerifiedIdentity) -> IdAvailability {
         let claims = verified.claims();
         if claims.id == self.options.local.id {
@@ -174,7 +174,7 @@ impl<'a> MemberCertificates<'a> {
             return IdAvailability::Granted;
         };
         if current.claims().generation == claims.generation {
-            // After a change of its certificate, a member keeps its gossip key pair. The former
+            // After a change of its certificate, a member keeps its gossip key pair. The previous
             // certificate has confirmed this key pair, so the new one may have the id too.
             let is_renewal = current.claims().gossip_key == claims.gossip_key
                 && current.claims().serial < claims.serial;
@@ -205,9 +205,9 @@ impl<'a> MemberCertificates<'a> {
         }
     }
 
-    /// Returns whether the key of an introduction has too many members that this node has never
-    /// reached. Each reached member with this key allows two more, because members often share a
-    /// certificate. If this node has reached no member at all, it is joining, and accepts all.
+    /// Returns whether the key of an identity has too many members that this node has never
+    /// validated. Each validated member with this key allows two more, because members often share
+    /// a certificate. If this node has validated no member at all, it is joining, and accepts all.
     pub(in crate::membership) fn exceeds_sybil_limit(&self, verified: &VerifiedIdentity) -> bool {
         let members = self.identities.verified.members_with_key(verified.key());
         if members.len() < UNVALIDATED_PER_KEY_MAX || self.swim.view().validated_len() == 1 {
@@ -221,7 +221,7 @@ impl<'a> MemberCertificates<'a> {
         members.len() - validated >= UNVALIDATED_PER_KEY_MAX + 2 * validated
     }
 
-    /// Returns whether the proven key of a peer may use the peer's id.
+    /// Returns whether the authenticated key of a peer may use the peer's id.
     pub(in crate::membership) fn claim_of(&self, peer: &PeerInfo) -> IdAvailability {
         let Some(hash) = peer.identity else {
             return IdAvailability::Granted;

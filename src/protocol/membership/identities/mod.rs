@@ -4,26 +4,26 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `verified` | the introductions of the members, and those that this node does not trust |
-//! | `pending_records` | records that wait for their introductions, and the requests for these |
-//! | `pair_keys` | the proof that the target of a probe has answered a relay |
+//! | `verified` | the identities of the members, and those that this node does not trust |
+//! | `pending_records` | records that wait for their identities, and the requests for these |
+//! | `pair_keys` | pair secrets, and the MACs of relayed acks |
 //! | `renewal` | the change to another certificate of this node |
 //! | `revalidation` | members whose certificates expire, are refused, or are verified again |
-//! | `certificates` | questions about certificates, such as which key may use an id |
+//! | `certificates` | queries about certificates, such as which key may use an id |
 //!
-//! With TLS, each member signs its records with its gossip key pair. A verified introduction says
-//! to which member the key pair belongs:
+//! With TLS, each member signs its records with its gossip key pair. A verified identity says to
+//! which member the key pair belongs:
 //!
 //! ```text
-//! record of id, generation ── names ──> introduction ── signed by ──> certificate
-//!            └──── signed by ────────── its gossip key pair         the id is reserved for its key
+//! record of id, generation ── digest ──> identity ── signed by ──> certificate
+//!            └──── signed by ─────────── its gossip key pair       the id is reserved for its key
 //! ```
 //!
-//! This node checks only records that would be news, so it verifies none twice. When the
+//! This node checks only records that would change the view, so it verifies none twice. When the
 //! certificate of a member expires, this node closes the connections with the member.
-//! [`CertExpiryPolicy`](super::CertExpiryPolicy) decides whether it stays a member. When the trusted
-//! certificates change, this node verifies all introductions again. It also does so regularly if
-//! [`Options::trust_age_max`](super::Options::trust_age_max) is set.
+//! [`CertExpiryPolicy`](super::CertExpiryPolicy) decides whether it stays a member. When the
+//! truststore changes, this node verifies all identities again. It also does so regularly if
+//! [`MembershipOptions::trust_age_max`](super::MembershipOptions::trust_age_max) is set.
 //!
 //! Without TLS, this node accepts all records.
 
@@ -68,8 +68,8 @@ use pending_records::{PendingRecord, PendingRecords};
 use renewal::CertRenewal;
 use verified::{RejectedIdentities, VerifiedIdentities};
 
-/// Counters of signed records, since the start. Each record that would be news is counted once for
-/// its result.
+/// Counters of signed records, since the start. Each record that would change the view is counted
+/// once for its result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordStats {
@@ -80,17 +80,17 @@ pub struct RecordStats {
     /// Records that were dropped because their id belongs to another key.
     pub other_key: u64,
     /// Records of new members that were dropped because their key has too many members that this
-    /// node has never reached.
+    /// node has never validated.
     pub sybil_limited: u64,
-    /// Records that had to wait for their introduction.
+    /// Records that had to wait for their identity.
     pub deferred: u64,
-    /// Introductions that were fetched for waiting records.
+    /// Identities that were fetched for pending records.
     pub fetched: u64,
     /// Records that are waiting now.
     pub waiting: usize,
 }
 
-/// Checks records and introductions. See the [module documentation](self).
+/// Checks records and identities. See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct Identities {
     verified: VerifiedIdentities,
@@ -107,8 +107,8 @@ pub(super) struct Identities {
 #[derive(Debug, Default)]
 pub(super) struct RecordSource {
     pub(super) sender: String,
-    /// True if the source was gossip, which others may receive at the same time. False if it was a
-    /// page of the member's view.
+    /// True if the source was gossip, which others may receive concurrently. False if it was a page
+    /// of the member's view.
     pub(super) is_gossip: bool,
 }
 
@@ -124,16 +124,16 @@ impl RecordSource {
 #[derive(Debug)]
 enum RecordVerdict {
     /// It comes from its owner. But the key of its certificate has too many members that this node
-    /// has never reached.
+    /// has never validated.
     SybilLimited,
-    /// It does not come from its owner. It names the introduction of another generation or member,
-    /// or its signature is wrong.
+    /// It does not come from its owner. It names the identity of another generation or member, or
+    /// its signature is wrong.
     Forged,
     /// It comes from its owner, but the id belongs to another key.
     OtherKey,
-    /// It comes from its owner. This node's own introduction is not in the roster.
+    /// It comes from its owner. The identity is `None` for this node's own record.
     Authentic(Option<Arc<VerifiedIdentity>>),
-    /// It names an introduction that this node does not know.
+    /// It names a signed identity that this node does not know.
     UnknownIdentity(IdentityDigest),
     /// It comes from its owner, but this node does not trust the owner's certificate.
     Untrusted,
@@ -157,7 +157,7 @@ impl Identities {
         self.signatures = Some(signatures);
     }
 
-    /// Borrows the state that is necessary to answer questions about certificates.
+    /// Returns a read-only view of the certificates of other members.
     pub(super) fn certificates<'a>(
         &'a self,
         context: &'a MembershipContext<'_>,
@@ -171,7 +171,8 @@ impl Identities {
         }
     }
 
-    /// Records that the next record comes from this member itself, over a proven connection.
+    /// Records that the next record comes from this member itself, over an authenticated
+    /// connection.
     pub(super) fn set_source(&mut self, member: &MemberId) {
         self.source.set(member.as_str(), false);
     }
@@ -186,19 +187,18 @@ impl Identities {
         stats
     }
 
-    /// Returns when all introductions were last verified.
+    /// Returns when all identities were last verified.
     #[cfg(any(test, feature = "fault-injection"))]
     pub(super) const fn verified_at(&self) -> Timestamp {
         self.verified.verified_at()
     }
 
-    /// Returns the introduction of a member.
+    /// Returns the identity of a member.
     pub(super) fn of(&self, id: &MemberId) -> Option<&Arc<VerifiedIdentity>> {
         self.verified.get(id.as_str())
     }
 
-    /// Returns the UDP port of a member for QUIC connections with messages, if its introduction has
-    /// one.
+    /// Returns the UDP port of a member for message connections over QUIC, if its identity has one.
     pub(super) fn quic_port(&self, context: &MembershipContext<'_>, id: &MemberId) -> Option<u16> {
         let member = context.swim.member(id.as_str())?;
         let verified = self.verified.find(&member.record().identity?)?;
@@ -211,7 +211,7 @@ impl Identities {
         verified.is_some_and(|verified| self.verified.has_expired(now, verified))
     }
 
-    /// Drops the introduction of a forgotten member.
+    /// Drops the identity of a forgotten member.
     pub(super) fn forget(&mut self, id: &MemberId) {
         self.verified.remove(id);
     }
@@ -333,7 +333,7 @@ impl Identities {
         }
     }
 
-    /// Stores an introduction if the known record of its member names it.
+    /// Stores a signed identity if the known record of its member names it.
     pub(super) fn store(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -364,7 +364,7 @@ impl Identities {
 
 // Checks of records.
 impl Identities {
-    /// Checks a record that would be news, and counts the result.
+    /// Checks a record that would change the view, and counts the result.
     fn verify_and_count(
         &mut self,
         context: &MembershipContext<'_>,
@@ -403,7 +403,7 @@ impl Identities {
             };
         }
         let certificates = self.certificates(context);
-        // If this node stops trusting a member, it keeps the introduction, because the id stays
+        // If this node stops trusting a member, it keeps the identity, because the id stays
         // reserved for the key.
         let Some(verified) = certificates
             .find(&digest)
@@ -429,7 +429,7 @@ impl Identities {
         }
     }
 
-    /// Checks a record whose introduction this node does not know or does not trust.
+    /// Checks a record whose identity this node does not know or does not trust.
     fn verify_without_trusted_identity(
         &mut self,
         context: &MembershipContext<'_>,
@@ -466,10 +466,10 @@ impl Identities {
     }
 }
 
-// Waiting records.
+// Pending records.
 impl Identities {
-    /// Accepts the waiting records whose introductions are known now, and asks for missing
-    /// introductions on the connections on which their records arrived.
+    /// Accepts the pending records whose identities are known now, and asks for missing identities
+    /// on the connections on which their records arrived.
     pub(super) fn fetch(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -491,7 +491,7 @@ impl Identities {
         self.pending.request_all(context, connections);
     }
 
-    /// Accepts the records that have waited for this introduction.
+    /// Accepts the records that have waited for this identity.
     fn release(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -510,7 +510,7 @@ impl Identities {
         }
     }
 
-    /// Sends the requested introductions that this node knows, each once.
+    /// Sends the requested identities that this node knows, each once.
     pub(super) fn handle_request(
         &self,
         context: &mut MembershipContext<'_>,

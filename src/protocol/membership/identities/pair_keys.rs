@@ -1,5 +1,5 @@
 //! The pair secrets that this node shares with the other members. They prove which member has sent
-//! a datagram, and that the target of a probe has answered a relay.
+//! a datagram, and that the target of a probe has acked to a relay.
 
 use super::Identities;
 use crate::crypto::PairSecret;
@@ -19,10 +19,9 @@ impl Identities {
         self.verified.pair_secret(local.key_pair()?, id)
     }
 
-    /// Prevents relays from inventing answers. If the message is a ping that a third member has
-    /// asked for, this returns the proof for the answer. If it is an answer from a relay to this
-    /// node's own probe, this checks the proof of the target. Without a valid proof, the answer
-    /// does not count.
+    /// Prevents relays from forging acks. For a ping on behalf of a third member, returns the MAC
+    /// for the ack. For a relayed ack to this node's own probe, verifies the target's MAC. Without
+    /// a valid MAC, the ack is ignored.
     pub(super) fn check_ack_mac<'a>(
         &mut self,
         context: &MembershipContext<'_>,

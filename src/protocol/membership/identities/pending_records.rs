@@ -1,12 +1,12 @@
-//! [`PendingRecords`] has the records that wait for their introduction.
+//! [`PendingRecords`] has the records that wait for their identity.
 //!
 //! ```text
-//! record ──> parked ──> WantIntroductions ──> Introductions ──> verified ──> taken in
-//!                       to its relayer
-//!                            └── lacks it, or is gone: a random member is asked, up to ASKED_MAX
+//! record ──> pending ──> WantIdentities ──> Identities ──> verified ──> merged
+//!                        to its sender
+//!                            └── lacks it, or is gone: ask a random member, up to FETCH_ATTEMPTS_MAX
 //! ```
 //!
-//! Members pass on only verified records, so the sender of a record has its introduction. A waiting
+//! Members pass on only verified records, so the sender of a record has its identity. A pending
 //! record is not in the view and causes no event.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,21 +22,21 @@ use phalanx_gossip::wire::frame::{Frame, PageEntry, WANTED_IDENTITIES_MAX};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_time::Timestamp;
 
-/// The limit for waiting records that arrive through gossip. There is at most one for each id.
+/// The limit for pending records that arrive through gossip. There is at most one for each id.
 /// Further ones are dropped, because gossip sends them again.
 pub const PENDING_RECORDS_MAX: usize = 1_024;
-/// The limit for waiting records that arrive in pages. It is higher, because the pages of a contact
+/// The limit for pending records that arrive in pages. It is higher, because the pages of a contact
 /// point can contain a whole view.
 pub const PENDING_PAGE_RECORDS_MAX: usize = phalanx_gossip::swim::MEMBERS_MAX;
 /// The longest time that a record waits.
 pub const PENDING_RECORD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most connections that a waiting record remembers. Without a limit, a peer could repeat the
-/// record on new connections for ever.
+/// The maximum number of connections that a pending record remembers. Without a limit, a peer could
+/// repeat the record on new connections forever.
 const LINKS_PER_RECORD_MAX: usize = 32;
-/// The most requests for one introduction.
+/// The maximum number of requests for one identity.
 pub const FETCH_ATTEMPTS_MAX: u32 = 4;
 
-/// The waiting records, and the introductions for which they wait.
+/// The pending records, and the identities for which they wait.
 #[derive(Debug)]
 pub(in crate::membership) struct PendingRecords {
     records: BTreeMap<MemberId, PendingRecord>,
@@ -45,11 +45,11 @@ pub(in crate::membership) struct PendingRecords {
     fetcher: ContentFetcher,
     /// The number of records that had to wait, since the start.
     deferred_total: u64,
-    /// The number of fetched introductions, since the start.
+    /// The number of fetched identities, since the start.
     fetched_total: u64,
 }
 
-/// A waiting record.
+/// A pending record.
 #[derive(Debug)]
 pub(super) struct PendingRecord {
     pub(super) entry: PageEntry,
@@ -58,7 +58,7 @@ pub(super) struct PendingRecord {
     /// The connection on which it arrived, or `None` if it arrived in a datagram.
     pub(super) via: Option<LinkId>,
     /// The latest connections on which records of this member have arrived since the first one
-    /// began to wait. Only joins need them, so these are connections that this node has dialled.
+    /// began to wait. Only joins need them, so these are connections that this node has dialed.
     links: Vec<LinkId>,
     digest: IdentityDigest,
     at: Timestamp,
@@ -82,8 +82,8 @@ impl Default for PendingRecords {
 }
 
 impl PendingRecords {
-    /// Lets a record wait. It replaces another one of the same member. If there is no room, it is
-    /// dropped.
+    /// Adds a pending record. It replaces another one of the same member. If the table is full, it
+    /// is dropped.
     pub(super) fn insert(
         &mut self,
         now: Timestamp,
@@ -101,8 +101,7 @@ impl PendingRecords {
             return;
         }
         let mut links = match existing == Some(digest) {
-            // The request for the introduction continues, because the answer may already be on its
-            // way.
+            // The request for the identity continues, because the reply may already be on its way.
             true => self
                 .take(&id)
                 .map(|existing| existing.links)
@@ -131,8 +130,8 @@ impl PendingRecords {
         self.deferred_total += 1;
     }
 
-    /// Removes and returns the records that have waited for an introduction. Call this when the
-    /// introduction is known, or cannot be found.
+    /// Removes and returns the records that have waited for a signed identity. Call this when the
+    /// identity is known, or cannot be found.
     pub(super) fn release(&mut self, digest: &IdentityDigest) -> Vec<PendingRecord> {
         self.fetcher.forget(&digest.0);
         let ids = self.waiting_for.remove(digest).unwrap_or_default();
@@ -149,7 +148,7 @@ impl PendingRecords {
         }
     }
 
-    /// Drops one record, and forgets the introduction if no other record waits for it. Returns the
+    /// Drops one record, and forgets the identity if no other record waits for it. Returns the
     /// connections on which the member's records have arrived.
     fn drop_record(&mut self, id: &MemberId) -> Vec<LinkId> {
         let Some(PendingRecord { digest, links, .. }) = self.take(id) else {
@@ -182,13 +181,13 @@ impl PendingRecords {
         stats.waiting = self.records.len();
     }
 
-    /// Returns whether a record from this dialled connection still waits.
+    /// Returns whether a record from this dialed connection still waits.
     pub(in crate::membership) fn has_from(&self, link: LinkId) -> bool {
         let mut pending = self.records.values();
         pending.any(|pending| pending.links.contains(&link))
     }
 
-    /// Returns when the next record is dropped, or the next introduction is requested again.
+    /// Returns when the next record is dropped, or the next identity is requested again.
     pub(in crate::membership) fn next_timeout(&self) -> Option<Timestamp> {
         let oldest = self
             .oldest_first
@@ -198,14 +197,14 @@ impl PendingRecords {
     }
 }
 
-// Fetching introductions.
+// Fetching identities.
 impl PendingRecords {
-    /// Returns the missing introductions for which no request runs.
+    /// Returns the missing identities for which no request runs.
     pub(super) fn idle(&self) -> impl Iterator<Item = IdentityDigest> {
         self.fetcher.idle().copied().map(IdentityDigest)
     }
 
-    /// Asks for introductions on the connections on which their records have arrived.
+    /// Asks for identities on the connections on which their records have arrived.
     pub(super) fn request_all(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -231,7 +230,7 @@ impl PendingRecords {
         None
     }
 
-    /// Asks the other end of a connection for missing introductions.
+    /// Asks the other end of a connection for missing identities.
     pub(in crate::membership) fn request(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -245,7 +244,7 @@ impl PendingRecords {
         }
     }
 
-    /// Takes an answer or a part of one. Returns `None` if this node has not asked for it.
+    /// Handles a reply or a part of one. Returns `None` if this node has not asked for it.
     pub(in crate::membership) fn receive(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -271,7 +270,7 @@ impl PendingRecords {
         Some(())
     }
 
-    /// Asks another member for the introductions that a request did not get.
+    /// Asks another member for the identities that a request did not get.
     pub(in crate::membership) fn retry(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -355,7 +354,7 @@ mod tests {
         assert!(records.has_from(LinkId(998)));
     }
 
-    /// Several contact points send the record of a member while its introduction is on its way.
+    /// Several contact points send the record of a member while its identity is on its way.
     #[test]
     fn repeated_record_requests_identity_once() {
         let mut records = PendingRecords::default();

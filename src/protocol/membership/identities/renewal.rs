@@ -1,17 +1,16 @@
 //! [`CertRenewal`] presents another certificate of this node when the members would trust it.
 //!
 //! ```text
-//! offered ──> ask the live members ── all that answer would trust it ──> present it
-//!                ▲        │ one would not, or none answers
-//!                └─ pause ┘
+//! offered ──> poll the live members ── all that reply would trust it ──> present it
+//!                ▲        │ one would not, or none replies
+//!                └─ delay ┘
 //! ```
 //!
-//! It is no problem for a node to wait, because the others still trust its current certificate. The
-//! wait ends at the latest time, or as soon as a member refuses the current certificate. From then
-//! on, some members refuse this node in either case, so the majority decides.
+//! Waiting is safe, because the others still trust the current certificate. The wait ends at the
+//! offer's deadline, or as soon as a member refuses the current certificate. From then on, some
+//! members refuse this node in either case, so the majority decides.
 //!
-//! In this majority, members that share a foreign key count as one, because the holder of the key
-//! may have invented them.
+//! In this majority, each key group counts once, because its members may be Sybil members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +24,7 @@ use phalanx_gossip::wire::frame::{PEER_CHECKS_MAX, PeerCheckFailure};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
-/// The pause before the members are asked again after one of them has changed.
+/// The delay before the members are asked again after one of them has changed.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A certificate that a node should present as soon as the members would trust it.
@@ -36,12 +35,11 @@ pub struct CertificateOffer {
     /// The certificate and the CAs above it, in DER.
     pub chain: Vec<Vec<u8>>,
     /// The time by the wall clock at which it is presented, unless the majority of the members that
-    /// have answered would not trust it.
+    /// have responded would not trust it.
     pub due: Timestamp,
     /// The time by the wall clock at which it is presented in any case.
     pub latest: Timestamp,
-    /// The pause before the members are asked again. The actual pause differs by up to a quarter,
-    /// at random.
+    /// The interval between two polls of the members, with a jitter of ±25 %.
     pub retry_interval: Duration,
 }
 
@@ -53,7 +51,7 @@ pub struct PendingCertificate {
     pub leaf: [u8; 32],
     /// The time by the wall clock at which it is presented even if some members would not trust it.
     pub latest: Timestamp,
-    /// The number of times that the members were asked.
+    /// The number of polls so far.
     pub rounds: u32,
     /// The number of members that would trust it, or that refuse the current one. Members that
     /// share a foreign key count as one.
@@ -66,17 +64,17 @@ pub struct PendingCertificate {
 #[derive(Debug, Default)]
 pub(in crate::membership) struct CertRenewal {
     offer: Option<(CertificateOffer, PendingCertificate)>,
-    /// True while the members are being asked.
+    /// True while a poll is running.
     is_polling: bool,
-    /// When they are asked again.
+    /// When the next poll starts.
     next_poll_at: Timestamp,
-    /// True if a member has changed since the question, so that its answer may be different now.
+    /// True if a member has changed since the request, so that its reply may be different now.
     is_outdated: bool,
     /// The number of rounds in a row in which no member would refuse it.
     good_rounds: u32,
 }
 
-/// The answer of a member about the certificate.
+/// The verdict of a member about the certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::membership) enum ChainVerdict {
     /// It would not trust it.
@@ -127,7 +125,7 @@ pub(in crate::membership) enum RenewalStep {
 }
 
 impl CertRenewal {
-    /// Replaces the waiting certificate. Pass `None` if the node presents the right one already.
+    /// Replaces the pending certificate. Pass `None` if the node presents the right one already.
     pub(in crate::membership) fn replace(
         &mut self,
         now: Timestamp,
@@ -147,13 +145,13 @@ impl CertRenewal {
         };
     }
 
-    /// Asks the members again soon, because one of them has changed.
+    /// Schedules an early poll, because a member has changed.
     pub(in crate::membership) fn poll_soon(&mut self, now: Timestamp) {
         self.is_outdated = true;
         self.next_poll_at = self.next_poll_at.min(now + RECHECK_DELAY);
     }
 
-    /// Takes the answers of the members if there are any, and returns the next step.
+    /// Handles the verdicts of the members if there are any, and returns the next step.
     pub(in crate::membership) fn advance(
         &mut self,
         context: &mut MembershipContext<'_>,

@@ -17,7 +17,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
 impl Identities {
-    /// Takes the result for an introduction that was fetched or verified again.
+    /// Handles the result for a signed identity that was fetched or verified again.
     pub(in crate::membership) fn handle_verified(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -42,8 +42,8 @@ impl Identities {
         }
     }
 
-    /// Handles an introduction that this node does not trust. If it belongs to a member, the member
-    /// is removed.
+    /// Handles a signed identity that this node does not trust. If it belongs to a member, the
+    /// member is removed.
     fn reject(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -93,8 +93,8 @@ impl Identities {
         self.renewal.advance(context, verdicts, wall_clock)
     }
 
-    /// Verifies all members again, because the trusted certificates have changed. Members that are
-    /// still trusted notice nothing. The others are removed.
+    /// Verifies all members again, because the truststore has changed. Members that are still
+    /// trusted notice nothing. The others are removed.
     pub(in crate::membership) fn reload_tls(&mut self, context: &mut MembershipContext<'_>) {
         self.rejected = RejectedIdentities::default();
         context.swim.update_untrusted(None);

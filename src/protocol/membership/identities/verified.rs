@@ -1,7 +1,7 @@
-//! [`VerifiedIdentities`] has the introductions of all members, including tombstones, and the times at which
-//! they must be verified again. [`RejectedIdentities`] has the introductions that this node does not trust.
-//! An introduction stays as long as its member is known, and so does the pair secret that this node
-//! shares with the member.
+//! [`VerifiedIdentities`] has the identities of all members, including tombstones, and the times at
+//! which they must be verified again. [`RejectedIdentities`] has the identities that this node does
+//! not trust. A signed identity stays as long as its member is known, and so does the pair secret
+//! that this node shares with the member.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
-/// Verified introductions of other members.
+/// Verified identities of other members.
 #[derive(Debug)]
 pub(super) struct VerifiedIdentities {
     by_id: BTreeMap<MemberId, Arc<VerifiedIdentity>>,
@@ -56,12 +56,12 @@ impl VerifiedIdentities {
         self.wall_clock
     }
 
-    /// Returns whether a certificate of an introduction has expired.
+    /// Returns whether a certificate of an identity has expired.
     pub(super) fn has_expired(&self, now: Timestamp, verified: &VerifiedIdentity) -> bool {
         verified.not_after() < self.wall_clock.to_wall_time(now)
     }
 
-    /// Stores the introduction that a member's record names. It replaces the earlier one.
+    /// Stores the identity that a member's record names. It replaces the earlier one.
     pub(super) fn insert(&mut self, verified: Arc<VerifiedIdentity>) {
         let id = verified.claims().id.clone();
         let digest = verified.hash().digest();
@@ -106,7 +106,7 @@ impl VerifiedIdentities {
         Some((*generation, secret))
     }
 
-    /// Returns an introduction whose certificates have expired since the last call.
+    /// Returns a signed identity whose certificates have expired since the last call.
     pub(super) fn next_expired(&mut self, now: Timestamp) -> Option<Arc<VerifiedIdentity>> {
         let date = self.wall_clock.to_wall_time(now);
         while self.by_expiry.first().is_some_and(|(at, _)| *at < date)
@@ -119,7 +119,7 @@ impl VerifiedIdentities {
         None
     }
 
-    /// Starts to verify all introductions again.
+    /// Starts to verify all identities again.
     pub(super) fn reverify_all(&mut self, context: &mut MembershipContext<'_>) {
         self.verified_at = context.now;
         for verified in self.by_id.values() {
@@ -151,7 +151,7 @@ impl VerifiedIdentities {
             .min()
     }
 
-    /// Returns all introductions in the order of the member ids.
+    /// Returns all identities in the order of the member ids.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<VerifiedIdentity>> {
         self.by_id.values()
     }
@@ -166,14 +166,13 @@ impl VerifiedIdentities {
         self.by_key.get(key).unwrap_or(NONE)
     }
 
-    /// Returns the introduction with this tag.
+    /// Returns the identity with this digest.
     pub(super) fn find(&self, digest: &IdentityDigest) -> Option<&Arc<VerifiedIdentity>> {
         self.by_id.get(self.by_digest.get(digest)?)
     }
 }
 
-/// The introductions that this node does not trust. They are forgotten when the trusted
-/// certificates change.
+/// The identities that this node does not trust. They are forgotten when the truststore changes.
 #[derive(Debug, Default)]
 pub(super) struct RejectedIdentities {
     by_digest: BTreeMap<IdentityDigest, (RefusalCode, IdentityClaims)>,

@@ -17,11 +17,11 @@ use phalanx_gossip::wire::hello::JoinId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{UpdateRef, decode_record};
 
-/// The pause for a joining node whose id belongs to another key, if the member with that key may
-/// still be alive.
+/// The delay for a joiner whose id belongs to another key, if the member with that key may still be
+/// alive.
 const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Decides whether the id of a joining node is free.
+/// Decides whether the id of a joiner is free.
 pub(in crate::membership) fn authorize_joiner(
     context: &MembershipContext<'_>,
     identities: &Identities,
@@ -69,7 +69,7 @@ pub(in crate::membership) fn authorize_joiner(
 }
 
 impl JoinCoordinator {
-    /// Sends keys and view to a joining node after a successful dial-back.
+    /// Sends keys and view to a joiner after a successful dial-back.
     pub(in crate::membership) fn accept(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -92,7 +92,7 @@ impl JoinCoordinator {
         context.admission.accept(now, join, cluster, pages(entries));
     }
 
-    /// Makes a joining node a member, because it has merged this node's view.
+    /// Makes a joiner a member, because it has merged this node's view.
     pub(in crate::membership) fn commit(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -125,8 +125,7 @@ impl JoinCoordinator {
         if let Ok(record) = decode_record(record) {
             identities.set_source(&peer.id);
             match context.options.dial_back {
-                // This node has not dialled its advertised address, so it does not count as
-                // reached.
+                // This node has not dialed its advertised address, so the address is not validated.
                 DialBackPolicy::Off => {
                     let update = UpdateRef::Record(record.clone());
                     context.swim.handle_update(context.now, &update);

@@ -2,7 +2,7 @@
 //! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`, "Refusals").
 //!
 //! A round resolves every contact point again, and tries each address once. It ends when each
-//! address has a result. Between rounds the node waits, each time twice as long as before.
+//! address has a result. Between rounds, the node backs off exponentially.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -16,11 +16,11 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The pause after the first round.
+/// The delay after the first round.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-/// The longest pause between rounds.
+/// The maximum delay between rounds.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// The most addresses that are tried at the same time.
+/// The maximum number of addresses that are tried concurrently.
 const DIALS_MAX: usize = 3;
 
 /// The result of an attempt at one address.
@@ -28,7 +28,7 @@ const DIALS_MAX: usize = 3;
 pub(super) enum ContactOutcome {
     /// The node joined through it, or found a member that it knows already.
     Done,
-    /// The node itself answered, at another address than the advertised one.
+    /// The node itself responded, at another address than the advertised one.
     OwnAddress,
     /// The contact point refused this node.
     Refused {
@@ -36,12 +36,12 @@ pub(super) enum ContactOutcome {
         code: RefusalCode,
         /// True if another attempt is useless without a change of the configuration.
         is_permanent: bool,
-        /// The id of the connection in the logs of both nodes.
+        /// The correlation id of the connection.
         correlation: Option<CorrelationId>,
     },
     /// It is busy until this time.
     Busy(Timestamp),
-    /// No node answered.
+    /// No node responded.
     Unreachable,
 }
 
@@ -50,9 +50,9 @@ pub(super) enum ContactOutcome {
 pub(super) enum BootstrapResult {
     /// An address accepted the node, or there was only its own address.
     Joined,
-    /// No address answered.
+    /// No address responded.
     Unreachable,
-    /// All nodes that answered have the other security mode. This node may continue without them.
+    /// All nodes that responded have the other TLS mode. This node may continue without them.
     TlsModeMismatch,
     /// A node refused this one, but another round may succeed.
     Refused,
@@ -64,7 +64,7 @@ pub(super) enum BootstrapResult {
         addr: SocketAddr,
         /// The number of addresses that refused.
         by: usize,
-        /// The id of the connection in the logs of both nodes.
+        /// The correlation id of the connection.
         correlation: Option<CorrelationId>,
     },
 }
@@ -73,7 +73,8 @@ pub(super) enum BootstrapResult {
 #[derive(Debug)]
 pub(super) struct Bootstrap {
     own: SocketAddr,
-    /// See [`Options::ready_on_tls_mismatch`](crate::membership::Options::ready_on_tls_mismatch).
+    /// See
+    /// [`MembershipOptions::ready_on_tls_mismatch`](crate::membership::MembershipOptions::ready_on_tls_mismatch).
     ready_on_tls_mismatch: bool,
     points: Vec<ContactPoint>,
     is_in_round: bool,
@@ -106,7 +107,7 @@ impl Bootstrap {
         }
     }
 
-    /// Takes the contact points and starts the first round at `now`.
+    /// Sets the contact points and starts the first round at `now`.
     pub(super) fn set(&mut self, now: Timestamp, points: &[ContactPoint]) {
         self.points = points.to_vec();
         self.points.dedup();
@@ -127,7 +128,7 @@ impl Bootstrap {
         self.resolving.iter().cloned().collect()
     }
 
-    /// Takes the addresses of a contact point. There are none if its name could not be resolved.
+    /// Handles the addresses of a contact point. There are none if its name could not be resolved.
     pub(super) fn handle_resolved(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
         if !self.resolving.remove(point) {
             return;
@@ -138,7 +139,8 @@ impl Bootstrap {
         }
     }
 
-    /// Returns the next addresses to dial in random order, up to [`DIALS_MAX`] at the same time.
+    /// Returns the next addresses to dial in random order, so that at most [`DIALS_MAX`] dials are
+    /// in flight.
     pub(super) fn next_dials(&mut self, rng: &mut Pcg64) -> Vec<SocketAddr> {
         let busy = self
             .addrs
@@ -163,7 +165,7 @@ impl Bootstrap {
     }
 
     /// Ends the round if all addresses have a result. If one address has accepted the node,
-    /// addresses that were not dialled yet do not matter.
+    /// addresses that were not dialed yet do not matter.
     pub(super) fn finish_round(
         &mut self,
         now: Timestamp,

@@ -1,6 +1,5 @@
-//! Rehearsed joins. With them, `phalanx doctor` finds out whether joins would succeed, without
-//! joining. A node that rehearses joins does not belong to a cluster, and no other node can join
-//! through it.
+//! Dry-run joins. With them, `phalanx doctor` finds out whether joins would succeed, without
+//! joining. A node that does dry runs belongs to no cluster, and no other node can join through it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,32 +13,32 @@ use crate::membership::output::Output;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The result of a rehearsed join.
+/// The result of a dry-run join.
 #[derive(Clone, Debug)]
 pub struct DryRunOutcome {
-    /// The dialled address.
+    /// The dialed address.
     pub addr: SocketAddr,
-    /// The node that has answered there, if it has proven itself.
+    /// The node that has responded there, if it has authenticated.
     pub peer: Option<PeerInfo>,
     /// The result that the join would have.
     pub outcome: JoinOutcome,
-    /// The id of the connection in the logs of both ends, if it is known.
+    /// The correlation id of the connection, if known.
     pub correlation: Option<CorrelationId>,
 }
 
-/// The rehearsals of a node that does not join.
+/// The dry runs of a node that does not join.
 #[derive(Debug)]
 pub(super) struct DryRuns {
     waiting: Vec<SocketAddr>,
-    /// The number of attempts that are left, so that no contact point can keep this node busy for
-    /// ever.
+    /// The number of attempts that are left, so that no contact point can keep this node busy
+    /// forever.
     retries_left: usize,
-    /// The nodes that have proven themselves, by the dialled address.
+    /// The nodes that have authenticated, by the dialed address.
     peers: BTreeMap<SocketAddr, PeerInfo>,
 }
 
 impl JoinCoordinator {
-    /// Rehearses joins through these addresses as soon as this node can prove itself.
+    /// Starts dry runs through these addresses as soon as this node can authenticate.
     pub(in crate::membership) fn dry_run(&mut self, addrs: Vec<SocketAddr>) {
         self.dry_runs = Some(DryRuns {
             retries_left: addrs.len() * usize::from(RETRIES_MAX),
@@ -63,15 +62,15 @@ impl JoinCoordinator {
         }
     }
 
-    /// Records the node that has answered at a contact point.
+    /// Records the node that has responded at a contact point.
     pub(super) fn record_dry_run_peer(&mut self, peer: &PeerInfo) {
         if let Some(dry_runs) = &mut self.dry_runs {
             dry_runs.peers.insert(peer.addr, peer.clone());
         }
     }
 
-    /// Reports the result of a rehearsal. If the contact point requires a higher generation, starts
-    /// the rehearsal again instead.
+    /// Reports the result of a dry run. If the contact point requires a higher generation, starts
+    /// the dry run again instead.
     pub(super) fn handle_dry_run_ended(
         &mut self,
         context: &mut MembershipContext<'_>,

@@ -4,8 +4,8 @@
 //! | module | owns |
 //! |---|---|
 //! | `bootstrap` | the rounds over the contact points, with the result of each address |
-//! | `tls_mode` | contact points with the other security mode, so that only one of the two ends has TLS |
-//! | `partition_healing` | addresses that this node dials for ever, because they may be on the other side of a partition |
+//! | `tls_mode` | contact points with the other TLS mode, so that only one of the two ends has TLS |
+//! | `partition_healing` | addresses that this node dials forever, because they may be on the other side of a partition |
 //! | `origin` | the cluster to which this node belongs, and the test whether a peer belongs to it too |
 //! | `dry_run` | the test whether a join would succeed, for `phalanx doctor` |
 //! | `rejoin` | joins through the addresses of missing members, which may belong to other clusters now |
@@ -14,16 +14,16 @@
 //! These parts take part in a join, in this order:
 //!
 //! ```text
-//! joining node:   Contacts       chooses an address
-//!                 Admission      dials it, and proves both ends
-//!                 Connections    keeps the join while the view of the contact point arrives
-//!                 Introductions  checks each record
-//!                 Joining        sends JoinDone and this node's view
+//! joiner:         Bootstrap        chooses an address
+//!                 Admission        dials it, and authenticates both ends
+//!                 PeerConnections  tracks the join while the view of the contact point arrives
+//!                 Identities       verifies each record
+//!                 JoinCoordinator  sends JoinDone and this node's view
 //!
-//! contact point:  Admission      receives the request
-//!                 Joining        decides whether the id is free
-//!                 Admission      connects back to the joining node
-//!                 Joining        sends keys and view, and after JoinDone adds the new member
+//! contact point:  Admission        receives the request
+//!                 JoinCoordinator  decides whether the id is free
+//!                 Admission        dials back the joiner
+//!                 JoinCoordinator  sends keys and view, and after JoinDone adds the new member
 //! ```
 
 mod accept;
@@ -67,7 +67,7 @@ use origin::{LostMember, OriginTracker};
 use partition_healing::{PartitionHealer, RejoinTarget};
 use tls_mode::TlsModeSplit;
 
-/// The longest time in which nodes that start at the same time find each other.
+/// The longest time in which nodes that start concurrently find each other.
 const STARTUP_WINDOW: Duration = Duration::from_secs(30);
 
 /// Finds the cluster of this node, and lets other nodes join.
@@ -91,7 +91,7 @@ pub struct JoinCoordinator {
     /// The addresses at which this node joins again after it has raised its generation, because the
     /// nodes there required that.
     retry: Vec<SocketAddr>,
-    /// The tests of joins, or `None` in a node that joins itself.
+    /// The dry runs, or `None` in a node that really joins.
     dry_runs: Option<DryRuns>,
 }
 
@@ -194,7 +194,7 @@ impl JoinCoordinator {
         }
     }
 
-    /// Takes the addresses of a contact point, for the running round and for healing.
+    /// Handles the addresses of a contact point, for the running round and for healing.
     pub(super) fn handle_resolved(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -217,7 +217,7 @@ impl JoinCoordinator {
         }
     }
 
-    /// Takes the result of a join at one address.
+    /// Handles the result of a join at one address.
     pub(super) fn handle_join_ended(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -250,8 +250,8 @@ impl JoinCoordinator {
                         correlation,
                     });
                 }
-                // The random part is large if many nodes may wait for a place. Only one node waits
-                // for an id, so it is small there.
+                // The jitter is large if many nodes may wait for a slot. Only one node waits for an
+                // id, so it is small there.
                 let percent = if waits_for_id { 101..=105 } else { 100..=200 };
                 ContactOutcome::Busy(context.now + after * context.rng.random_range(percent) / 100)
             }
@@ -330,7 +330,7 @@ impl JoinCoordinator {
             BootstrapResult::Unreachable => {
                 if is_alone && self.alone_since.is_none() {
                     self.alone_since = Some(context.now);
-                    // If the node knew other members before, their deaths or goodbyes were reported
+                    // If the node knew other members before, their deaths or leaves were reported
                     // already.
                     if !self.has_known_peer {
                         context.report(Event::Alone);
@@ -358,8 +358,8 @@ impl JoinCoordinator {
 
     /// Returns whether the node continues, although all `by` others refuse it for a permanent
     /// reason. A node that is ready continues, because the node that started later must end. But if
-    /// several others started at the same time and all refuse it, this node ends. It was only the
-    /// first one to find that it was alone.
+    /// several others started concurrently and all refuse it, this node ends. It was only the first
+    /// one to find that it was alone.
     fn survives_refusal(&self, now: Timestamp, by: usize) -> bool {
         let is_starting = self
             .alone_since
@@ -375,8 +375,8 @@ impl JoinCoordinator {
 
     /// Reports that this node is ready, if it has found its cluster and knows enough members.
     pub(super) fn report_ready(&mut self, context: &mut MembershipContext<'_>) {
-        // Only reached members count, because others may be invented. If contact points have the
-        // other security mode, the node is ready without further members.
+        // Only validated members count, because others may be Sybil members. If contact points have
+        // the other TLS mode, the node is ready without further members.
         let has_members = context.swim.view().validated_len() >= context.options.ready_members
             || self.tls_mode_split.is_detected();
         if self.has_found_cluster && has_members && !self.is_ready {
@@ -498,7 +498,7 @@ fn is_transient_expiry(context: &MembershipContext<'_>, code: RefusalCode) -> bo
     code == RefusalCode::CertificateExpired && own.is_some_and(|own| context.now <= own.not_after)
 }
 
-/// Decides whether to accept a peer that this node has dialled, before it sends any secret. The
+/// Decides whether to accept a peer that this node has dialed, before it sends any secret. The
 /// peer's id must not belong to another key. If this node does not know the peer's generation as a
 /// member, it must join through the peer first.
 pub(super) fn authorize_listener(
@@ -517,7 +517,7 @@ pub(super) fn authorize_listener(
     }
 }
 
-/// Decides whether to accept a peer that has dialled this node as a member. If the peer is dead in
+/// Decides whether to accept a peer that has dialed this node as a member. If the peer is dead in
 /// this view, it may connect to refute that, but not for messages.
 pub(super) fn authorize_member(
     context: &MembershipContext<'_>,
@@ -537,7 +537,8 @@ pub(super) fn authorize_member(
     }
 }
 
-/// Returns the tombstone of a member, so that the member hears of its death and refutes it.
+/// Returns the tombstone of a member, so that the member learns that it was declared dead and
+/// refutes it.
 fn tombstone(context: &MembershipContext<'_>, id: &MemberId) -> Option<PageEntry> {
     let member = context.swim.member(id.as_str());
     let dead = member.filter(|member| member.state() == MemberState::Dead)?;

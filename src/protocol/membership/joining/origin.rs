@@ -4,8 +4,8 @@
 //! this reason, a node joins through an address that is not a contact point only if the peer
 //! belongs to the same cluster. The dialer checks this before it asks to join.
 //!
-//! A cluster gets its [`ClusterOrigin`] from the contact point that accepts the first other node. All
-//! members name it in every hello and every sync. If two lineages meet, the older one stays.
+//! A cluster gets its [`ClusterOrigin`] from the contact point that accepts the first other node.
+//! All members name it in every hello and every sync. If two origins meet, the older one stays.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use crate::membership::output::Event;
 use phalanx_gossip::member::{ClusterInfo, ClusterOrigin, MemberId};
 use phalanx_time::Timestamp;
 
-/// While a cluster forms, its first nodes may accept each other at the same time, so that there are
-/// several lineages for a moment. If the dates of two lineages differ by less than this time, and
-/// they meet within [`FORMATION_WINDOW`], they belong to one cluster. This is about the time that a join
-/// takes.
+/// While a cluster forms, its first nodes may accept each other concurrently, so that there are
+/// several origins for a moment. If the dates of two origins differ by less than this time, and
+/// they meet within [`FORMATION_WINDOW`], they belong to one cluster. This is about the time that a
+/// join takes.
 const SAME_ORIGIN_TOLERANCE: Duration = Duration::from_millis(150);
 /// The longest time until the first nodes of a cluster have met.
 const FORMATION_WINDOW: Duration = Duration::from_secs(5);
-/// Nodes that restart at the same time may accept each other before they are back in their cluster.
-/// This makes a lineage that does not count. Such a lineage is younger than this time.
+/// Nodes that restart concurrently may accept each other before they are back in their cluster.
+/// This makes an origin that does not count. Such an origin is younger than this time.
 const ORIGIN_AGE_MIN: Duration = Duration::from_millis(100);
-/// The shortest time between two reports, because a hostile member could name another lineage each
+/// The shortest time between two reports, because a Byzantine member could name another origin each
 /// time.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
@@ -35,16 +35,16 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(in crate::membership) struct OriginTracker {
     name: String,
-    /// The lineage, or `None` before this node has met another member. It stays if the node is
-    /// alone later.
+    /// The origin, or `None` before this node has met another member. It stays if the node is alone
+    /// later.
     origin: Option<ClusterOrigin>,
-    /// The lineage of the cluster that this node forms when the first other node joins it.
+    /// The origin of the cluster that this node forms when the first other node joins it.
     founded: Option<ClusterOrigin>,
     random: [u8; 8],
     reported_at: Option<Timestamp>,
 }
 
-/// A member for which this node looks at its last address.
+/// A member that this node redials at its last address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LostMember {
     pub(super) id: MemberId,
@@ -75,7 +75,7 @@ impl OriginTracker {
         }
     }
 
-    /// Returns the name of this node's cluster, and its lineage.
+    /// Returns the name of this node's cluster, and its origin.
     pub(in crate::membership) fn info(&self) -> ClusterInfo {
         ClusterInfo {
             name: self.name.clone(),
@@ -83,7 +83,7 @@ impl OriginTracker {
         }
     }
 
-    /// Returns the lineage that this node and a node with the lineage `other` will have after they
+    /// Returns the origin that this node and a node with the origin `other` will have after they
     /// meet.
     pub(in crate::membership) fn origin_for_join(
         &mut self,
@@ -99,7 +99,7 @@ impl OriginTracker {
         self.origin.or(other).unwrap_or_else(found)
     }
 
-    /// Takes over the lineage of a contact point, unless this node has one already.
+    /// Takes over the origin of a contact point, unless this node has one already.
     pub(super) const fn adopt(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -115,7 +115,7 @@ impl OriginTracker {
         context.admission.set_origin(origin);
     }
 
-    /// Records that a member of this node's cluster has named this lineage, or that a join has
+    /// Records that a member of this node's cluster has named this origin, or that a join has
     /// merged two clusters. After a join, `contact` is the address of the contact point.
     pub(in crate::membership) fn observe_cluster(
         &mut self,
@@ -128,7 +128,7 @@ impl OriginTracker {
         if self.origin != Some(older) {
             self.set(context, older);
         } else if contact.is_none() {
-            // The other member takes over this node's lineage with the next sync.
+            // The other member takes over this node's origin with the next sync.
             return;
         }
         let now = context.now;
@@ -143,14 +143,14 @@ impl OriginTracker {
         }
     }
 
-    /// Returns whether a join through a node with this lineage merges two clusters.
+    /// Returns whether a join through a node with this origin merges two clusters.
     pub(super) fn is_merger(&self, now: Timestamp, theirs: ClusterOrigin) -> bool {
         self.origin
             .is_some_and(|ours| are_distinct_clusters(now, ours, theirs))
     }
 
     /// Decides whether a peer belongs to this cluster. It answers at the last address of a member,
-    /// or at a former address of a contact point.
+    /// or at a previous address of a contact point.
     pub(super) fn classify_peer(
         &self,
         certificates: &MemberCertificates<'_>,
@@ -159,7 +159,7 @@ impl OriginTracker {
     ) -> ClusterMatch {
         let key = || Some(*certificates.find(&peer.identity?.digest())?.key());
         match peer.origin {
-            // While a cluster forms, its members may name different lineages.
+            // While a cluster forms, its members may name different origins.
             _ if certificates.is_member(peer) => ClusterMatch::Same,
             Some(theirs) if self.origin == Some(theirs) => ClusterMatch::Same,
             Some(theirs) => ClusterMatch::Other(theirs),
@@ -173,8 +173,7 @@ impl OriginTracker {
     }
 }
 
-/// Returns whether these lineages belong to two clusters, and not to the first members of a new
-/// one.
+/// Returns whether these origins belong to two clusters, and not to the first members of a new one.
 fn are_distinct_clusters(now: Timestamp, one: ClusterOrigin, other: ClusterOrigin) -> bool {
     let older = one.min(other).formed_at();
     let newer = one.max(other).formed_at();

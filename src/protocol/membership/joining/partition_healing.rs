@@ -1,5 +1,5 @@
-//! [`PartitionHealer`] dials the contact points and the last addresses of dead members for ever, because
-//! they may be on the other side of a partition.
+//! [`PartitionHealer`] dials the contact points and the last addresses of dead members forever,
+//! because they may be on the other side of a partition.
 //!
 //! If a partition lasts longer than the tombstones, no view contains the other side any more. But
 //! the [`AddressBook`] still has addresses from there, because its entries do not expire.
@@ -9,14 +9,14 @@
 //! * The first is the address of a contact point that was not tried for the longest time. The
 //!   contact point is resolved first, because its name may have another address now.
 //! * The second is the last address of a dead member. The node chooses the member with the longest
-//!   pause since the last attempt, relative to the time since its death. So recent deaths are tried
+//!   time since the last attempt, relative to the time since its death. So recent deaths are tried
 //!   often, and older ones less and less often.
 //!
-//! If an address refuses this node permanently, it is tried less often. The pause is as long as the
+//! If an address refuses this node permanently, the node backs off. The backoff is as long as the
 //! time since the first refusal, but at most ten minutes. So neither end fills its log.
 //!
-//! A killed process often restarts at once, at the same address or at that of a contact point. For
-//! this reason, about three members try both addresses within the first seconds.
+//! A killed process often restarts immediately, at the same address or at that of a contact point.
+//! For this reason, about three members try both addresses within the first seconds.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,17 +32,18 @@ use phalanx_time::Timestamp;
 
 /// The mean time between two attempts.
 const HEAL_INTERVAL: Duration = Duration::from_secs(5);
-/// The most last addresses of dead members that a node stores.
+/// The maximum number of last addresses of dead members that a node stores.
 pub const ADDRESS_BOOK_LEN_MAX: usize = 64;
-/// The most addresses of the latest deaths. The others are a random sample of all earlier ones.
+/// The maximum number of addresses of the latest deaths. The others are a random sample of all
+/// earlier ones.
 const LATEST_MAX: usize = ADDRESS_BOOK_LEN_MAX / 2;
-/// The longest pause for an address that refuses this node permanently.
+/// The maximum backoff for an address that refuses this node permanently.
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(600);
-/// The longest pause for a contact point with the other security mode.
+/// The maximum backoff for a contact point with the other TLS mode.
 pub(super) const TLS_MISMATCH_BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// The most addresses with a pause.
+/// The maximum number of addresses with a backoff.
 const BACKOFF_ENTRIES_MAX: usize = 2 * ADDRESS_BOOK_LEN_MAX;
-/// The average number of members that look for a dead member in the first seconds.
+/// The average number of members that redial a dead member in the first seconds.
 const EARLY_DIALERS: usize = 3;
 /// The times of the first and the last of these attempts after the death. There are five attempts,
 /// each after twice the time of the one before.
@@ -54,13 +55,13 @@ const EARLY_LAST: Duration = Duration::from_secs(4);
 pub(super) struct PartitionHealer {
     address_book: AddressBook,
     next_at: Timestamp,
-    /// The newest answer for each contact point that was ever resolved.
+    /// The latest addresses of each contact point that was ever resolved.
     contacts: BTreeMap<ContactPoint, ResolvedContact>,
     /// The addresses that have refused this node permanently.
     backoffs: BTreeMap<SocketAddr, AddressBackoff>,
 }
 
-/// The pause for an address.
+/// The backoff of an address.
 #[derive(Debug)]
 struct AddressBackoff {
     /// When it first refused this node.
@@ -79,8 +80,8 @@ struct ResolvedContact {
 }
 
 impl ResolvedContact {
-    /// Returns the address that was not tried for the longest time. Leaves out this node's own
-    /// address, those of live members and those with a pause.
+    /// Returns the least recently tried address. Skips this node's own address, those of live
+    /// members and those with a backoff.
     fn next(
         &self,
         context: &MembershipContext<'_>,
@@ -132,7 +133,7 @@ impl PartitionHealer {
             .fold(self.next_at, Timestamp::min)
     }
 
-    /// Takes the addresses of a contact point. There are none if it could not be resolved. If it
+    /// Handles the addresses of a contact point. There are none if it could not be resolved. If it
     /// was resolved for an attempt, returns the address to try.
     pub(super) fn handle_resolved(
         &mut self,
@@ -222,8 +223,8 @@ impl PartitionHealer {
             .collect()
     }
 
-    /// Sets a pause for an address, at most for `max`, because it has refused this node
-    /// permanently. Returns whether this was the first refusal.
+    /// Backs off from an address for at most `max`, because it has refused this node permanently.
+    /// Returns whether this was the first refusal.
     pub(super) fn back_off(&mut self, now: Timestamp, addr: SocketAddr, max: Duration) -> bool {
         if self.backoffs.len() >= BACKOFF_ENTRIES_MAX && !self.backoffs.contains_key(&addr) {
             self.backoffs.pop_first();
@@ -245,7 +246,7 @@ impl PartitionHealer {
             .is_some_and(|backoff| backoff.refusals > 1)
     }
 
-    /// Ends the pause of an address, or of all addresses if `addr` is `None`.
+    /// Clears the backoff of an address, or of all addresses if `addr` is `None`.
     pub(super) fn clear_backoff(&mut self, addr: Option<SocketAddr>) {
         self.backoffs
             .retain(|other, _| addr.is_some_and(|addr| addr != *other));
@@ -362,7 +363,7 @@ impl AddressBook {
         Some(self.deaths.remove(index).member.id)
     }
 
-    /// Removes a member for which nobody should look any more.
+    /// Removes a member that should not be redialed.
     pub(super) fn forget(&mut self, id: &MemberId) {
         self.deaths.retain(|death| death.member.id != *id);
     }

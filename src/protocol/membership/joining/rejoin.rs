@@ -60,7 +60,7 @@ impl JoinCoordinator {
     }
 }
 
-// Looking for members.
+// Redialing lost members.
 impl JoinCoordinator {
     /// Tries addresses that may be on the other side of a partition, if that is due.
     pub(in crate::membership) fn heal(
@@ -99,7 +99,7 @@ impl JoinCoordinator {
         }
     }
 
-    /// Stores the address of a member that has died, to look for it there.
+    /// Stores the address of a member that has died, to redial it there.
     pub(in crate::membership) fn handle_dead(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -132,7 +132,7 @@ impl JoinCoordinator {
         }
     }
 
-    /// Returns whether to join through a peer that has answered. If its address is only the last
+    /// Returns whether to join through a peer that has responded. If its address is only the last
     /// one of a member, the peer must belong to this node's cluster.
     pub(in crate::membership) fn should_join(
         &mut self,
@@ -156,7 +156,7 @@ impl JoinCoordinator {
         if let (ClusterMatch::Other(_) | ClusterMatch::Unknown, Some(lost)) = (cluster_match, &lost)
         {
             // If the member is alive in this view, it must become suspect, no matter which node
-            // answers at its address.
+            // responds at its address.
             connections.dials.mark_address_reused(lost.id.clone());
         }
         if let ClusterMatch::Other(origin) = cluster_match {
@@ -165,8 +165,8 @@ impl JoinCoordinator {
         cluster_match == ClusterMatch::Same
     }
 
-    /// Returns whether a refusal is not news. Either another cluster has refused this node at the
-    /// address of a member, or the address has refused it before.
+    /// Returns whether a refusal needs no report. Either another cluster has refused this node at
+    /// the address of a member, or the address has refused it before.
     fn is_known_refusal(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -179,7 +179,7 @@ impl JoinCoordinator {
             && refused.code == RefusalCode::SecurityMismatch
             && self.tls_mode_split.is_detected();
         match refused.code {
-            // The other node may soon have the same security mode.
+            // The other node may soon have the same TLS mode.
             _ if is_tls_mismatch => {
                 !self
                     .healer
@@ -246,7 +246,7 @@ impl JoinCoordinator {
         true
     }
 
-    /// Stops looking for a member that is back or has left.
+    /// Stops redialing a member that is back or has left.
     pub(in crate::membership) fn handle_found(&mut self, record: &MemberRecord) {
         self.healer.address_book().remove(&record.id, record.addr);
         self.healer.clear_backoff(Some(record.addr));
@@ -254,14 +254,13 @@ impl JoinCoordinator {
             .retain(|addr, id| *id != record.id && *addr != record.addr);
     }
 
-    /// Stops looking for a member that an operator has forgotten.
+    /// Stops redialing a member that an operator has forgotten.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
         self.healer.address_book().forget(id);
         self.reused_addresses.retain(|_, other| other != id);
     }
 
-    /// Tries all addresses again that have refused this node, because its trusted certificates have
-    /// changed.
+    /// Tries all addresses again that have refused this node, because its truststore has changed.
     pub(in crate::membership) fn reload_tls(&mut self) {
         self.healer.clear_backoff(None);
     }
@@ -279,7 +278,7 @@ impl JoinCoordinator {
     }
 }
 
-/// Returns the data by which this node recognises a member at its last address.
+/// Returns the data by which this node recognizes a member at its last address.
 fn lost_member(
     context: &MembershipContext<'_>,
     identities: &Identities,

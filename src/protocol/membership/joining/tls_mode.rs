@@ -1,12 +1,12 @@
-//! [`TlsModeSplit`] recognises contact points with the other security mode, so that only one of the two
+//! [`TlsModeSplit`] recognizes contact points with the other TLS mode, so that only one of the two
 //! ends has TLS.
 //!
 //! No node accepts both modes. So a rolling update from one to the other divides the cluster for
 //! some time. Orchestrators update the next node only when the last one is ready. For this reason,
 //! a node that finds the other mode is ready without its contact points, if
-//! [`Options::ready_on_tls_mismatch`] is set.
+//! [`MembershipOptions::ready_on_tls_mismatch`] is set.
 //!
-//! [`Options::ready_on_tls_mismatch`]: crate::membership::Options::ready_on_tls_mismatch
+//! [`MembershipOptions::ready_on_tls_mismatch`]: crate::membership::MembershipOptions::ready_on_tls_mismatch
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(super) struct TlsModeSplit {
 }
 
 impl TlsModeSplit {
-    /// Takes a refusal by a contact point. Returns whether the contact point has the other security
+    /// Handles a refusal by a contact point. Returns whether the contact point has the other TLS
     /// mode. Reports that to the application at most once an hour.
     pub(super) fn handle_refusal(
         &mut self,
@@ -54,7 +54,7 @@ impl TlsModeSplit {
         self.is_detected = false;
     }
 
-    /// Returns whether a contact point has the other security mode.
+    /// Returns whether a contact point has the other TLS mode.
     pub(super) const fn is_detected(&self) -> bool {
         self.is_detected
     }

@@ -1,42 +1,42 @@
-//! [`PropagationBarrier`] is news about this node that all live members must know before this node continues.
-//! Members ask each other over connections for messages, with the subject [`BARRIER_SUBJECT`]. The
-//! driver sends the questions and answers.
+//! [`PropagationBarrier`] waits until an update of this node has reached all live members. Members
+//! poll each other over message connections, with the subject [`BARRIER_SUBJECT`]. The driver sends
+//! the requests and replies.
 //!
 //! ```text
 //! A                                                        B
-//!  |--- generation, metadata version, whether A retires --->|  does B know that?
+//!  |--- generation, metadata version, whether A drains ---->|  does B have the update?
 //!  |<-- nothing --------------------------------------------|  not yet, so A asks again
 //!  |<-- the live members that B knows ----------------------|  yes
 //! ```
 //!
-//! Gossip spreads the news. The question itself changes nothing at B.
+//! Gossip spreads the update. The request itself changes nothing at B.
 //!
-//! The news must also reach nodes that are joining. Such a node may have got B's view just before B
-//! heard the news. For this reason, B does not say yes while a joining node has its view but is not
-//! a member yet. A accepts a yes only if A knows all members that B knows, and A asks those too.
-//! After its yes, B sends only views that contain the news.
+//! The update must also reach joiners. A joiner may have received B's view just before B received
+//! the update. So B does not confirm while a joiner has its view but is not a member yet. A accepts
+//! a confirmation only if A knows all members that B knows, and A polls those too. After its
+//! confirmation, B sends only views that contain the update.
 
 use crate::membership::Membership;
 use phalanx_gossip::member::{Generation, Lifecycle, MEMBER_ID_LEN_MAX, MemberId};
 use phalanx_gossip::swim::Member;
 
-/// The subject of the questions between members.
+/// The subject of the requests between members.
 pub const BARRIER_SUBJECT: &str = "phalanx/notice";
 
-/// The length of a question in bytes.
+/// The length of a request in bytes.
 const REQUEST_LEN: usize = 17;
 
-/// News about this node that other members must know.
+/// An update of this node that must reach all live members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PropagationBarrier {
     /// Its metadata has at least this version.
     Metadata(u64),
-    /// It is retiring.
+    /// It is draining.
     Draining,
 }
 
 impl PropagationBarrier {
-    /// Returns the question for another member.
+    /// Returns the request for another member.
     #[must_use]
     pub fn request(self, membership: &Membership) -> Vec<u8> {
         let generation = membership.local().record().generation.get();
@@ -48,8 +48,8 @@ impl PropagationBarrier {
         [numbers.as_flattened(), &[is_draining]].concat()
     }
 
-    /// Returns this node's answer to a question of another member. It is empty if this node does
-    /// not know the news yet.
+    /// Returns this node's reply to a request of another member. It is empty if this node does not
+    /// have the update yet.
     #[must_use]
     pub fn reply(membership: &Membership, from: &MemberId, request: &[u8]) -> Vec<u8> {
         let mut reply = Vec::new();
@@ -64,8 +64,8 @@ impl PropagationBarrier {
         reply
     }
 
-    /// Returns whether the answer says that another member knows the news, and this node knows all
-    /// members that the other one knows.
+    /// Returns whether a reply confirms the update, and this node knows all members that its sender
+    /// knows.
     #[must_use]
     pub fn is_confirmed(membership: &Membership, mut reply: &[u8]) -> bool {
         let is_acknowledged = !reply.is_empty();
@@ -85,8 +85,8 @@ impl PropagationBarrier {
         is_acknowledged
     }
 
-    /// Returns the members to ask. These are all other live members, each with its generation,
-    /// because a process forgets the news when it restarts.
+    /// Returns the members to poll. These are all other live members, each with its generation,
+    /// because a process loses the update when it restarts.
     pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
         live(membership)
             .skip(1)
@@ -126,7 +126,7 @@ fn has_update(membership: &Membership, from: &MemberId, request: &[u8]) -> bool 
         && (is_draining == [0] || existing.lifecycle != Lifecycle::Active)
 }
 
-/// Splits the first member from an answer.
+/// Splits the first member from a reply.
 fn split_member(reply: &[u8]) -> Option<(MemberId, Generation, &[u8])> {
     const { assert!(MEMBER_ID_LEN_MAX <= u8::MAX as usize) };
     let (generation, rest) = reply.split_first_chunk()?;

@@ -1,8 +1,8 @@
-//! [`ContentFetcher`] gets missing introductions or missing metadata, of which this node has only the hash
-//! in a record. It chooses the members to ask.
+//! [`ContentFetcher`] gets missing identities or missing metadata, of which this node has only the
+//! hash in a record. It chooses the members to ask.
 //!
 //! ```text
-//! wanted ──> the member that has told of it is asked ──> request on a connection ──> arrived
+//! wanted ──> the sender of the record is asked ──> request on a connection ──> arrived
 //!                  └── does not have it, or is gone: another member is asked, and so on
 //! ```
 //!
@@ -19,7 +19,7 @@ use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
 
-/// The most members that are asked at the same time for one kind of content.
+/// The maximum number of members that are asked concurrently for one kind of content.
 pub const FETCHES_MAX: usize = 4;
 
 /// The contents of one kind that are missing.
@@ -203,7 +203,7 @@ impl ContentFetcher {
         digests
     }
 
-    /// Takes the contents that a request did not get. Returns those that are still needed, each
+    /// Handles the contents that a request did not get. Returns those that are still needed, each
     /// with the number of requests so far. For each, call [`Self::retry`] to ask another member, or
     /// [`Self::forget`].
     pub(in crate::membership) fn record_miss(

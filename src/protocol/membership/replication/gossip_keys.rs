@@ -1,9 +1,9 @@
 //! [`KeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on request
 //! (`docs/reference/protocol.md`, "Keys"). Without TLS, there are no gossip keys.
 //!
-//! Keys spread through syncs. When there is a new key, this node syncs with a few members at once.
-//! It also syncs with a member that has a key that this node lacks. [`Keyring`] decides when a key
-//! becomes active.
+//! Keys spread through syncs. When there is a new key, this node syncs with a few members
+//! immediately. It also syncs with a member that has a key that this node lacks. [`Keyring`]
+//! decides when a key becomes active.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,10 +19,10 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
 use phalanx_time::Timestamp;
 
-/// The number of members that get a new key at once.
+/// The number of members that get a new key immediately.
 const NEW_KEY_FANOUT: usize = 3;
-/// The pause between two such spreads. A new key within this pause spreads more slowly, because
-/// only members that notice it ask for it.
+/// The minimum interval between two such pushes. A new key within this interval spreads more
+/// slowly, because only members that notice it request it.
 const SPREAD_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The shortest time between two requests to the same member for a key that this node lacks.
 const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub struct KeyManager {
     is_tls: bool,
     /// The epoch of the new key that was requested here, until the cluster uses it.
     requested_epoch: Option<u64>,
-    /// When a new key may be spread at once again.
+    /// When a new key may be spread immediately again.
     spread_at: Timestamp,
     /// The members that were asked for an unknown key, and the time of the request.
     requested_at: BTreeMap<MemberId, Timestamp>,
@@ -59,7 +59,7 @@ pub struct KeyStatus {
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RotateError {
-    /// The node does not take part yet, is leaving, or has ended.
+    /// The node is starting, is leaving, or has stopped.
     #[error("the node does not take part in a cluster")]
     NotRunning,
     /// Without TLS there are no gossip keys.
@@ -95,7 +95,7 @@ impl KeyManager {
         ids
     }
 
-    /// Returns the ids of the keys that this node shows to other members.
+    /// Returns the ids of the keys that this node advertises to other members.
     pub(in crate::membership) fn key_ids(&self) -> Vec<u64> {
         self.keyring.advertised_ids()
     }
@@ -154,7 +154,7 @@ impl KeyManager {
     }
 
     /// Makes another key active if that is due. If an operator has requested a new key, and an even
-    /// newer one becomes active instead, this node makes another one. Otherwise, a hostile member
+    /// newer one becomes active instead, this node makes another one. Otherwise, a Byzantine member
     /// could replace each new key with one that it knows.
     fn advance(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
         let has_changed = self
@@ -197,8 +197,8 @@ impl KeyManager {
         // All members have the same schedule. The member with the lowest id makes the new key. If
         // it does not, the next one does so after some time, and so on.
         let own = &context.options.local.id;
-        // This counts voices, because the holder of one certificate could invent any number of
-        // members with lower ids.
+        // This counts key groups, because the holder of one certificate could create any number of
+        // Sybil members with lower ids.
         let before = context
             .live()
             .filter(|member| member.id() < own)
@@ -241,7 +241,7 @@ impl KeyManager {
         connections: &mut PeerConnections,
         link: LinkId,
     ) {
-        // Every node that has met another member has a lineage.
+        // Every node that has met another member has an origin.
         if let Some(origin) = context.admission.origin()
             && connections.start_sync(link, context.deadline())
         {
@@ -254,7 +254,7 @@ impl KeyManager {
         }
     }
 
-    /// Returns the keys for a member or a joining node. Call this only if the other node gets them.
+    /// Returns the keys for a member or a joiner. Call this only if the other node gets them.
     pub(in crate::membership) fn export(&mut self) -> WireKeyring {
         if self.is_tls {
             self.keyring.export()
@@ -272,7 +272,7 @@ impl KeyManager {
         }
     }
 
-    /// Sends this node's keys to a member that shows other ones.
+    /// Sends this node's keys to a member that advertises other ones.
     pub(in crate::membership) fn offer(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -299,7 +299,7 @@ impl KeyManager {
         }
     }
 
-    /// Takes the keys of a member. If this node has started the sync and the member lacks some
+    /// Handles the keys of a member. If this node has started the sync and the member lacks some
     /// keys, this node sends its own. The member does not answer that, so the exchange ends even if
     /// one of the two does not accept a key.
     pub(in crate::membership) fn receive(
@@ -320,7 +320,7 @@ impl KeyManager {
         }
     }
 
-    /// Takes the keys of another member.
+    /// Handles the keys of another member.
     pub(in crate::membership) fn install(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -336,7 +336,7 @@ impl KeyManager {
         }
     }
 
-    /// Takes the keys of the cluster that this node joins.
+    /// Handles the keys of the cluster that this node joins.
     pub(in crate::membership) fn adopt(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -354,7 +354,7 @@ impl KeyManager {
         }
     }
 
-    /// Syncs with some members at once, so that they get a new key.
+    /// Syncs with some members immediately, so that they get a new key.
     fn spread(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
         if context.now < self.spread_at {
             return;
@@ -380,8 +380,8 @@ impl KeyManager {
         }
     }
 
-    /// Records the keys that a member has shown in its own datagram or frame. If this node lacks
-    /// one, it asks the member for it.
+    /// Records the keys that a member has advertised in its own datagram or frame. If this node
+    /// lacks one, it asks the member for it.
     pub(in crate::membership) fn handle_advertised(
         &mut self,
         context: &mut MembershipContext<'_>,

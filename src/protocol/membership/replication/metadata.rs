@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! owner: set ──> sealed with a fresh salt ──> record with version and commitment, by gossip
-//! peer:  record taken over ──> commitment unknown ──> WantMetadata to the member that told of it
+//! peer:  record merged ──────> commitment unknown ──> WantMetadata to the sender of the record
 //!                                                        ├── Metadata
 //!                                                        ├── not there yet: it is asked again
 //!                                                        └── gone, or still not there: another
@@ -13,8 +13,9 @@
 //! Nodes request content by its hash, so any member can provide it. A node first asks the member
 //! from which it got the record. So content spreads along the same tree as the record, and the
 //! owner sends it to only a few members. If a record was broadcast, there is no such tree. Then the
-//! members build one from their ids. Content is sent only over proven connections. Until the newest
-//! content arrives, the application sees the one before, but never one of an earlier generation.
+//! members build one from their ids. Content is sent only over authenticated connections. Until the
+//! newest content arrives, the application sees the one before, but never one of a previous
+//! generation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,14 +40,14 @@ use phalanx_gossip::wire::frame::{Frame, PAGE_LEN_MAX, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::metadata::SaltedMetadata;
 use phalanx_time::Timestamp;
 
-/// The pause before the second request for a content. It doubles with each further request.
+/// The delay before the second request for a content. It doubles with each further request.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// The longest pause.
+/// The maximum delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The number of members that ask the same member for content, if the record was broadcast.
 const TREE_FANOUT: usize = 4;
-/// The most requests to the member that has sent the record. It may also still wait for the
-/// content.
+/// The maximum number of requests to the member that has sent the record. It may also still wait
+/// for the content.
 const SENDER_ATTEMPTS_MAX: u32 = 5;
 
 /// The metadata of a member.
@@ -184,7 +185,7 @@ impl MetadataStore {
 
 // The metadata of other members.
 impl MetadataStore {
-    /// Takes the newest record of a live member. `is_broadcast` is true if such records are
+    /// Handles the newest record of a live member. `is_broadcast` is true if such records are
     /// broadcast, so that all members get them at the same moment.
     pub(in crate::membership) fn update_from(
         &mut self,
@@ -195,7 +196,7 @@ impl MetadataStore {
     ) {
         let existing = self.by_member.get(&record.id);
         let stamp = existing.map(|replica| replica.stamp).unwrap_or_default();
-        // The metadata of the earlier generation is still shown, but the new one has none.
+        // The metadata of the previous generation is still shown, but the new one has none.
         let is_cleared = record.metadata.digest.is_none()
             && existing.is_some_and(|replica| replica.visible.is_some());
         if stamp == record.metadata && !is_cleared {
@@ -319,7 +320,7 @@ impl MetadataStore {
         }
     }
 
-    /// Takes an answer or a part of one. Returns `None` if it is invalid or this node has not asked
+    /// Handles a reply or a part of one. Returns `None` if it is invalid or this node has not asked
     /// for it.
     pub(in crate::membership) fn receive(
         &mut self,
@@ -424,9 +425,8 @@ impl MetadataStore {
     }
 }
 
-/// Returns the member to ask for the metadata of `root`, if all members need it at the same time.
-/// All members build the same tree from their ids. Also returns the depth of that member in the
-/// tree.
+/// Returns the member to ask for the metadata of `root`, if all members need it concurrently. All
+/// members build the same tree from their ids. Also returns the depth of that member in the tree.
 fn tree_parent(context: &MembershipContext<'_>, root: &MemberId) -> (MemberId, u32) {
     let local = context.swim.local();
     let mut ids: Vec<_> = context.live().chain([local]).map(Member::id).collect();

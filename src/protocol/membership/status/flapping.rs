@@ -1,24 +1,24 @@
 //! [`FlapDamper`] reports a member that dies and returns repeatedly only once to the application.
 //!
 //! Failure detection reports every death and every return. If a network fails every minute, that
-//! would be an alarm every minute. For this reason, the application hears of only one death and one
-//! return. After the next death, it hears that the member is *unstable*, and then nothing more
-//! until the member is steady again.
+//! would be an alarm every minute. So the application gets only one death and one return. After the
+//! next death, it learns that the member is *flapping*, and then nothing more until the member is
+//! stable again.
 //!
 //! | last report to the application | failure detection reports | new report to the application |
 //! |---|---|---|
 //! | alive | a death, the first within 10 minutes | `MemberDied` |
 //! | alive | another death | `MemberFlapping` |
 //! | dead | a return | `MemberJoined` |
-//! | unstable | a death, a return, a suspicion, a newer record | nothing |
-//! | unstable | only suspicions for 10 minutes, and the member is live | `MemberStable` |
-//! | unstable | nothing for 10 minutes, and the member is dead | `MemberDied` |
-//! | any | the process of the member has ended | `MemberDied`, at once |
-//! | any | a goodbye | `MemberLeft`, at once |
+//! | flapping | a death, a return, a suspicion, a newer record | nothing |
+//! | flapping | only suspicions for 10 minutes, and the member is live | `MemberStable` |
+//! | flapping | nothing for 10 minutes, and the member is dead | `MemberDied` |
+//! | any | the process of the member has ended | `MemberDied`, immediately |
+//! | any | a leave | `MemberLeft`, immediately |
 //!
 //! This affects only events. The state of a member is always that of failure detection, and
 //! [`Member::is_flapping`] is an additional mark. A later generation of a member starts without the
-//! mark, because a restarted process is not unstable.
+//! mark, because a restarted process is not flapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,11 +29,11 @@ use phalanx_gossip::member::{Generation, MemberId, MemberRecord};
 use phalanx_gossip::swim::Member;
 use phalanx_time::Timestamp;
 
-/// If a member dies again within this time, it is unstable. If an unstable member stays alive or
-/// dead for this time, it is no longer unstable.
+/// If a member dies again within this time, it is flapping. If a flapping member stays alive or
+/// dead for this time, it is no longer flapping.
 const FLAP_WINDOW: Duration = Duration::from_secs(600);
 
-/// Each member that died in the last ten minutes or is unstable.
+/// Each member that died in the last ten minutes or is flapping.
 #[derive(Debug, Default)]
 pub(in crate::membership) struct FlapDamper {
     entries: BTreeMap<MemberId, FlapHistory>,
@@ -44,14 +44,14 @@ pub(in crate::membership) struct FlapDamper {
 #[derive(Debug)]
 struct FlapHistory {
     generation: Generation,
-    /// The last time at which the member died or, if it is unstable, came back.
+    /// The last time at which the member died or, if it is flapping, came back.
     changed_at: Timestamp,
     /// The last death, if it was not reported to the application.
     suppressed_death: Option<Event>,
 }
 
 impl FlapDamper {
-    /// Takes an event of failure detection, and reports it to the application if necessary.
+    /// Handles an event of failure detection, and reports it to the application if necessary.
     /// `has_ended` is true if the member is dead and its process is known to have ended.
     pub(in crate::membership) fn handle_event(
         &mut self,
@@ -357,7 +357,7 @@ mod tests {
         for ending in endings {
             assert_events(&[&BEGINNING, ending].concat());
         }
-        // If more time passes between two deaths, the member is not unstable.
+        // If more time passes between two deaths, the member is not flapping.
         assert_events(&[
             (0, Died, DIED),
             (20, Returned(1), JOINED),
@@ -365,7 +365,7 @@ mod tests {
             (620, Returned(1), JOINED),
             (1_200, Nothing, &[]),
         ]);
-        // A process that is killed repeatedly is never unstable.
+        // A process that is killed repeatedly is never flapping.
         assert_events(&[
             (0, Died, DIED),
             (20, Returned(2), JOINED),

@@ -17,7 +17,7 @@ use phalanx_gossip::wire::hash::short_hash;
 ///
 /// * It is alive or suspect. A suspect member usually answers soon. If it were not in the view, its
 ///   work would move twice.
-/// * It is not retiring, and has not said goodbye.
+/// * It is not draining, and has not left.
 /// * Its metadata has arrived, if it has any. Otherwise, filters would miss it. After a restart,
 ///   the new metadata must arrive too, because the member may have another role now. After a
 ///   change, the old metadata counts until the new metadata has arrived.
@@ -25,7 +25,7 @@ use phalanx_gossip::wire::hash::short_hash;
 /// This node is a member like any other, so it is in its own view too.
 ///
 /// Soon after a fault, the views of all members are equal again. For this reason, a view also
-/// contains an unstable member whenever it is alive. See [`LiveMember::is_flapping`].
+/// contains a flapping member whenever it is alive. See [`LiveMember::is_flapping`].
 ///
 /// A view never changes. Take a new one for each decision, and use one view for all parts of a
 /// decision.
@@ -98,7 +98,7 @@ impl LiveView {
         self.members.len()
     }
 
-    /// Returns whether there is no member, not even this node. This happens if the node is retiring
+    /// Returns whether there is no member, not even this node. This happens if the node is draining
     /// and alone, or has ended.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -214,9 +214,9 @@ impl LiveMember {
         self.addr
     }
 
-    /// Returns whether the member is unstable, because it has died repeatedly within ten minutes
+    /// Returns whether the member is flapping, because it has died repeatedly within ten minutes
     /// although its process continues. If work is expensive to move, leave out such members with
-    /// `live.filter(|member| !member.is_unstable())`. Each node decides this by itself, so do not
+    /// `live.filter(|member| !member.is_flapping())`. Each node decides this by itself, so do not
     /// choose the owners of keys from the remaining members.
     #[must_use]
     pub const fn is_flapping(&self) -> bool {

@@ -1,26 +1,26 @@
-//! [`QuorumTracker`] finds out whether this node is with the majority of its cluster.
+//! [`QuorumTracker`] determines whether this node can reach a majority of the voters.
 //!
 //! The voters are a fixed list of member ids. Members that die stay on it, because a cluster that
-//! shrinks the list by itself can split into two majorities. The node asks all voters at once, with
-//! the probe frame that failure detection uses over connections:
+//! shrinks the list by itself can split into two majorities. The node probes all voters together,
+//! with the frame that failure detection uses over connections:
 //!
 //! ```text
 //! this node                               each voter
-//!   |--- Probe, number 7 -------------------->|
-//!   |<-- ProbeAck, number 7 ------------------|   counts from the time of the question
+//!   |--- Probe, seq 7 ----------------------->|
+//!   |<-- ProbeAck, seq 7 ---------------------|   counts from the time of the probe
 //! ```
 //!
-//! | the newest question that a majority has answered | [`QuorumStatus`] |
+//! | the newest probe that a majority has acked | [`QuorumStatus`] |
 //! |---|---|
 //! | is younger than [`ACK_AGE_MAX`] | `Majority` |
-//! | is older, and [`PROBES_MAX`] questions were asked since, including this one | `Minority` |
-//! | is older, and fewer questions were asked since, because the process has just started or stood still | `Unsure` |
+//! | is older, and [`PROBES_MAX`] probes were sent since, including this one | `Minority` |
+//! | is older, and fewer probes were sent since, because the process has just started or was paused | `Unknown` |
 //!
-//! A process that stood still needs no special treatment. Its answers are too old, and it had no
-//! time to ask again.
+//! A process that was paused needs no special treatment. Its acks are too old, and it had no time
+//! to probe again.
 //!
-//! An answer counts only for the member at the other end of a proven connection, so no member can
-//! answer for another. Members that share a foreign key count as one voter.
+//! An ack counts only for the peer of an authenticated connection, so no member can ack for
+//! another. Each key group counts as one voter.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -34,13 +34,13 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::KeyGroup;
 use phalanx_time::Timestamp;
 
-/// The most voters, because every voter asks every other one.
+/// The maximum number of voters. It is low, because every voter probes every other one.
 pub const VOTERS_MAX: usize = 7;
-/// The time between two questions.
+/// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(900);
-/// The time for which an answer counts, from the time of its question.
+/// The time for which an ack counts, from the time of its probe.
 const ACK_AGE_MAX: Duration = Duration::from_millis(4_500);
-/// The number of questions within that time, including the first and the last one.
+/// The number of probes within that time, including the first and the last one.
 const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
@@ -48,7 +48,7 @@ const _: () = assert!(
     "the last question is asked when the answers to the first one expire"
 );
 
-/// The answer to whether a node is with the majority of the voters.
+/// Whether a node can reach a majority of the voters.
 ///
 /// This is not a lock. For up to 4.5 seconds after a partition begins, both sides may see
 /// themselves as the majority.
@@ -56,11 +56,11 @@ const _: () = assert!(
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum QuorumStatus {
-    /// A majority of the voters answers.
+    /// A majority of the voters responds.
     Majority,
-    /// No majority answers, although the node had time to ask.
+    /// No majority responds, although the node had time to probe.
     Minority,
-    /// The node cannot know yet, because it has just started, its process stood still, or it has no
+    /// The node cannot know yet, because it has just started, its process was paused, or it has no
     /// voters. Keep the work that the node has, and begin nothing new.
     #[default]
     Unsure,
@@ -84,12 +84,12 @@ impl fmt::Display for QuorumStatus {
     }
 }
 
-/// The number of voters that answer.
+/// The number of voters that respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumCount {
-    /// The standing that follows.
+    /// The status that follows from the count.
     pub status: QuorumStatus,
-    /// The number of voters that answer, including this node if it is a voter.
+    /// The number of voters that respond, including this node if it is a voter.
     pub responding: usize,
     /// The number of all voters, including those that do not run.
     pub voters: usize,
@@ -110,18 +110,18 @@ impl fmt::Display for QuorumCount {
     }
 }
 
-/// The voters and their answers.
+/// The voters and their acks.
 #[derive(Debug)]
 pub struct QuorumTracker {
     voters: Vec<Voter>,
-    /// The time of the next question. `None` if this node does not need the standing.
+    /// The time of the next probe. `None` if this node does not need the quorum status.
     next_at: Option<Timestamp>,
-    /// The number of the next question. It counts down, because the probes of failure detection
-    /// count up.
+    /// The sequence number of the next probe. It counts down, because the probes of failure
+    /// detection count up.
     next_seq: u64,
-    /// The latest questions, up to [`PROBES_MAX`]. The newest one is last.
+    /// The latest probes, up to [`PROBES_MAX`]. The newest one is last.
     probes: VecDeque<QuorumProbe>,
-    /// The time of the newest question that a majority has answered.
+    /// The time of the newest probe that a majority has acked.
     quorum_at: Option<Timestamp>,
 }
 
@@ -137,7 +137,7 @@ struct QuorumProbe {
     sent_at: Timestamp,
 }
 
-/// The answer of a voter to the newest question that it has answered.
+/// The ack of a voter for the newest probe that it has acked.
 #[derive(Clone, Copy, Debug)]
 struct VoterAck {
     sent_at: Timestamp,
@@ -146,7 +146,7 @@ struct VoterAck {
 }
 
 impl QuorumTracker {
-    /// Creates the list of voters. If this node is a voter, it asks the others from the start.
+    /// Creates the list of voters. If this node is a voter, it probes the others from the start.
     pub(in crate::membership) fn new(now: Timestamp, ids: &[MemberId], own: &MemberId) -> Self {
         let distinct: BTreeSet<_> = ids.iter().cloned().collect();
         let voter = |id| Voter { id, ack: None };
@@ -159,21 +159,21 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns when the node asks the next question, or `None` if it does not ask.
+    /// Returns when the next probe is due, or `None` if the node does not probe.
     #[must_use]
     pub const fn next_timeout(&self) -> Option<Timestamp> {
         self.next_at
     }
 
-    /// Starts to ask the voters, if there are any.
+    /// Starts to probe the voters, if there are any.
     pub(in crate::membership) fn begin(&mut self, now: Timestamp) {
         if !self.voters.is_empty() {
             self.next_at.get_or_insert(now);
         }
     }
 
-    /// If the next question is due, returns its number and all voters. This node's own answer
-    /// counts at once.
+    /// If a probe is due, returns its sequence number and all voters. This node's own ack counts
+    /// immediately.
     pub(in crate::membership) fn poll_probe(
         &mut self,
         now: Timestamp,
@@ -193,8 +193,8 @@ impl QuorumTracker {
         Some((seq, ids.collect()))
     }
 
-    /// Takes an answer. It has no effect if the sender is not a voter, or if the question is too
-    /// old or was never asked.
+    /// Handles an ack. It has no effect if the sender is not a voter, or if the probe is too old or
+    /// was never sent.
     pub(in crate::membership) fn handle_ack(
         &mut self,
         from: &MemberId,
@@ -209,11 +209,11 @@ impl QuorumTracker {
         if voter.ack.is_none_or(|ack| ack.sent_at < sent_at) {
             voter.ack = Some(VoterAck { sent_at, key_group });
         }
-        // The answers are sorted, so this is the newest question that a majority has answered.
+        // The times are sorted, so this is the newest probe that a majority has acked.
         self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
     }
 
-    /// Forgets all answers, because an unknown time may have passed since.
+    /// Discards all acks, because an unknown time may have passed since.
     pub(in crate::membership) fn clear_acks(&mut self) {
         self.quorum_at = None;
         self.probes.clear();
@@ -222,7 +222,7 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns the time of the newest question that each voice has answered, in descending order.
+    /// Returns the time of the newest probe that each key group has acked, in descending order.
     fn ack_times(&self) -> Vec<Timestamp> {
         let mut acks: Vec<_> = self.voters.iter().filter_map(|voter| voter.ack).collect();
         acks.sort_by_key(|ack| Reverse(ack.sent_at));
@@ -234,7 +234,7 @@ impl QuorumTracker {
 
 // Views.
 impl QuorumTracker {
-    /// Returns whether the node is with the majority.
+    /// Returns the quorum status.
     #[must_use]
     pub fn status(&self, now: Timestamp) -> QuorumStatus {
         if self.quorum_at.is_some_and(|at| is_recent(now, at)) {
@@ -248,8 +248,8 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns the number of voters that answer. Returns `None` if the node does not ask them,
-    /// because it is not a voter and its application does not need the standing.
+    /// Returns the number of voters that respond. Returns `None` if the node does not probe them,
+    /// because it is not a voter and its application does not need the quorum status.
     #[must_use]
     pub fn count(&self, now: Timestamp) -> Option<QuorumCount> {
         self.next_at?;
@@ -267,7 +267,7 @@ fn is_recent(now: Timestamp, sent_at: Timestamp) -> bool {
 }
 
 impl Membership {
-    /// Returns the voters and their answers.
+    /// Returns the quorum tracker.
     #[must_use]
     pub const fn quorum(&self) -> &QuorumTracker {
         &self.parts.quorum
@@ -291,10 +291,11 @@ mod tests {
         Some(KeyGroup::Member(u32::try_from(row).unwrap()))
     }
 
-    /// Times in milliseconds, each with the numbers of the voters that answer member 0 then.
+    /// Times in milliseconds, each with the numbers of the voters that ack the probes of member 0
+    /// then.
     type AckSchedule = &'static [(Range<u64>, &'static [usize])];
 
-    /// Returns each new standing of voter 0 and its time. The process stands still during `pause`.
+    /// Returns each new status of voter 0 and its time. The process does not run during `pause`.
     fn status_changes(
         count: usize,
         responding: AckSchedule,
@@ -348,8 +349,8 @@ mod tests {
                 3,
                 &[(0..10_000, &[1, 2]), (20_000..30_000, &[1, 2])],
                 NO_PAUSE,
-                // The last question with an answer is the one at 9.9 s. The node is unsure until it
-                // has asked once more.
+                // The last acked probe is the one at 9.9 s. The status is unknown until the node
+                // has probed once more.
                 &[
                     (0, Unsure),
                     (0, Majority),
@@ -382,7 +383,7 @@ mod tests {
                 3,
                 &[(0..12_000, &[1, 2]), (17_100..30_000, &[1, 2])],
                 12_000..17_000,
-                // It asks at once, and again 0.9 s later.
+                // It probes immediately, and again 0.9 s later.
                 &[
                     (0, Unsure),
                     (0, Majority),
@@ -425,15 +426,14 @@ mod tests {
         let ids = ids(6);
         let shared_key = Some(KeyGroup::Key([7; 32]));
         let honest = key_group(3);
-        // The voter, its voice, and the difference between the current question and the answered
-        // one.
+        // The voter, its key group, and the difference between the current probe and the acked one.
         type Ack = (usize, Option<KeyGroup>, u64);
         let rows: [(&[Ack], usize); 6] = [
             (&[], 1),
             (&[(1, shared_key, 0), (2, shared_key, 0)], 2),
             (&[(1, shared_key, 0), (3, honest, 0)], 3),
             (&[(1, shared_key, 0), (1, honest, 0)], 2),
-            // The sender is not a voter, or the question was never asked.
+            // The sender is not a voter, or the probe was never sent.
             (&[(5, honest, 0)], 1),
             (&[(3, honest, 1)], 1),
         ];

@@ -293,7 +293,7 @@ fn cluster_merge_keeps_older_origin() {
         };
         observe(ours, None);
         assert_eq!(observe(theirs, Some(addr(3))), (Some(OURS), 1));
-        // A hostile member may name another lineage each time.
+        // A Byzantine member may name another origin each time.
         assert_eq!(
             observe(ClusterOrigin([0; 16]), None),
             (Some(ClusterOrigin([0; 16])), 0)
@@ -325,7 +325,7 @@ fn first_contact_point_sets_cluster_origin() {
     outputs(&mut node);
 }
 
-/// While a cluster forms, its first nodes may accept each other at the same time.
+/// While a cluster forms, its first nodes may accept each other concurrently.
 #[test]
 fn concurrent_cluster_formation_reports_no_merge() {
     let mut node = node(None);

@@ -1,4 +1,4 @@
-//! Tests of connections for messages with a single node.
+//! Tests of message connections with a single node.
 
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
@@ -12,8 +12,8 @@ fn connect_fails_before_node_runs() {
     assert_eq!(refused, Err(ConnectError::NotRunning));
 }
 
-/// Returns a node without TLS that knows the members 2 to 6, and its connection for messages with
-/// member 4.
+/// Returns a node without TLS that knows the members 2 to 6, and its message connection with member
+/// 4.
 fn handed_over() -> (Membership, LinkId) {
     let mut node = node(None);
     (2..=6).for_each(|n| add_member(&mut node, &record(&n.to_string(), n, 5)));

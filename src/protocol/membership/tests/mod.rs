@@ -69,7 +69,7 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
     Membership::new(NOW, options, Seed::new([7; 32]))
 }
 
-/// Returns a node with TLS whose introduction is signed.
+/// Returns a node with TLS whose identity is signed.
 fn tls_node() -> Membership {
     let mut node = node(Some([9; 32]));
     let Output::SignIdentity(claims) = node.poll_output() else {
@@ -198,7 +198,7 @@ fn unknown_gossip_key_triggers_rate_limited_sync() {
     assert_eq!(node.stats().datagrams.unknown_key, 3);
 }
 
-/// Returns the decision of a node about a joining node.
+/// Returns the decision of a node about a joiner.
 fn authorize(node: &mut Membership, peer: &PeerInfo, record: &MemberRecord) -> JoinVerdict {
     let (context, parts) = node.split();
     joining::authorize_joiner(&context, &parts.identities, peer, record)

@@ -207,7 +207,7 @@ impl BoundaryValues {
         encode_record(record, signature.as_ref().map_or(&[], |it| it))
     }
 
-    /// Returns an unsigned record of a new member, whose introduction nobody has.
+    /// Returns an unsigned record of a new member, whose identity nobody has.
     pub(super) fn sybil_record(&mut self) -> Vec<u8> {
         let record = MemberRecord {
             id: self.new_id(),

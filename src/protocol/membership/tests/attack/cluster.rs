@@ -21,7 +21,8 @@ pub(super) const ATTACKER: usize = 1;
 /// An honest node that gets what the victim passes on, and that joins through the attacker.
 pub(super) const JOINER: usize = 2;
 
-/// The most bytes in a frame of an honest node: a page, and the fields around its entries.
+/// The maximum number of bytes in a frame of an honest node: a page, and the fields around its
+/// entries.
 const SENT_LEN_MAX: usize = PAGE_LEN_MAX + 64;
 /// An upper limit for the length of one member in a page.
 const ENTRY_LEN_MAX: usize = 256;
@@ -37,7 +38,7 @@ pub(super) struct AttackCluster {
     pub(super) replace: Option<FrameReplacer>,
     /// The kinds of the attacker's forged frames that an honest node has taken without an error.
     pub(super) accepted: BTreeSet<&'static str>,
-    /// The most memory that the process has used after an input, in bytes.
+    /// The peak memory of the process after an input, in bytes.
     pub(super) peak_memory: usize,
     /// True if the outputs of the victim are checked and then dropped.
     pub(super) is_victim_muted: bool,
@@ -121,8 +122,8 @@ impl AttackCluster {
         self.nodes[n].options.local.advertised
     }
 
-    /// Returns the victim's end of a proven connection with the attacker. If the victim no longer
-    /// accepts the attacker, another one joins.
+    /// Returns the victim's end of an authenticated connection with the attacker. If the victim no
+    /// longer accepts the attacker, another one joins.
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
@@ -202,8 +203,8 @@ impl AttackCluster {
                 }
                 QueuedInput::Forged(frame) => {
                     let name = frame.name();
-                    // A node ignores a connection that it has closed. It has no facts about one
-                    // before the first hello.
+                    // A node ignores a connection that it has closed. It has no information about
+                    // one before the first hello.
                     let is_open = self.links.contains_key(&(n, link))
                         || node.link_info(link) != LinkInfo::default();
                     if node.handle_frame(self.now, link, frame).is_ok() && is_open {
@@ -229,7 +230,7 @@ impl AttackCluster {
                 Output::Send(link, frame) if n != ATTACKER => {
                     let len = frame.encode().unwrap().len();
                     assert!(len <= SENT_LEN_MAX, "{} has {len} bytes", frame.name());
-                    // A node passes on each update that is news, however many there are.
+                    // A node forwards each new update, however many there are.
                     if Some(*link) == source && !matches!(frame, Frame::Body(_)) {
                         reply_len += len;
                     }

@@ -27,7 +27,7 @@ use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, enc
 use phalanx_gossip::wire::metadata::SaltedMetadata;
 use phalanx_gossip::wire::update::decode_record;
 
-/// The most id hashes that fit into a frame.
+/// The maximum number of id hashes that fit into a frame.
 pub(super) const HASHES_MAX: usize = (FRAME_LEN_MAX - 3) / 9;
 
 /// Returns one frame of each kind that the decoder knows.
@@ -374,7 +374,7 @@ pub(super) fn offer_metadata(
     offer(cluster, &record, reply, values);
 }
 
-/// Announces a member with a signed introduction, and answers the victim's request for that.
+/// Announces a member with a signed identity, and answers the victim's request for that.
 fn offer_identity(cluster: &mut AttackCluster, mut values: BoundaryValues) {
     let Some(own) = cluster.nodes[ATTACKER].parts.local.signed_identity() else {
         return;

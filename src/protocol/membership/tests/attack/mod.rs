@@ -137,7 +137,7 @@ fn node_survives_limit_values_with_tls() {
     in_own_process(|| seeds().for_each(|seed| attack(true, seed)));
 }
 
-/// Fills the member table, or with TLS the table of records that wait for an introduction.
+/// Fills the member table, or with TLS the table of records that wait for a signed identity.
 #[test]
 fn member_flood_keeps_memory_bounded() {
     in_own_process(|| {
