@@ -26,11 +26,11 @@
 //! network.run_for(Duration::from_secs(5))?;
 //! assert!(network.views_are_complete());
 //!
-//! let cut = network.impose(FaultRule::partition(&[&nodes[..1], &nodes[1..]]));
+//! let cut = network.add_rule(FaultRule::partition(&[&nodes[..1], &nodes[1..]]));
 //! network.run_for(Duration::from_secs(30))?;
 //! assert_eq!(network.live_members_seen_by(nodes[0]), 1);
 //!
-//! network.lift(cut);
+//! network.remove_rule(cut);
 //! network.run_for(Duration::from_secs(15))?;
 //! assert!(network.views_are_complete());
 //! println!("{}", network.transcript());

@@ -50,7 +50,8 @@ impl HostTable {
         options: MembershipOptions,
         trust: Option<TlsContext>,
         contacts: Vec<ContactPoint>,
-        (start, service_time): (Timestamp, Duration),
+        start: Timestamp,
+        service_time: Duration,
     ) -> NodeId {
         let local = &options.local;
         let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer nodes than 2^32"));

@@ -63,8 +63,13 @@ impl Network {
         let world = &mut self.world;
         world.transcript.add_node(&options.local.id);
         world.fabric.add_host(options.local.id.as_str());
-        let start = (world.options.start, world.options.service_time);
-        world.hosts.add(options, trust, contacts, start)
+        world.hosts.add(
+            options,
+            trust,
+            contacts,
+            world.options.start,
+            world.options.service_time,
+        )
     }
 
     /// Adds `count` plaintext nodes with default settings. The first node of the network is the
@@ -440,15 +445,15 @@ impl Network {
             check_liveness(network).is_ok()
         })?;
         let Some(took) = took else {
-            let failure = check_liveness(self).expect_err("it was not well a moment ago");
-            return Err(self.world.stop(failure));
+            let (node, failure) = check_liveness(self).expect_err("it was not well a moment ago");
+            return Err(self.world.stop(node, failure));
         };
         let before = self.transcript().changes_len();
         self.run_for(recovery.stable_for)?;
         let first = self.world.hosts.nodes().next();
         match views_stay_stable(self.transcript(), before, first) {
             Ok(()) => Ok(took),
-            Err(failure) => Err(self.world.stop(failure)),
+            Err((node, failure)) => Err(self.world.stop(node, failure)),
         }
     }
 }

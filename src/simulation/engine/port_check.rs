@@ -47,7 +47,7 @@ impl PortCheckSyn {
         if net.fabric.rejects(node, host) {
             return check.respond(net, now, PortState::Refused);
         }
-        match check.send(net, (node, host)) {
+        match check.send(net, node, host) {
             Some(at) => net.queue.push(at, ScheduledEvent::PortCheck(check)),
             None => check.respond(net, deadline, PortState::NoResponse),
         }
@@ -55,24 +55,26 @@ impl PortCheckSyn {
 
     /// Handles the SYN at the host, whose kernel answers at once.
     pub(crate) fn arrive(self, net: &mut NetContext<'_>) {
-        let host = &net.hosts[self.host];
-        let state = match host.is_reachable {
-            true if net.hosts.process(self.host).is_some() => PortState::Open,
-            true => PortState::Refused,
-            false => return self.respond(net, self.deadline, PortState::NoResponse),
+        if !net.hosts[self.host].is_reachable {
+            return self.respond(net, self.deadline, PortState::NoResponse);
+        }
+        let state = if net.hosts.process(self.host).is_some() {
+            PortState::Open
+        } else {
+            PortState::Refused
         };
-        match self.send(net, (self.host, self.node)) {
+        match self.send(net, self.host, self.node) {
             Some(at) => self.respond(net, at, state),
             None => self.respond(net, self.deadline, PortState::NoResponse),
         }
     }
 
     /// Sends a segment. Returns when it arrives, or `None` if that is too late.
-    fn send(self, net: &mut NetContext<'_>, (from, to): (NodeId, NodeId)) -> Option<Timestamp> {
+    fn send(self, net: &mut NetContext<'_>, from: NodeId, to: NodeId) -> Option<Timestamp> {
         let now = net.queue.now();
-        let timeouts = (SYN_RETRANSMIT_TIMEOUT, PORT_CHECK_TIMEOUT);
         let at = if is_path_open(net, from, to) {
-            net.fabric.send_segment(now, (from, to), 0, timeouts)
+            net.fabric
+                .send_segment(now, from, to, 0, SYN_RETRANSMIT_TIMEOUT, PORT_CHECK_TIMEOUT)
         } else {
             None
         };

@@ -58,7 +58,8 @@ impl TcpConnections {
     /// Adds a connection whose handshake has not begun.
     pub(crate) fn insert(
         &mut self,
-        (dialer, link): (NodeId, LinkId),
+        dialer: NodeId,
+        link: LinkId,
         listener: NodeId,
         exporter: [u8; 32],
     ) -> TcpConnectionId {

@@ -81,11 +81,10 @@ impl UdpStack {
         }
         let now = net.queue.now();
         let addr = net.hosts[from].addr();
-        let path = (from, recipient);
         let kind = PacketKind::of_datagram(&payload);
         let (held_by, copies) =
             net.fabric
-                .send_datagram(now, path, (kind, payload), net.transcript);
+                .send_datagram(now, from, recipient, kind, payload, net.transcript);
         if !net.hosts[recipient].options().local.udp {
             return;
         }

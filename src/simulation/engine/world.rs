@@ -275,7 +275,7 @@ impl World {
             // The core counts what it refuses.
             let result = process.membership.handle_datagram(now, from, payload);
             let (checker, mut context) = self.checker_context();
-            checker.check_received(&mut context, node, (payload.len(), view), result);
+            checker.check_received(&mut context, node, payload.len(), view, result);
         }
     }
 
@@ -555,10 +555,7 @@ impl World {
     }
 
     /// Stops the run because of this finding. Returns the violation that has stopped it.
-    pub(crate) fn stop(
-        &mut self,
-        (node, failure): (NodeId, InvariantFailure),
-    ) -> InvariantViolation {
+    pub(crate) fn stop(&mut self, node: NodeId, failure: InvariantFailure) -> InvariantViolation {
         let (checker, mut context) = self.checker_context();
         checker.record_result(&mut context, node, Err(failure));
         checker

@@ -39,13 +39,13 @@ pub(crate) struct NetContext<'a> {
 
 /// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can hold back.
 #[derive(Debug)]
-pub(crate) struct Fabric<Held = ScheduledEvent> {
+pub(crate) struct Fabric<Arrival = ScheduledEvent> {
     seed: u64,
     default_link: LinkConfig,
     links: BTreeMap<(NodeId, NodeId), LinkConfig>,
     /// The memory of the links on which the fate of a packet depends on earlier packets.
     flows: HashMap<(NodeId, NodeId), FlowState>,
-    rules: BTreeMap<RuleId, ActiveRule<Held>>,
+    rules: BTreeMap<RuleId, ActiveRule<Arrival>>,
     next_rule_id: usize,
     senders: Vec<Sender>,
 }
@@ -81,7 +81,7 @@ pub(crate) struct PacketDelivery {
 }
 
 // Called by the network, to set the fabric up and to change it.
-impl<Held> Fabric<Held> {
+impl<Arrival> Fabric<Arrival> {
     /// Creates a fabric in which all links are alike.
     pub(crate) fn new(seed: u64, default_link: LinkConfig) -> Self {
         Self {
@@ -141,7 +141,7 @@ impl<Held> Fabric<Held> {
         now: Timestamp,
         fault: RuleId,
         transcript: &mut Transcript,
-    ) -> Option<(FaultEffect, Vec<(Duration, Held)>)> {
+    ) -> Option<(FaultEffect, Vec<(Duration, Arrival)>)> {
         let removed = self.rules.remove(&fault)?;
         transcript.push(TranscriptEntry::Fault {
             at: now,
@@ -158,7 +158,7 @@ impl<Held> Fabric<Held> {
 }
 
 // Called for each packet.
-impl<Held> Fabric<Held> {
+impl<Arrival> Fabric<Arrival> {
     /// Sends a packet on its way.
     pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
@@ -191,12 +191,14 @@ impl<Held> Fabric<Held> {
     pub(crate) fn send_datagram(
         &mut self,
         now: Timestamp,
-        (from, to): (NodeId, NodeId),
-        (kind, payload): (PacketKind, Vec<u8>),
+        from: NodeId,
+        to: NodeId,
+        kind: PacketKind,
+        payload: Vec<u8>,
         transcript: &mut Transcript,
     ) -> (
         Option<RuleId>,
-        impl Iterator<Item = (Timestamp, Vec<u8>)> + use<Held>,
+        impl Iterator<Item = (Timestamp, Vec<u8>)> + use<Arrival>,
     ) {
         let len = payload.len();
         self.count_sent(from, kind, len);
@@ -232,9 +234,11 @@ impl<Held> Fabric<Held> {
     pub(crate) fn send_segment(
         &mut self,
         now: Timestamp,
-        (from, to): (NodeId, NodeId),
+        from: NodeId,
+        to: NodeId,
         len: usize,
-        (retransmit, timeout): (Duration, Duration),
+        retransmit: Duration,
+        timeout: Duration,
     ) -> Option<Timestamp> {
         let mtu = self.link(from, to).mtu.unwrap_or(MTU);
         let segment_len_max = mtu.max(2 * TCP_HEADERS_LEN) - TCP_HEADERS_LEN;
@@ -270,7 +274,7 @@ impl<Held> Fabric<Held> {
     }
 
     /// Keeps a datagram until an active rule is lifted.
-    pub(crate) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Held) {
+    pub(crate) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Arrival) {
         if let Some(rule) = self.rules.get_mut(&rule) {
             rule.held.push((delay, arrival));
         }
@@ -323,14 +327,14 @@ impl PacketDelivery {
 
 /// An active rule, with its random generator and its memory.
 #[derive(Debug)]
-struct ActiveRule<Held> {
+struct ActiveRule<Arrival> {
     rule: FaultRule,
     rng: SimRng,
     flows: HashMap<(NodeId, NodeId), FlowState>,
-    held: Vec<(Duration, Held)>,
+    held: Vec<(Duration, Arrival)>,
 }
 
-impl<Held> ActiveRule<Held> {
+impl<Arrival> ActiveRule<Arrival> {
     /// Applies the rule to a packet. Returns whether the packet is held until the rule is lifted.
     fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
         if !self.rule.matches(packet.from, packet.to, packet.protocol) {

@@ -38,7 +38,7 @@ enum Mutation {
 }
 
 /// The fault that each scenario must notice.
-const TABLE: &[(Mutation, &[&str])] = {
+const MUTATIONS: &[(Mutation, &[&str])] = {
     use Interference::{Input, Output};
     use Mutation::{Case, Io};
     &[
@@ -342,7 +342,7 @@ fn change_certificates(case: &mut ScenarioCase, mut change: impl FnMut(&mut Cert
 }
 
 fn rows() -> impl Iterator<Item = (&'static str, Mutation)> {
-    TABLE
+    MUTATIONS
         .iter()
         .flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
 }

@@ -110,43 +110,121 @@ fn drop_inputs_while_unhealthy(
 }
 
 /// Each row has correct text from the scenario, the mistake that replaces it, and the error.
-const ERRORS: &str = "\
-version: 1 | version: 2 | 1: version 2 is not known; this build reads 1
-version: 1 | version: [ | 1:
-cost: quick | name: halves | 4: duplicate mapping key `name` is not allowed here
-name: halves | name: thirds | 2: thirds is not the name of the file
-duration: 60s | duratoin: 60s | 5: duratoin is not known here; did you mean duration?
-duration: 60s | duration: 60 | 5: 60 has no unit; write 60s or 60ms
-{count: 4} | {} | 6: write either a count or groups
-{count: 4} | {count: 4, contacts: n5} | 6: n5 has no nodes; the nodes are n1..n4
-{count: 4} | {count: 4, config: {zeebe.broker.cluster.nodeIdd: 1}} | 6:27: unknown key zeebe.broker.cluster.nodeIdd
-{count: 4} | {count: 4, config: {cluster.clusterName: a}} | 6: cluster.clusterName is no setting
-at: 5s, partition: | partition: | 8: write at, after or every
-at: 5s | after: other.end | 8: other is not known here
-partition: | partitoin: | 8: partitoin is not known here; did you mean partition?
-partition: [n1..n2, rest], for | for | 8: a key is missing here; it is one of block,
-partition: [n1..n2, rest] | isolate: n1, crash: n2 | 8: crash needs an entry of its own
-partition: [n1..n2, rest] | restart: {nodes: n1} | 8: there is nothing to undo; remove for
-partition: [n1..n2, rest], for: 20s | clock: {nodes: n1} | 8: write one of ahead, back and drift
-partition: [n1..n2, rest], for: 20s | every: 1ns, crash: n1 | 8: this comes to more than 100000 faults
-partition: [n1..n2, rest], for: 20s | chaos: {mean_gap: 0s, until: 40s} | 8: this comes to more than 100000 faults
-n1..n2, rest | n1..n9, rest | 8: n1..n9 has no nodes
-split.end | split.stop | 11: split.stop is not a moment such as 10s, ID.end
-split.end | splat.end | 11: splat is not known here; did you mean split?
-views: truth | views: true | 11: true is not known here; did you mean truth?
-views: truth | refused: {who: n1, code: SecurityMissmatch} | 11: SecurityMissmatch is not known here; did you mean";
+const ERRORS: &[(&str, &str, &str)] = &[
+    (
+        "version: 1",
+        "version: 2",
+        "1: version 2 is not known; this build reads 1",
+    ),
+    ("version: 1", "version: [", "1:"),
+    (
+        "cost: quick",
+        "name: halves",
+        "4: duplicate mapping key `name` is not allowed here",
+    ),
+    (
+        "name: halves",
+        "name: thirds",
+        "2: thirds is not the name of the file",
+    ),
+    (
+        "duration: 60s",
+        "duratoin: 60s",
+        "5: duratoin is not known here; did you mean duration?",
+    ),
+    (
+        "duration: 60s",
+        "duration: 60",
+        "5: 60 has no unit; write 60s or 60ms",
+    ),
+    ("{count: 4}", "{}", "6: write either a count or groups"),
+    (
+        "{count: 4}",
+        "{count: 4, contacts: n5}",
+        "6: n5 has no nodes; the nodes are n1..n4",
+    ),
+    (
+        "{count: 4}",
+        "{count: 4, config: {zeebe.broker.cluster.nodeIdd: 1}}",
+        "6:27: unknown key zeebe.broker.cluster.nodeIdd",
+    ),
+    (
+        "{count: 4}",
+        "{count: 4, config: {cluster.clusterName: a}}",
+        "6: cluster.clusterName is no setting",
+    ),
+    (
+        "at: 5s, partition:",
+        "partition:",
+        "8: write at, after or every",
+    ),
+    ("at: 5s", "after: other.end", "8: other is not known here"),
+    (
+        "partition:",
+        "partitoin:",
+        "8: partitoin is not known here; did you mean partition?",
+    ),
+    (
+        "partition: [n1..n2, rest], for",
+        "for",
+        "8: a key is missing here; it is one of block,",
+    ),
+    (
+        "partition: [n1..n2, rest]",
+        "isolate: n1, crash: n2",
+        "8: crash needs an entry of its own",
+    ),
+    (
+        "partition: [n1..n2, rest]",
+        "restart: {nodes: n1}",
+        "8: there is nothing to undo; remove for",
+    ),
+    (
+        "partition: [n1..n2, rest], for: 20s",
+        "clock: {nodes: n1}",
+        "8: write one of ahead, back and drift",
+    ),
+    (
+        "partition: [n1..n2, rest], for: 20s",
+        "every: 1ns, crash: n1",
+        "8: this comes to more than 100000 faults",
+    ),
+    (
+        "partition: [n1..n2, rest], for: 20s",
+        "chaos: {mean_gap: 0s, until: 40s}",
+        "8: this comes to more than 100000 faults",
+    ),
+    ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 has no nodes"),
+    (
+        "split.end",
+        "split.stop",
+        "11: split.stop is not a moment such as 10s, ID.end",
+    ),
+    (
+        "split.end",
+        "splat.end",
+        "11: splat is not known here; did you mean split?",
+    ),
+    (
+        "views: truth",
+        "views: true",
+        "11: true is not known here; did you mean truth?",
+    ),
+    (
+        "views: truth",
+        "refused: {who: n1, code: SecurityMissmatch}",
+        "11: SecurityMissmatch is not known here; did you mean",
+    ),
+];
 
 #[test]
 fn scenario_errors_name_line_and_remedy() {
-    for row in ERRORS.lines() {
-        let [right, wrong, expected] = row.split(" | ").collect::<Vec<_>>()[..] else {
-            panic!("{row} has other columns");
-        };
+    for &(right, wrong, expected) in ERRORS {
         let text = HALVES.replace(right, wrong);
-        assert_ne!(text, HALVES, "{row}");
+        assert_ne!(text, HALVES, "{wrong}");
         let error = parse(&text).unwrap_err().to_string();
         let is_expected = error.starts_with(&format!("halves.yaml:{expected}"));
-        assert!(is_expected, "{row}\n{error}");
+        assert!(is_expected, "{wrong}\n{error}");
     }
     let key = format!("at: 5s, metadata: {{nodes: n1, key: {}}}", "k".repeat(200));
     let long = parse(&HALVES.replace(SPLIT, &key)).unwrap_err().to_string();

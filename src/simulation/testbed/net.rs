@@ -321,12 +321,15 @@ impl SimNet {
         let Some(recipient) = host.filter(|_| is_open) else {
             return;
         };
-        let path = (node, recipient);
         let kind = PacketKind::of_datagram(payload);
-        let datagram = (kind, payload.to_vec());
-        let (held_by, copies) =
-            self.fabric
-                .send_datagram(now, path, datagram, &mut self.transcript);
+        let (held_by, copies) = self.fabric.send_datagram(
+            now,
+            node,
+            recipient,
+            kind,
+            payload.to_vec(),
+            &mut self.transcript,
+        );
         for (at, payload) in copies {
             let datagram = InFlightDatagram {
                 from,
@@ -377,8 +380,14 @@ impl SimNet {
         }
         let mut delay = |from, to| {
             // The dialer repeats the attempt, so the segment is sent only once here.
-            let once = (SYN_RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT);
-            let at = self.fabric.send_segment(now, (from, to), 0, once)?;
+            let at = self.fabric.send_segment(
+                now,
+                from,
+                to,
+                0,
+                SYN_RETRANSMIT_TIMEOUT,
+                SYN_RETRANSMIT_TIMEOUT,
+            )?;
             let is_stalled = self.fabric.is_stalled(from, to);
             (!is_stalled).then(|| at.saturating_since(now))
         };
@@ -416,11 +425,17 @@ impl SimNet {
         let Some((from, end)) = ends(&mut self.connections, to) else {
             return;
         };
-        let path = (from, end.node);
+        let recipient = end.node;
         let len = segment.as_ref().map_or(0, Bytes::len);
-        let at = if end.stalled.is_empty() && !self.fabric.is_stalled(path.0, path.1) {
-            self.fabric
-                .send_segment(now, path, len, (RETRANSMIT_TIMEOUT, TCP_USER_TIMEOUT))
+        let at = if end.stalled.is_empty() && !self.fabric.is_stalled(from, recipient) {
+            self.fabric.send_segment(
+                now,
+                from,
+                recipient,
+                len,
+                RETRANSMIT_TIMEOUT,
+                TCP_USER_TIMEOUT,
+            )
         } else {
             None
         };
@@ -440,8 +455,8 @@ impl SimNet {
         };
         self.transcript.record_sent(SentPacket {
             at: now,
-            from: path.0,
-            to: path.1,
+            from: from,
+            to: recipient,
             kind: PacketKind::Application,
             len,
             outcome,

@@ -17,11 +17,7 @@ fn idle_cluster(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
 }
 
 /// Silences the last `gone` nodes at once. Returns how long it takes until all others know that.
-fn detection_time(
-    lose: fn(&mut Network, NodeId),
-    (count, gone): (u32, usize),
-    seed: u64,
-) -> Duration {
+fn detection_time(lose: fn(&mut Network, NodeId), count: u32, gone: usize, seed: u64) -> Duration {
     let (mut network, nodes) = idle_cluster(count, seed);
     let (left, gone) = nodes.split_at(nodes.len() - gone);
     for node in gone {
@@ -52,7 +48,7 @@ fn death_declarers(network: &Network, subjects: &[NodeId], but: NodeId) -> Vec<N
 fn crashes_are_detected_within_second() {
     for (count, gone, limit) in [(2, 1, 500), (3, 1, 500), (30, 1, 500), (30, 27, 1_000)] {
         for seed in 1..=3 {
-            let took = detection_time(Network::crash, (count, gone), seed);
+            let took = detection_time(Network::crash, count, gone, seed);
             let limit = Duration::from_millis(limit);
             assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
         }
@@ -96,7 +92,7 @@ fn silent_hosts_are_detected_in_bounded_time() {
         (30, 27, 30_000),
     ] {
         for seed in 1..=3 {
-            let took = detection_time(Network::vanish, (count, gone), seed);
+            let took = detection_time(Network::vanish, count, gone, seed);
             let limit = Duration::from_millis(limit);
             assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
         }

@@ -132,7 +132,7 @@ impl InvariantChecker {
             }
             Event::JoinRefused {
                 addr, code, cause, ..
-            } => context.record_refusal(node, *addr, (*code, *cause), RefusalKind::Join),
+            } => context.record_refusal(node, *addr, *code, *cause, RefusalKind::Join),
             Event::LeaveFinished { .. } | Event::Stopped { .. } => {
                 context.record_event(node, event, None);
                 return true;
@@ -141,19 +141,19 @@ impl InvariantChecker {
                 if self.is_delayed_death_event(context, node, record) => {}
             Event::MemberDied { record, by } => {
                 let cause = cause_of_death(context.hosts, node, record, by);
-                self.record_change(context, node, record, (Dead, cause));
+                self.record_change(context, node, record, Dead, cause);
             }
             Event::MemberJoined(record) => {
-                self.record_change(context, node, record, (Alive, ChangeCause::Joined));
+                self.record_change(context, node, record, Alive, ChangeCause::Joined);
             }
             Event::MemberLeft(record) => {
                 if let Some(subject) = context.hosts.find(record.id.as_str()) {
                     self.history_mut(node).flapping.remove(&subject);
                 }
-                self.record_change(context, node, record, (Left, ChangeCause::Left));
+                self.record_change(context, node, record, Left, ChangeCause::Left);
             }
             Event::MemberRefuted(record) => {
-                self.record_change(context, node, record, (Alive, ChangeCause::Refuted));
+                self.record_change(context, node, record, Alive, ChangeCause::Refuted);
             }
             Event::MemberStable(record) | Event::MemberFlapping(record) => {
                 if let Some(about) = context.hosts.find(record.id.as_str()) {
@@ -174,10 +174,10 @@ impl InvariantChecker {
                 } else {
                     ChangeCause::Accused(by)
                 };
-                self.record_change(context, node, record, (Suspect, cause));
+                self.record_change(context, node, record, Suspect, cause);
             }
             Event::MemberUpdated(record) => {
-                self.record_change(context, node, record, (Alive, ChangeCause::Updated));
+                self.record_change(context, node, record, Alive, ChangeCause::Updated);
             }
             Event::Refused {
                 peer, code, by_us, ..
@@ -187,7 +187,7 @@ impl InvariantChecker {
                 } else {
                     RefusalKind::ByPeer
                 };
-                context.record_refusal(node, *peer, (*code, None), kind);
+                context.record_refusal(node, *peer, *code, None, kind);
             }
             Event::UdpReachable(id) | Event::UdpUnreachable(id) => {
                 if let Some(about) = context.hosts.find(id.as_str()) {
@@ -235,7 +235,8 @@ impl InvariantChecker {
         context: &mut CheckContext<'_>,
         observer: NodeId,
         record: &MemberRecord,
-        (state, cause): (MemberState, ChangeCause),
+        state: MemberState,
+        cause: ChangeCause,
     ) {
         let Some(subject) = context.hosts.find(record.id.as_str()) else {
             let failure = Invariant::OnlyOwnerIssuesVersions
@@ -328,7 +329,8 @@ impl InvariantChecker {
         &mut self,
         context: &mut CheckContext<'_>,
         node: NodeId,
-        (len, view): (usize, u64),
+        len: usize,
+        view: u64,
         result: Result<(), DatagramError>,
     ) {
         let malformed = matches!(result, Err(DatagramError::Body(BodyError::Malformed(_))));
@@ -384,7 +386,8 @@ impl InvariantChecker {
             step_checks::local_health_scales_probe_interval(
                 process,
                 history,
-                (in_turn.is_some(), now),
+                in_turn.is_some(),
+                now,
                 params,
             ),
             step_checks::retransmits_are_bounded(process, live_max),
@@ -395,8 +398,7 @@ impl InvariantChecker {
         if let Some(probed) = in_turn {
             let state = self.views.state(node, probed);
             let history = self.history_mut(node);
-            let checked =
-                step_checks::members_are_probed_round_robin(history, (probed, state), live);
+            let checked = step_checks::members_are_probed_round_robin(history, probed, state, live);
             self.record_result(
                 context,
                 node,
@@ -530,7 +532,8 @@ impl CheckContext<'_> {
         &mut self,
         node: NodeId,
         addr: SocketAddr,
-        (code, cause): (RefusalCode, Option<RefusalCode>),
+        code: RefusalCode,
+        cause: Option<RefusalCode>,
         kind: RefusalKind,
     ) {
         self.transcript.push(TranscriptEntry::Refusal(RefusalEntry {

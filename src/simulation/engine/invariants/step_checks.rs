@@ -31,7 +31,8 @@ pub(super) fn new_probe_target<'a>(
 /// others wait. An audit checks that no member waits too long.
 pub(super) fn members_are_probed_round_robin(
     history: &mut NodeHistory,
-    (probed, state): (NodeId, Option<MemberState>),
+    probed: NodeId,
+    state: Option<MemberState>,
     live: usize,
 ) -> Result<(), InvariantFailure> {
     let invariant = Invariant::MembersAreProbedRoundRobin;
@@ -131,7 +132,8 @@ pub(super) fn retransmits_are_bounded(
 pub(super) fn local_health_scales_probe_interval(
     process: &SimProcess,
     history: &NodeHistory,
-    (has_probed, now): (bool, Timestamp),
+    has_probed: bool,
+    now: Timestamp,
     params: &SwimConfig,
 ) -> Result<(), InvariantFailure> {
     let invariant = Invariant::LocalHealthScalesProbeInterval;

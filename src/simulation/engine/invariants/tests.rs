@@ -260,170 +260,178 @@ fn invariants_hold_without_injected_bugs() {
 /// Each fault, the story in which it shows, and the invariant that must fail first.
 const FAULTS: &[(Interference, Workload, Invariant)] = {
     use Interference::{FreezeWhen, Input, Output};
-    use Invariant as I;
     &[
         (
             Output(report_previous_version),
             rapid_metadata_changes,
-            I::VersionsNeverDecrease,
+            Invariant::VersionsNeverDecrease,
         ),
         (
             Output(report_dead_as_alive),
             mixed_faults,
-            I::RevivalRequiresNewerVersion,
+            Invariant::RevivalRequiresNewerVersion,
         ),
         (
             Output(inflate_remote_incarnations),
             mixed_faults,
-            I::OnlyOwnerIssuesVersions,
+            Invariant::OnlyOwnerIssuesVersions,
         ),
         (
             Input(revert_to_earlier_generation),
             mixed_faults,
-            I::LocalVersionNeverDecreases,
+            Invariant::LocalVersionNeverDecreases,
         ),
         (
             Output(send_datagrams_to_self),
             mixed_faults,
-            I::NodeNeverTargetsItself,
+            Invariant::NodeNeverTargetsItself,
         ),
         (
             Output(suspect_without_probe),
             mixed_faults,
-            I::SuspicionAndDeathHaveCause,
+            Invariant::SuspicionAndDeathHaveCause,
         ),
         (
             Output(kill_on_remote_suspicion),
             mixed_faults,
-            I::SuspicionAndDeathHaveCause,
+            Invariant::SuspicionAndDeathHaveCause,
         ),
         (
             Output(declare_suspects_dead),
             mixed_faults,
-            I::DeathsFollowFinalCheck,
+            Invariant::DeathsFollowFinalCheck,
         ),
         (
             Output(drop_pings_to_suspects),
             mixed_faults,
-            I::DeathsFollowFinalCheck,
+            Invariant::DeathsFollowFinalCheck,
         ),
         (
             Input(wake_too_early),
             mixed_faults,
-            I::LocalHealthScalesProbeInterval,
+            Invariant::LocalHealthScalesProbeInterval,
         ),
         (
             Output(report_joiners_as_left),
             mixed_faults,
-            I::MembersAreProbedRoundRobin,
+            Invariant::MembersAreProbedRoundRobin,
         ),
         (
             Output(drop_leave_events),
             graceful_leave,
-            I::MembersAreProbedRoundRobin,
+            Invariant::MembersAreProbedRoundRobin,
         ),
         (
             Output(lengthen_datagrams),
             mass_join,
-            I::DatagramsRespectSizeLimit,
+            Invariant::DatagramsRespectSizeLimit,
         ),
         (
             Input(rewrite_hello_cluster_name),
             two_clusters,
-            I::MembersAreAdmissible,
+            Invariant::MembersAreAdmissible,
         ),
         (
             Output(report_left_as_dead),
             mixed_faults,
-            I::LeftMembersAreNotReportedDead,
+            Invariant::LeftMembersAreNotReportedDead,
         ),
-        (FreezeWhen(has_tombstone), mixed_faults, I::TombstonesExpire),
+        (
+            FreezeWhen(has_tombstone),
+            mixed_faults,
+            Invariant::TombstonesExpire,
+        ),
         (
             Output(request_immediate_wakeup),
             mixed_faults,
-            I::NoSpuriousWakeups,
+            Invariant::NoSpuriousWakeups,
         ),
         (
             Output(send_datagrams_to_contact_points),
             mixed_faults,
-            I::DatagramsGoToMembersOnly,
+            Invariant::DatagramsGoToMembersOnly,
         ),
         (
             Output(drop_refutation_events),
             mixed_faults,
-            I::EventsMatchView,
+            Invariant::EventsMatchView,
         ),
         (
             Output(forge_acks_for_dead),
             mixed_faults,
-            I::CrashesAreDetected,
+            Invariant::CrashesAreDetected,
         ),
         (
             FreezeWhen(has_empty_gossip_queue),
             graceful_leave,
-            I::CrashesAreDetected,
+            Invariant::CrashesAreDetected,
         ),
-        (Output(disable_redial), long_partition, I::ViewsConverge),
+        (
+            Output(disable_redial),
+            long_partition,
+            Invariant::ViewsConverge,
+        ),
         (
             Output(isolate_restarted_nodes),
             mixed_faults,
-            I::NewGenerationReplacesOld,
+            Invariant::NewGenerationReplacesOld,
         ),
         (
             Output(forge_acks_for_dead),
             address_reuse,
-            I::LiveAddressesAreUnique,
+            Invariant::LiveAddressesAreUnique,
         ),
-        (Output(amplify_replies), forged_datagram, I::NoAmplification),
+        (
+            Output(amplify_replies),
+            forged_datagram,
+            Invariant::NoAmplification,
+        ),
         (
             FreezeWhen(has_queued_updates),
             short_pause,
-            I::GossipQueueEmpties,
+            Invariant::GossipQueueEmpties,
         ),
         (
             FreezeWhen(is_unhealthy),
             short_pause,
-            I::LocalHealthRecovers,
+            Invariant::LocalHealthRecovers,
         ),
         (
             Output(change_metadata_forever),
             mixed_faults,
-            I::ViewsStayStable,
+            Invariant::ViewsStayStable,
         ),
         (
             Output(drop_metadata_requests),
             metadata_during_partition,
-            I::MetadataConverges,
+            Invariant::MetadataConverges,
         ),
     ]
 };
 
 /// The faults that only a core itself can have.
-const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = {
-    use {FaultSwitch as S, Invariant as I};
-    &[
-        (
-            S::RefutationDropped,
-            mixed_faults,
-            I::AccusationsAreRefutedImmediately,
-        ),
-        (
-            S::IncarnationNotRaised,
-            mixed_faults,
-            I::AccusationsAreRefutedImmediately,
-        ),
-        (
-            S::RejectedUpdatesApplied,
-            forged_datagram,
-            I::RefusedDatagramsChangeNothing,
-        ),
-        (
-            S::RetransmitLimitIgnored,
-            mixed_faults,
-            I::RetransmitsAreBounded,
-        ),
-    ]
-};
+const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = &[
+    (
+        FaultSwitch::RefutationDropped,
+        mixed_faults,
+        Invariant::AccusationsAreRefutedImmediately,
+    ),
+    (
+        FaultSwitch::IncarnationNotRaised,
+        mixed_faults,
+        Invariant::AccusationsAreRefutedImmediately,
+    ),
+    (
+        FaultSwitch::RejectedUpdatesApplied,
+        forged_datagram,
+        Invariant::RefusedDatagramsChangeNothing,
+    ),
+    (
+        FaultSwitch::RetransmitLimitIgnored,
+        mixed_faults,
+        Invariant::RetransmitsAreBounded,
+    ),
+];
 
 #[test]
 fn invariants_detect_injected_io_bugs() {

@@ -152,7 +152,7 @@ impl TcpStack {
         let opened = OpenedLink {
             side: end.side,
             peer: net.hosts[peer].addr(),
-            channel: link_security(net, (node, peer), end.side, exporter),
+            channel: link_security(net, node, peer, end.side, exporter),
             correlation: None,
         };
         Some(TcpEvent::Link(link, LinkChange::Opened(opened)))

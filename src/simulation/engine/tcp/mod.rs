@@ -107,7 +107,7 @@ impl TcpStack {
             return net.queue.push(at, ScheduledEvent::Input(node, response));
         };
         let exporter = self.exporters.bytes();
-        let connection = self.connections.insert((node, link), listener, exporter);
+        let connection = self.connections.insert(node, link, listener, exporter);
         let timeout_event = ScheduledEvent::ConnectTimeout(connection);
         net.queue.push(timeout, timeout_event);
         self.send_step(net, EndpointId::dialer(connection).other(), SYN);
@@ -318,7 +318,7 @@ impl TcpStack {
         // Later segments stay behind segments that wait.
         let may_leave = end.waiting.is_empty() && is_path_open(net, from, recipient);
         let at = if may_leave {
-            arrival(net, (from, recipient), &segment, stream_timeout)
+            arrival(net, from, recipient, &segment, stream_timeout)
         } else {
             None
         };
@@ -446,7 +446,8 @@ pub(crate) fn is_path_open(net: &NetContext<'_>, from: NodeId, to: NodeId) -> bo
 /// longer than the sender waits.
 fn arrival(
     net: &mut NetContext<'_>,
-    (from, to): (NodeId, NodeId),
+    from: NodeId,
+    to: NodeId,
     segment: &TcpSegment,
     stream_timeout: Duration,
 ) -> Option<Timestamp> {
@@ -461,14 +462,15 @@ fn arrival(
     };
     let now = net.queue.now();
     let len = segment.len() + records;
-    let timeouts = (retransmit, stream_timeout);
-    net.fabric.send_segment(now, (from, to), len, timeouts)
+    net.fabric
+        .send_segment(now, from, to, len, retransmit, stream_timeout)
 }
 
 /// Returns the facts that a node learns about a connection from TLS.
 fn link_security(
     net: &NetContext<'_>,
-    (node, peer): (NodeId, NodeId),
+    node: NodeId,
+    peer: NodeId,
     side: Side,
     exporter: [u8; 32],
 ) -> LinkSecurity {

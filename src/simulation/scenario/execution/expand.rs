@@ -53,7 +53,7 @@ pub(crate) fn expand_fault(
     };
     match fault {
         FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
-        FaultSpec::Certificate(given) => certificate_actions(nodes, given),
+        FaultSpec::Certificate(certificates) => certificate_actions(nodes, certificates),
         FaultSpec::Chaos(_) | FaultSpec::RollingRestart(_) => {
             unreachable!("the plan has taken it apart")
         }

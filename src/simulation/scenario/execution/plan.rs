@@ -178,7 +178,7 @@ impl RunPlan {
         if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {
             let to = ends_after.map(|ends_after| at + ends_after);
             self.fault_spans
-                .push(fault_span(number, &part.what, &nodes, (at, to)));
+                .push(fault_span(number, &part.what, &nodes, at, to));
         }
         span.nodes.extend(nodes);
         span.end = span
@@ -260,7 +260,8 @@ fn fault_span(
     entry: usize,
     fault: &FaultSpec,
     nodes: &[NodeId],
-    (from, to): (Duration, Option<Duration>),
+    from: Duration,
+    to: Option<Duration>,
 ) -> FaultSpan {
     let written = serde_json::to_value(fault).expect("a scenario has text keys");
     let key = written.as_object().and_then(|fault| fault.keys().next());

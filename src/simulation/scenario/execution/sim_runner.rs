@@ -9,7 +9,7 @@ use super::plan::{FaultAction, PlanStep};
 use super::runner::{GossipKeyState, Observation, Runner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
-use crate::scenario::spec::selector::{NodeSelector, NodeSpec as Place, NodeTable, node_number};
+use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
 use crate::scenario::spec::settings::ConfigOverrides;
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 use crate::{
@@ -128,7 +128,7 @@ fn add_nodes(network: &mut Network, authorities: &mut CaRegistry, case: &Scenari
             .expect("the scenario was checked");
         for (node, contacts) in nodes.into_iter().zip(contacts.by_ref()) {
             let contacts = contacts.into_iter().map(|contact| address(contact).into());
-            let trust = trust(authorities, spec, (node, &config));
+            let trust = trust(authorities, spec, node, &config);
             let options = options(config.clone(), node, trust.as_ref());
             let node = network.add_node(options, trust, contacts.collect());
             network.world.transcript.rename(node, name(node));
@@ -139,8 +139,9 @@ fn add_nodes(network: &mut Network, authorities: &mut CaRegistry, case: &Scenari
 /// Returns the credentials of a node with these settings, if it uses TLS.
 fn trust(
     authorities: &mut CaRegistry,
-    spec: &Place,
-    (node, config): (NodeId, &NodeConfig),
+    spec: &NodeSpec,
+    node: NodeId,
+    config: &NodeConfig,
 ) -> Option<TlsContext> {
     let tls = config.tls_config()?;
     Some(authorities.trust_of(node, tls, &spec.certificate))
@@ -212,7 +213,7 @@ impl SimRunner {
         let config = spec
             .settings(Some(overrides), &self.file)
             .expect("the scenario was checked");
-        let trust = trust(&mut self.cas, spec, (node, &config));
+        let trust = trust(&mut self.cas, spec, node, &config);
         let options = options(config, node, trust.as_ref());
         self.network.configure(node, options, trust);
     }

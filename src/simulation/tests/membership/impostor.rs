@@ -194,7 +194,8 @@ fn impostor_is_admitted_once_id_is_free() {
 /// Starts a node with this certificate. Returns whether a member admits it within this time.
 fn is_admitted(
     network: &mut Network,
-    (node, addr): (NodeId, SocketAddr),
+    node: NodeId,
+    addr: SocketAddr,
     trust: TlsContext,
     within: Duration,
 ) -> bool {
@@ -214,13 +215,23 @@ fn graceful_restart_keeps_id_from_impostor() {
         let member = nodes[3];
         network.leave(member);
         network.run_for(Duration::from_secs(2)).unwrap();
-        let at = (member, addr);
         let wait = Duration::from_secs(15);
-        assert!(!is_admitted(&mut network, at, authority.trust(3, 1), wait));
+        assert!(!is_admitted(
+            &mut network,
+            member,
+            addr,
+            authority.trust(3, 1),
+            wait
+        ));
         network.crash(member);
-        let at = (member, member_addr());
         let soon = Duration::from_secs(1);
-        assert!(is_admitted(&mut network, at, authority.trust(3, 0), soon));
+        assert!(is_admitted(
+            &mut network,
+            member,
+            member_addr(),
+            authority.trust(3, 0),
+            soon
+        ));
     }
 }
 
@@ -230,7 +241,6 @@ fn identity_rule_readmits_only_owner_with_new_key() {
     let authority = TestCa::new(1);
     let trust = |number| authority.bound_trust(number, 0);
     let (mut network, nodes) = cluster(4, SEED, trust, |_| {});
-    let member = (nodes[3], member_addr());
     for (end, serial) in [
         (Network::leave as fn(&mut Network, NodeId), 1),
         (Network::crash, 2),
@@ -240,9 +250,21 @@ fn identity_rule_readmits_only_owner_with_new_key() {
         let soon = Duration::from_secs(1);
         let long = Duration::from_secs(30);
         let other = authority.bound_trust(2, serial);
-        assert!(!is_admitted(&mut network, member, other, long));
+        assert!(!is_admitted(
+            &mut network,
+            nodes[3],
+            member_addr(),
+            other,
+            long
+        ));
         network.crash(nodes[3]);
         let renewed = authority.bound_trust(3, serial);
-        assert!(is_admitted(&mut network, member, renewed, soon));
+        assert!(is_admitted(
+            &mut network,
+            nodes[3],
+            member_addr(),
+            renewed,
+            soon
+        ));
     }
 }

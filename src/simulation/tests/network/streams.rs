@@ -13,7 +13,7 @@ use phalanx_protocol::admission::LinkId;
 fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> EndpointId {
     let link = LinkId::dialed(1_000_000);
     let connections = network.world.tcp.connections_mut();
-    let id = connections.insert((dialer, link), listener, [0; 32]);
+    let id = connections.insert(dialer, link, listener, [0; 32]);
     let end = EndpointId::dialer(id);
     for end in [end, end.other()] {
         connections.open(end).expect("it was opening");

@@ -173,7 +173,8 @@ fn parse_ping_req(payload: &[u8]) -> Option<(MemberId, u64)> {
 fn detection_time(
     attack: &DetectionAttack,
     lose: fn(&mut Network, NodeId),
-    (count, seed): (u32, u64),
+    count: u32,
+    seed: u64,
     continues: bool,
 ) -> Duration {
     let (mut network, nodes) = formed(count, seed);
@@ -226,7 +227,7 @@ fn byzantine_member_barely_delays_silent_host_detection() {
         let seeds = if count == 4 { 11 } else { 5 };
         let mut times: Vec<_> = (1..=seeds)
             .map(|seed| {
-                let took = detection_time(attack, Network::vanish, (count, seed), continues);
+                let took = detection_time(attack, Network::vanish, count, seed, continues);
                 took.as_millis()
             })
             .collect();
@@ -257,7 +258,7 @@ fn byzantine_member_barely_delays_silent_host_detection() {
 fn crash_detection_stays_fast_despite_byzantine_member() {
     for count in [4, 10] {
         for attack in &ATTACKS {
-            let took = detection_time(attack, Network::crash, (count, 1), true);
+            let took = detection_time(attack, Network::crash, count, 1, true);
             assert!(
                 took < Duration::from_secs(1),
                 "{count}, {}: {took:?}",
