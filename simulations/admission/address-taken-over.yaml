@@ -8,7 +8,7 @@ duration: 80s
 nodes:
   groups:
     - {name: first, count: 5}
-    - {name: newcomer, count: 1, start: {later: true}}
+    - {name: joiner, count: 1, start: {later: true}}
 timeline:
   - {id: crash, at: 15s, crash: n3}
   - {id: moves, at: 25s, readdress: {node: n6, to: n3}}

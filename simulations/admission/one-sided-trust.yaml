@@ -9,7 +9,7 @@ nodes:
   tls: true
   groups:
     - {name: cluster, count: 4, certificate: {authority: blue}}
-    - {name: newcomer, count: 1, start: {at: 8s}, certificate: {authority: green, trusts: [blue]}}
+    - {name: joiner, count: 1, start: {at: 8s}, certificate: {authority: green, trusts: [blue]}}
 expect:
   always:
     - {never: {who: n5, as: alive}}

@@ -8,7 +8,7 @@ duration: 40s
 nodes:
   groups:
     - {name: cluster, count: 4}
-    - {name: stranger, count: 1, tls: true, start: {at: 8s}}
+    - {name: outsider, count: 1, tls: true, start: {at: 8s}}
 expect:
   always:
     - {never: {who: n5, as: alive}}

@@ -9,7 +9,7 @@ nodes:
   tls: true
   groups:
     - {name: cluster, count: 4}
-    - {name: stranger, count: 1, start: {at: 8s}, certificate: {authority: elsewhere}}
+    - {name: outsider, count: 1, start: {at: 8s}, certificate: {authority: elsewhere}}
 expect:
   always:
     - {never: {who: n5, as: alive}}

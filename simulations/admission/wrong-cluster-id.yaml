@@ -12,7 +12,7 @@ nodes:
       config:
         zeebe.broker.cluster.clusterId: blue
     - {name: any, count: 1}
-    - name: stranger
+    - name: outsider
       count: 1
       start: {at: 5s}
       config:

@@ -8,7 +8,7 @@ duration: 30s
 nodes:
   groups:
     - {name: cluster, count: 4}
-    - name: stranger
+    - name: outsider
       count: 1
       start: {at: 5s}
       config:

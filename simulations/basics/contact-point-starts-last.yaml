@@ -1,7 +1,7 @@
 version: 1
 name: contact-point-starts-last
 about: >
-  The only contact point starts half a minute after the other nodes. They keep dialling it, and join as soon
+  The only contact point starts half a minute after the other nodes. They keep dialing it, and join as soon
   as it runs.
 cost: quick
 duration: 80s

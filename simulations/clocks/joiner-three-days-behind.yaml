@@ -10,7 +10,7 @@ nodes:
   groups:
     - {name: cluster, count: 4}
     - {name: behind, count: 1, start: {later: true}}
-    - {name: newcomer, count: 1, start: {at: 50s}}
+    - {name: joiner, count: 1, start: {at: 50s}}
 timeline:
   - {at: 10s, clock: {nodes: n5, back: 3d}}
   - {id: start, at: 20s, start: {nodes: n5}}

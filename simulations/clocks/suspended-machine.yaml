@@ -2,7 +2,7 @@ version: 1
 name: suspended-machine
 about: >
   A machine is suspended for a minute. Its process pauses, and both its clocks have advanced when it wakes.
-  The node reads the waiting messages before it judges other members.
+  The node reads the waiting messages before it suspects other members.
 cost: quick
 duration: 130s
 nodes:

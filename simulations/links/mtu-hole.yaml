@@ -2,7 +2,7 @@ version: 1
 name: mtu-hole
 about: >
   A link between two zones drops long packets and reports no error. Long datagrams are lost with all their
-  news, but connections use shorter segments. No member is suspected.
+  updates, but connections use shorter segments. No member is suspected.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: reorder-duplicate-storm
 about: >
-  Every second packet overtakes another one, and every third datagram arrives twice. Old news never replace
-  newer news in a view, and no member is declared dead.
+  Every second packet overtakes another one, and every third datagram arrives twice. Old updates never replace
+  newer ones in a view, and no member is declared dead.
 cost: quick
 duration: 90s
 nodes:

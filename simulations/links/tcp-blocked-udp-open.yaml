@@ -8,7 +8,7 @@ duration: 130s
 nodes:
   groups:
     - {name: first, count: 6}
-    - {name: newcomer, count: 1, start: {at: 30s}}
+    - {name: joiner, count: 1, start: {at: 30s}}
 timeline:
   - {id: stall, at: 15s, cut: {a: all, b: all, protocol: tcp}, for: 60s}
 expect:

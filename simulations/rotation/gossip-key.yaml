@@ -9,7 +9,7 @@ nodes:
   tls: true
   groups:
     - {name: cluster, count: 6}
-    - {name: newcomer, count: 1, start: {at: 80s}}
+    - {name: joiner, count: 1, start: {at: 80s}}
 timeline:
   - {id: rotation, at: 20s, rotate_keys: n2}
 expect:

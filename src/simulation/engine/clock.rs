@@ -167,8 +167,8 @@ impl fmt::Display for ClockChange {
             Self::Ahead(by) => write!(f, "jumps ahead by {by:?}"),
             Self::Back(by) => write!(f, "jumps back by {by:?}"),
             Self::Drift(ppm) => write!(f, "drifts by {ppm} ppm"),
-            Self::Freeze => f.write_str("stands still"),
-            Self::Synchronize => f.write_str("is set right"),
+            Self::Freeze => f.write_str("freezes"),
+            Self::Synchronize => f.write_str("is synchronized"),
         }
     }
 }

@@ -60,7 +60,7 @@ impl HostTable {
         assert!(owner.is_none(), "{} is taken", local.advertised);
         self.addresses.assign(local.advertised, node);
         let taken = self.ids.insert(local.id.as_str().into(), node).is_some();
-        assert!(!taken, "member {} is here already", local.id);
+        assert!(!taken, "member {} already exists", local.id);
         self.hosts.push(SimHost {
             clocks: NodeClocks::new(start),
             is_reachable: true,
@@ -210,7 +210,11 @@ impl IndexMut<NodeId> for HostTable {
 
 fn assert_tls_is_consistent(options: &MembershipOptions, trust: Option<&TlsContext>) {
     let is_consistent = options.certificate.is_some() == trust.is_some();
-    assert!(is_consistent, "{}: TLS on both counts", options.local.id);
+    assert!(
+        is_consistent,
+        "{}: TLS needs both a certificate and a TLS context",
+        options.local.id
+    );
 }
 
 /// One node: the data that outlive its processes, and the running process.

@@ -313,7 +313,7 @@ impl Network {
         if let Some(process) = self.world.hosts.process_mut(node) {
             process.processor.pause();
             self.world
-                .record_node_event(node, Some(ProcessState::Still), "stands still");
+                .record_node_event(node, Some(ProcessState::Paused), "pauses");
         }
     }
 
@@ -326,7 +326,7 @@ impl Network {
             return;
         };
         self.world
-            .record_node_event(node, Some(ProcessState::Up), "goes on");
+            .record_node_event(node, Some(ProcessState::Up), "resumes");
         if is_behind {
             self.world.serve(node)
         } else {

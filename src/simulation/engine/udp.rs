@@ -29,7 +29,7 @@ pub enum ForgeryKind {
     /// A repeated datagram of a member.
     Replayed,
     /// A datagram of a member with one wrong byte.
-    Spoiled,
+    Corrupted,
     /// The first part of a datagram of a member.
     Truncated,
 }
@@ -136,7 +136,7 @@ impl Attacker {
         let at = usize::try_from(self.rng.between(0, end)).ok()?;
         match forgery {
             ForgeryKind::Random | ForgeryKind::Replayed => {}
-            ForgeryKind::Spoiled => payload[at] ^= self.rng.byte() | 1,
+            ForgeryKind::Corrupted => payload[at] ^= self.rng.byte() | 1,
             ForgeryKind::Truncated => payload.truncate(at),
         }
         Some((from, payload))

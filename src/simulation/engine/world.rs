@@ -522,7 +522,7 @@ impl World {
         self.checker.reset_node(node);
         let text = match process_number {
             1 => "starts".to_owned(),
-            later => format!("starts life {later}"),
+            later => format!("starts process {later}"),
         };
         self.record_node_event(node, Some(ProcessState::Up), &text);
         if !std::mem::replace(&mut self.hosts[node].is_reachable, true) {

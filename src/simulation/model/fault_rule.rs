@@ -130,7 +130,7 @@ impl fmt::Display for FaultEffect {
         match self {
             Self::Cut => f.write_str("cut"),
             Self::Delay(latency) => write!(f, "delayed ({latency})"),
-            Self::Duplicate(rate) => write!(f, "doubled ({rate})"),
+            Self::Duplicate(rate) => write!(f, "duplicated ({rate})"),
             Self::Hold => f.write_str("held"),
             Self::Lose(loss) => write!(f, "lost ({loss})"),
             Self::Mtu(mtu) => write!(f, "lost beyond {mtu} bytes"),

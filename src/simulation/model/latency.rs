@@ -77,7 +77,7 @@ impl fmt::Display for Latency {
         let show = Duration::from_micros;
         match self.0 {
             LatencyDistribution::LogNormal { median, p99, .. } => {
-                write!(f, "{:?}, {:?} at worst in 100", show(median), show(p99))
+                write!(f, "{:?}, {:?} at p99", show(median), show(p99))
             }
             LatencyDistribution::Uniform { min, max } if min == max => write!(f, "{:?}", show(min)),
             LatencyDistribution::Uniform { min, max } => {

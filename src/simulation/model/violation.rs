@@ -37,72 +37,72 @@ macro_rules! invariants {
 invariants! {
     /// The version that a node has recorded for a live member is replaced only by a version that
     /// supersedes it.
-    VersionsNeverDecrease = "S1" versions_never_fall,
+    VersionsNeverDecrease = "S1" versions_never_decrease,
     /// A dead or left member becomes live again only in a higher incarnation or a later generation.
     /// After its tombstone has expired, an older version comes back only if another member reports
     /// it.
-    RevivalRequiresNewerVersion = "S2" no_member_returns_from_the_dead,
+    RevivalRequiresNewerVersion = "S2" revival_requires_newer_version,
     /// The member itself has issued every generation and incarnation that any node has seen.
-    OnlyOwnerIssuesVersions = "S3" only_the_owner_raises_its_own,
+    OnlyOwnerIssuesVersions = "S3" only_owner_issues_versions,
     /// The generation and incarnation of a running node never fall.
-    LocalVersionNeverDecreases = "S4" own_numbers_never_fall,
+    LocalVersionNeverDecreases = "S4" local_version_never_decreases,
     /// No node suspects itself, reports itself dead or sends datagrams to itself.
-    NodeNeverTargetsItself = "S5" nobody_talks_to_itself,
+    NodeNeverTargetsItself = "S5" node_never_targets_itself,
     /// If a node receives an accusation that its own version does not outrank, it has outranked it
     /// by the end of the step.
-    AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_at_once,
+    AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_immediately,
     /// A suspicion follows a probe that failed in the same step, a refused connection, or the
     /// report of another member. A death follows a suspicion, and the report of another member is
     /// not enough. Both concern a member that the node sees as live.
-    SuspicionAndDeathHaveCause = "S7" every_verdict_has_a_cause,
+    SuspicionAndDeathHaveCause = "S7" suspicion_and_death_have_cause,
     /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
     /// timeout apart. The suspicion has lasted between its floor and its ceiling, or the suspect's
     /// host has refused a connection.
-    DeathsFollowFinalCheck = "S8" deaths_follow_a_final_check,
+    DeathsFollowFinalCheck = "S8" deaths_follow_final_check,
     /// The score of local health stays within its bounds. It multiplies the time between probes by
     /// the score plus one. The probes after a roll call are out of turn and do not count.
-    LocalHealthScalesProbeInterval = "S9" local_health_stretches_probes,
+    LocalHealthScalesProbeInterval = "S9" local_health_scales_probe_interval,
     /// Only live members are probed. No member is probed over and over while others wait, except
     /// after a roll call. No member waits for longer than two rounds.
-    MembersAreProbedRoundRobin = "S10" members_are_probed_in_turn,
+    MembersAreProbedRoundRobin = "S10" members_are_probed_round_robin,
     /// The events that a node has reported to its application add up to its view.
-    EventsMatchView = "S11" events_add_up_to_the_view,
+    EventsMatchView = "S11" events_match_view,
     /// No datagram is longer than the agreed limit.
-    DatagramsRespectSizeLimit = "S12" datagrams_are_within_the_limit,
+    DatagramsRespectSizeLimit = "S12" datagrams_respect_size_limit,
     /// A datagram that is refused changes no view.
     RefusedDatagramsChangeNothing = "S13" refused_datagrams_change_nothing,
     /// All members have the same cluster name and the same security mode.
     MembersAreAdmissible = "S14" members_are_admissible,
     /// After all views agree, none has two live members at one address.
-    LiveAddressesAreUnique = "S15" one_address_leads_to_one_member,
+    LiveAddressesAreUnique = "S15" live_addresses_are_unique,
     /// A member that has left is not reported dead.
-    LeftMembersAreNotReportedDead = "S16" the_left_are_not_reported_dead,
+    LeftMembersAreNotReportedDead = "S16" left_members_are_not_reported_dead,
     /// No tombstone exists for longer than its lifetime.
-    TombstonesExpire = "S18" tombstones_are_forgotten,
+    TombstonesExpire = "S18" tombstones_expire,
     /// No node asks to be woken in the past, or over and over while time stands still.
-    NoSpuriousWakeups = "S20" nobody_is_woken_for_nothing,
+    NoSpuriousWakeups = "S20" no_spurious_wakeups,
     /// A node sends datagrams only to members that it has admitted.
     DatagramsGoToMembersOnly = "S21" datagrams_go_to_members_only,
     /// The answer to a refused datagram is no longer than that datagram. Otherwise an attacker
     /// could use a node to amplify traffic against others.
-    NoAmplification = "S22" nobody_amplifies,
+    NoAmplification = "S22" no_amplification,
     /// No update is sent more often than the number of members demands.
-    RetransmitsAreBounded = "S23" updates_are_sent_so_often,
+    RetransmitsAreBounded = "S23" retransmits_are_bounded,
     /// Every node that does not run is seen as live by no other node.
-    CrashesAreDetected = "L1" the_crashed_are_dead_everywhere,
+    CrashesAreDetected = "L1" crashes_are_detected,
     /// Every running node is seen as alive by all nodes that belong to its cluster, in its latest
     /// version.
-    ViewsConverge = "L3" views_agree_with_the_truth,
+    ViewsConverge = "L3" views_converge,
     /// No running node is seen in an earlier generation.
-    NewGenerationReplacesOld = "L6" a_new_life_replaces_the_old,
+    NewGenerationReplacesOld = "L6" new_generation_replaces_old,
     /// No update is still waiting to be sent.
-    GossipQueueEmpties = "L7" news_dies_down,
+    GossipQueueEmpties = "L7" gossip_queue_empties,
     /// The score of local health is back at 0.
     LocalHealthRecovers = "L8" local_health_recovers,
     /// The latest metadata of each running node are known to all nodes that belong to its cluster.
-    MetadataConverges = "L10" the_last_metadata_is_everywhere,
+    MetadataConverges = "L10" metadata_converges,
     /// Views that agree stay unchanged.
-    ViewsStayStable = "L9" nobody_flaps,
+    ViewsStayStable = "L9" views_stay_stable,
 }
 
 /// A broken promise.

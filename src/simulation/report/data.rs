@@ -33,9 +33,9 @@ pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
         // The planned length of the run. The page may show more.
         "length": micros(meta.duration),
         "end": end,
-        "broken": meta.failure.map(|failure| json!({
+        "failure": meta.failure.map(|failure| json!({
             "rule": failure.rule,
-            "what": failure.message,
+            "message": failure.message,
             "at": micros(failure.at),
             "node": failure.node.map(NodeId::index),
         })),
@@ -46,11 +46,11 @@ pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
         "curve": series.convergence,
         // Each entry has its time, its mark and its line.
         "entries": lines,
-        "entries_in_all": total_lines,
+        "entries_total": total_lines,
         // Each message has its time, sender, recipient, kind, length in bytes, and time of arrival
         // or null.
         "messages": messages,
-        "messages_in_all": total_messages,
+        "messages_total": total_messages,
     })
 }
 

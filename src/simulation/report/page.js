@@ -42,14 +42,14 @@ function valueAt(steps, at) {
 
 function header() {
   const verdict = byId("verdict");
-  verdict.textContent = data.broken ? "FAIL" : "PASS";
-  verdict.className = data.broken ? "fail" : "pass";
+  verdict.textContent = data.failure ? "FAIL" : "PASS";
+  verdict.className = data.failure ? "fail" : "pass";
   byId("title").textContent = data.title;
   byId("about").textContent = data.about;
-  if (data.broken) {
-    const where = data.broken.node === null ? "" : ` at ${nameOf(data.broken.node)}`;
+  if (data.failure) {
+    const where = data.failure.node === null ? "" : ` at ${nameOf(data.failure.node)}`;
     byId("broken").textContent =
-      `${data.broken.rule}, after ${seconds(data.broken.at)}${where}: ${data.broken.what}`;
+      `${data.failure.rule}, after ${seconds(data.failure.at)}${where}: ${data.failure.message}`;
     byId("broken").hidden = false;
     byId("failure").hidden = false;
   }
@@ -68,7 +68,7 @@ function header() {
 
 function legend() {
   const words = [["alive", "alive"], ["suspect", "suspect"], ["dead", "dead"], ["left", "left"],
-    ["unknown", "unknown"], ["down", "not running"], ["still", "paused"]];
+    ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"]];
   for (const [name, text] of words) {
     const item = make(byId("legend"), "li");
     make(item, "i", { class: name });
@@ -85,73 +85,73 @@ function layout() {
   const lanes = curve + curveHeight + 18;
   const span = Math.max(1, view.to - view.from);
   const x = (at) => left + (width - left - right) * (at - view.from) / span;
-  const at = (place) => view.from + span * (place - left) / (width - left - right);
+  const at = (pixel) => view.from + span * (pixel - left) / (width - left - right);
   return { width, lane, curve, lanes, x, at, bottom: lanes + lane * data.nodes.length };
 }
 
 function draw() {
   const chart = byId("chart");
-  const place = layout();
+  const geometry = layout();
   chart.replaceChildren();
-  const svg = make(chart, "svg", { height: place.bottom + 6, role: "img",
+  const svg = make(chart, "svg", { height: geometry.bottom + 6, role: "img",
     "aria-label": "Faults, convergence and a lane for each node over time" });
-  drawAxis(svg, place);
-  drawCurve(svg, place);
-  data.nodes.forEach((_, node) => drawLane(svg, place, node));
-  data.faults.forEach((fault) => drawFault(svg, place, fault));
-  drawBroken(svg, place);
-  drawMessages(svg, place);
-  listen(svg, place);
+  drawAxis(svg, geometry);
+  drawCurve(svg, geometry);
+  data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
+  data.faults.forEach((fault) => drawFault(svg, geometry, fault));
+  drawFailure(svg, geometry);
+  drawMessages(svg, geometry);
+  listen(svg, geometry);
   byId("window").textContent = `${seconds(Math.round(view.from))} – ${seconds(Math.round(view.to))}`;
   list();
 }
 
-function drawAxis(svg, place) {
+function drawAxis(svg, geometry) {
   const span = view.to - view.from;
   const rough = span / 10, power = 10 ** Math.floor(Math.log10(rough));
   const tick = [1, 2, 5, 10].map((times) => times * power).find((size) => size >= rough);
   for (let at = Math.ceil(view.from / tick) * tick; at <= view.to; at += tick) {
-    make(svg, "line", { class: "axis", x1: place.x(at), x2: place.x(at), y1: 16, y2: place.bottom });
-    if (place.x(at) < place.width - 60) {
-      make(svg, "text", { class: "dim", x: place.x(at) + 3, y: 12 }, seconds(Math.round(at)));
+    make(svg, "line", { class: "axis", x1: geometry.x(at), x2: geometry.x(at), y1: 16, y2: geometry.bottom });
+    if (geometry.x(at) < geometry.width - 60) {
+      make(svg, "text", { class: "dim", x: geometry.x(at) + 3, y: 12 }, seconds(Math.round(at)));
     }
   }
 }
 
-function drawFault(svg, place, fault) {
+function drawFault(svg, geometry, fault) {
   const to = fault.to ?? data.end;
   if (to < view.from || fault.from > view.to) return;
-  const from = Math.max(left, place.x(fault.from));
-  const width = Math.max(2, Math.min(place.width - right, place.x(to)) - from);
+  const from = Math.max(left, geometry.x(fault.from));
+  const width = Math.max(2, Math.min(geometry.width - right, geometry.x(to)) - from);
   const y = 20 + 16 * fault.row;
   const bar = make(svg, "rect", { class: "bar", x: from, y, width, height: 13, rx: 2 });
   make(bar, "title", {}, `${fault.text}, ${seconds(fault.from)} to ${fault.to === null ? "the end" : seconds(to)}`);
-  if (from + 4 + letterWidth * fault.text.length < place.x(nextInRow.get(fault))) make(svg, "text", { x: from + 4, y: y + 11 }, fault.text);
+  if (from + 4 + letterWidth * fault.text.length < geometry.x(nextInRow.get(fault))) make(svg, "text", { x: from + 4, y: y + 11 }, fault.text);
   const touched = fault.nodes.length ? fault.nodes : [...data.nodes.keys()];
   for (const node of data.nodes.length > 200 ? [] : touched) {
-    make(svg, "rect", { class: "band", x: from, y: place.lanes + place.lane * node, width, height: place.lane });
+    make(svg, "rect", { class: "band", x: from, y: geometry.lanes + geometry.lane * node, width, height: geometry.lane });
   }
 }
 
-function drawCurve(svg, place) {
-  const y = (share) => place.curve + curveHeight * (1 - share);
-  make(svg, "text", { class: "dim", x: 4, y: place.curve + curveHeight / 2 }, "correct views");
+function drawCurve(svg, geometry) {
+  const y = (share) => geometry.curve + curveHeight * (1 - share);
+  make(svg, "text", { class: "dim", x: 4, y: geometry.curve + curveHeight / 2 }, "correct views");
   for (const share of [0, 1]) {
-    make(svg, "line", { class: "axis", x1: left, x2: place.width - right, y1: y(share), y2: y(share) });
+    make(svg, "line", { class: "axis", x1: left, x2: geometry.width - right, y1: y(share), y2: y(share) });
     make(svg, "text", { class: "dim", x: left - 38, y: y(share) + 4 }, `${100 * share} %`);
   }
   let path = `M${left},${y(valueAt(data.curve, view.from)[1])}`;
   for (const [at, share] of data.curve) {
-    if (at > view.from && at <= view.to) path += `H${place.x(at)}V${y(share)}`;
+    if (at > view.from && at <= view.to) path += `H${geometry.x(at)}V${y(share)}`;
   }
-  make(svg, "path", { class: "curve", d: `${path}H${place.width - right}` });
+  make(svg, "path", { class: "curve", d: `${path}H${geometry.width - right}` });
 }
 
-function drawLane(svg, place, node) {
-  const top = place.lanes + place.lane * node, height = place.lane - (place.lane > 4 ? 3 : 0);
-  if (place.lane >= 8 || node % 50 === 0) {
+function drawLane(svg, geometry, node) {
+  const top = geometry.lanes + geometry.lane * node, height = geometry.lane - (geometry.lane > 4 ? 3 : 0);
+  if (geometry.lane >= 8 || node % 50 === 0) {
     const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
-      y: top + Math.min(14, height + 4), "font-size": place.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
+      y: top + Math.min(14, height + 4), "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
     const choose = () => { view.node = view.node === node ? null : node; draw(); };
     name.addEventListener("click", choose);
     name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
@@ -159,13 +159,13 @@ function drawLane(svg, place, node) {
   const paths = Object.fromEntries(states.map((state) => [state, ""]));
   eachSpan(data.lanes[node], (from, to, step) => {
     const known = step[1].reduce((sum, count) => sum + count, 0);
-    const watchers = Math.max(known, watchersAt(from, node));
-    const counts = [...step[1], watchers - known];
+    const observers = Math.max(known, observersAt(from, node));
+    const counts = [...step[1], observers - known];
     let y = top;
     counts.forEach((count, state) => {
       if (!count) return;
-      const part = height * count / watchers;
-      paths[states[state]] += `M${place.x(from)},${y}H${place.x(to)}v${part}H${place.x(from)}z`;
+      const part = height * count / observers;
+      paths[states[state]] += `M${geometry.x(from)},${y}H${geometry.x(to)}v${part}H${geometry.x(from)}z`;
       y += part;
     });
   });
@@ -173,13 +173,13 @@ function drawLane(svg, place, node) {
   eachSpan(data.activities[node], (from, to, step) => {
     if (step[1] === "up") return;
     const half = step[1] === "down" ? height : height / 2;
-    make(svg, "rect", { class: step[1], x: place.x(from), y: top + height - half,
-      width: Math.max(1, place.x(to) - place.x(from)), height: half, "fill-opacity": step[1] === "down" ? .55 : 1 });
+    make(svg, "rect", { class: step[1], x: geometry.x(from), y: top + height - half,
+      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: half, "fill-opacity": step[1] === "down" ? .55 : 1 });
   });
 }
 
 /* Returns the number of other nodes that are running. */
-function watchersAt(at, node) {
+function observersAt(at, node) {
   return data.activities.reduce((sum, steps, other) =>
     sum + (other !== node && valueAt(steps, at)[1] !== "down" ? 1 : 0), 0);
 }
@@ -193,64 +193,64 @@ function eachSpan(steps, take) {
   }
 }
 
-function drawBroken(svg, place) {
-  if (!data.broken || data.broken.at < view.from || data.broken.at > view.to) return;
-  const x = place.x(data.broken.at);
-  const line = make(svg, "line", { class: "broken", id: "broken-line", x1: x, x2: x, y1: 16, y2: place.bottom });
+function drawFailure(svg, geometry) {
+  if (!data.failure || data.failure.at < view.from || data.failure.at > view.to) return;
+  const x = geometry.x(data.failure.at);
+  const line = make(svg, "line", { class: "broken", id: "broken-line", x1: x, x2: x, y1: 16, y2: geometry.bottom });
   make(line, "title", {}, byId("broken").textContent);
 }
 
-function drawMessages(svg, place) {
+function drawMessages(svg, geometry) {
   const count = byId("message-count");
   byId("messages").disabled = !data.messages.length;
   if (!data.messages.length) { count.textContent = "No messages were recorded."; return; }
   if (!view.messages) { count.textContent = ""; return; }
   const inView = data.messages.filter(([at]) => at >= view.from && at <= view.to)
     .filter(([, from, to]) => view.node === null || from === view.node || to === view.node);
-  const missing = data.messages_in_all - data.messages.length;
+  const missing = data.messages_total - data.messages.length;
   const earlier = missing ? `; the first ${missing} of the run are not on this page` : "";
   if (inView.length > messagesDrawn) {
     count.textContent = `${inView.length} messages in this part. Zoom in to fewer than ${messagesDrawn} to see them${earlier}`;
     return;
   }
   count.textContent = `${inView.length} messages in this part${earlier}`;
-  const y = (node) => place.lanes + place.lane * (node + .4);
+  const y = (node) => geometry.lanes + geometry.lane * (node + .4);
   for (const [at, from, to, kind, length, arrives] of inView) {
     const isLost = arrives === null, end = isLost ? at + (view.to - view.from) / 100 : arrives;
-    const line = make(svg, "line", { class: isLost ? "message lost" : "message", x1: place.x(at), y1: y(from),
-      x2: place.x(end), y2: isLost ? (y(from) + y(to)) / 2 : y(to) });
+    const line = make(svg, "line", { class: isLost ? "message lost" : "message", x1: geometry.x(at), y1: y(from),
+      x2: geometry.x(end), y2: isLost ? (y(from) + y(to)) / 2 : y(to) });
     make(line, "title", {}, `${kind}, ${length} bytes, ${nameOf(from)} to ${nameOf(to)}` +
       `, sent at ${seconds(at)}${isLost ? ", did not arrive" : `, arrived at ${seconds(arrives)}`}`);
   }
 }
 
-/* Dragging selects a part of the run. Moving the pointer shows details of the place below it. */
-function listen(svg, place) {
+/* Dragging selects a part of the run. Moving the pointer shows details of the position below it. */
+function listen(svg, geometry) {
   let start = null, selection = null;
-  const placeOf = (event) => {
+  const pointerX = (event) => {
     const box = svg.getBoundingClientRect();
-    return Math.min(place.width - right, Math.max(left, (event.clientX - box.left) * place.width / box.width));
+    return Math.min(geometry.width - right, Math.max(left, (event.clientX - box.left) * geometry.width / box.width));
   };
-  svg.setAttribute("viewBox", `0 0 ${place.width} ${place.bottom + 6}`);
+  svg.setAttribute("viewBox", `0 0 ${geometry.width} ${geometry.bottom + 6}`);
   svg.addEventListener("pointerdown", (event) => {
     if (event.target.classList.contains("name")) return;
-    start = placeOf(event);
-    selection = make(svg, "rect", { class: "selection", x: start, y: 16, width: 0, height: place.bottom - 16 });
+    start = pointerX(event);
+    selection = make(svg, "rect", { class: "selection", x: start, y: 16, width: 0, height: geometry.bottom - 16 });
   });
   svg.addEventListener("pointermove", (event) => {
-    const now = placeOf(event);
+    const now = pointerX(event);
     if (selection) {
       selection.setAttribute("x", Math.min(start, now));
       selection.setAttribute("width", Math.abs(now - start));
     }
     const box = svg.getBoundingClientRect();
-    const row = (event.clientY - box.top) * (place.bottom + 6) / box.height - place.lanes;
-    point(place.at(now), Math.floor(row / place.lane));
+    const row = (event.clientY - box.top) * (geometry.bottom + 6) / box.height - geometry.lanes;
+    point(geometry.at(now), Math.floor(row / geometry.lane));
   });
   svg.addEventListener("pointerup", (event) => {
     if (start === null) return;
-    const now = placeOf(event);
-    if (Math.abs(now - start) > 4) show(place.at(Math.min(start, now)), place.at(Math.max(start, now)));
+    const now = pointerX(event);
+    if (Math.abs(now - start) > 4) show(geometry.at(Math.min(start, now)), geometry.at(Math.max(start, now)));
     else selection.remove();
     start = selection = null;
   });
@@ -261,7 +261,7 @@ function point(at, node) {
   let text = `${seconds(Math.round(at))}: ${(100 * valueAt(data.curve, at)[1]).toFixed(1)} % of views are correct`;
   if (node >= 0 && node < data.nodes.length) {
     const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
-    const activity = { up: "running", down: "not running", still: "paused" }[valueAt(data.activities[node], at)[1]];
+    const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
     text += `; ${nameOf(node)} is ${activity}; others see it as: ${alive} alive, ${suspect} suspect, ${dead} dead, ${gone} left`;
   }
   byId("pointer").textContent = text;
@@ -274,7 +274,7 @@ function list() {
   const lines = data.entries.filter(([at, , line]) => at >= view.from && at <= view.to &&
     (!word || line.toLowerCase().includes(word)) && isAbout(line));
   const shown = lines.slice(0, linesShown);
-  const more = data.entries_in_all - data.entries.length;
+  const more = data.entries_total - data.entries.length;
   byId("shown").textContent = `${shown.length} of ${lines.length} lines in this part` +
     (more > 0 ? `; ${more} early changes of views are not on this page` : "");
   byId("entries").replaceChildren();
@@ -299,7 +299,7 @@ function move(share) {
   show(view.from + by, view.to + by);
 }
 
-function aroundFailure() { show(data.broken.at - 5e6, data.broken.at + 1e6); }
+function aroundFailure() { show(data.failure.at - 5e6, data.failure.at + 1e6); }
 
 const actions = {
   all: () => show(whole.from, whole.to), failure: aroundFailure,
@@ -315,17 +315,17 @@ byId("filter").addEventListener("input", list);
 window.addEventListener("resize", draw);
 
 /* The address can select a part of the run, and can show messages, such as #from=1.5&to=2&messages. */
-function obeyAddress() {
+function applyUrlHash() {
   const wanted = new URLSearchParams(location.hash.slice(1));
   view.messages = byId("messages").checked = wanted.has("messages");
   if (wanted.has("from") || wanted.has("to")) {
     show(1e6 * (wanted.get("from") ?? 0), wanted.has("to") ? 1e6 * wanted.get("to") : data.end);
   } else draw();
 }
-window.addEventListener("hashchange", obeyAddress);
+window.addEventListener("hashchange", applyUrlHash);
 
 header();
 legend();
-if (data.broken) aroundFailure();
-if (location.hash || !data.broken) obeyAddress();
+if (data.failure) aroundFailure();
+if (location.hash || !data.failure) applyUrlHash();
 document.documentElement.dataset.drawn = "yes";

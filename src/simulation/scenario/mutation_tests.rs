@@ -71,7 +71,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
         ),
         (
             Io(&[Output(drop_ping_reqs)]),
-            &["links/one-way-pair-with-helpers"],
+            &["links/one-way-pair-with-relays"],
         ),
         (
             Io(&[Output(claim_first_cluster_origin)]),
@@ -89,7 +89,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "links/egress-loss-80pct",
                 "links/firewall-rejects",
                 "links/firewall-rewritten",
-                "links/jam",
+                "links/held-packets",
                 "links/one-bad-link",
                 "links/one-way-in-loss",
                 "links/uniform-loss-10pct",
@@ -102,7 +102,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "slowness/lifeguard-threshold",
                 "slowness/pause-one-long",
                 "slowness/pause-quarter",
-                "slowness/pause-while-in-doubt",
+                "slowness/pause-while-suspected",
             ],
         ),
         (
@@ -125,7 +125,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
         ),
         (
             Io(&[Output(forward_garbage)]),
-            &["hostility/noise-from-outside"],
+            &["attacks/random-datagrams"],
         ),
         (
             Io(&[Output(drop_tcp_probes)]),
@@ -136,7 +136,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
             &[
                 "basics/contact-point-starts-last",
                 "basics/whole-cluster-restart",
-                "partitions/born-apart",
+                "partitions/start-partitioned",
                 "partitions/contact-points-cut-off",
                 "partitions/everyone-alone",
                 "partitions/isolate-one-long",
@@ -145,7 +145,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "partitions/partition-minority",
                 "partitions/partition-thirds",
                 "partitions/switch-restarts-twice",
-                "outages/parted-stopped-and-vanished",
+                "outages/partitioned-stopped-and-vanished",
             ],
         ),
         (
@@ -169,7 +169,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
             &[
                 "admission/moves-to-another-address",
                 "basics/crash-restart-before-suspicion",
-                "basics/restart-after-long-life",
+                "basics/restart-after-long-uptime",
                 "basics/rolling-restart",
                 "chaos/chaos-small",
                 "chaos/churn-30pct-per-minute",
@@ -208,7 +208,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
             Case(use_default_validity),
             &[
                 "admission/certificate-expires-mid-run",
-                "admission/certificate-of-tomorrow",
+                "admission/certificate-not-yet-valid",
                 "admission/expired-certificate",
                 "clocks/contact-two-minutes-behind",
             ],
@@ -219,7 +219,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "admission/two-clusters-side-by-side",
                 "admission/wrong-cluster-id",
                 "admission/wrong-cluster-name",
-                "outages/who-has-the-majority",
+                "outages/quorum-status",
             ],
         ),
         (
@@ -227,8 +227,8 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
             &[
                 "admission/plaintext-cluster-refuses-tls",
                 "admission/tls-cluster-refuses-plaintext",
-                "hostility/replayed-datagrams",
-                "hostility/tampered-datagrams",
+                "attacks/replayed-datagrams",
+                "attacks/tampered-datagrams",
                 "partitions/half-restarted",
                 "partitions/restart-cut-off-tls",
             ],
@@ -241,7 +241,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "rotation/certificates-renewed-in-time",
                 "rotation/old-authority-dropped-too-early",
                 "rotation/one-secret-for-all",
-                "rotation/restart-in-the-midst",
+                "rotation/restart-during-rotation",
             ],
         ),
         (
@@ -385,7 +385,7 @@ fn mutation_error(loaded: &LoadedScenario, mutation: Mutation) -> Option<String>
         return Some(format!("{name} passes in spite of its fault"));
     };
     if !detected.rule.starts_with("expect.") {
-        return Some(format!("{name} does not expect otherwise: {detected}"));
+        return Some(format!("{name} fails outside its expectations: {detected}"));
     }
     println!("{name}: {detected}");
     let case = loaded.case(detected.seed);
@@ -408,7 +408,7 @@ directories! {
     basic_scenarios_detect_mutations: "basics", Quick;
     chaos_scenarios_detect_mutations: "chaos", Quick;
     clock_scenarios_detect_mutations: "clocks", Quick;
-    attack_scenarios_detect_mutations: "hostility", Quick;
+    attack_scenarios_detect_mutations: "attacks", Quick;
     link_scenarios_detect_mutations: "links", Quick;
     partition_scenarios_detect_mutations: "partitions", Quick;
     outage_scenarios_detect_mutations: "outages", Quick;

@@ -70,7 +70,7 @@ fn scenario_checks_liveness_after_last_fault() {
             ][..],
             "L8 local_health_recovers",
         ),
-        (&[Output(change_metadata_forever)], "L9 nobody_flaps"),
+        (&[Output(change_metadata_forever)], "L9 views_stay_stable"),
     ] {
         let mut runner = SimRunner::new(&case).with_interference(faults);
         let failure = run(&case, &mut runner).failure;
@@ -371,7 +371,7 @@ fn shrink_minimizes_invariant_violation() {
     let case = parse(&text).unwrap().case(1);
     let failing = |case: &ScenarioCase| RunOutcome {
         failure: (case.scenario.timeline.len() == 1).then(|| ScenarioFailure {
-            rule: "S1 versions_never_fall".to_owned(),
+            rule: "S1 versions_never_decrease".to_owned(),
             at: Duration::from_secs(7),
             node: None,
             message: "planted".to_owned(),

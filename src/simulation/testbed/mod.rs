@@ -136,9 +136,9 @@ impl Testbed {
         let node = self.id_of(id);
         self.processes.set_paused(node, is_paused);
         let (activity, text) = if is_paused {
-            (ProcessState::Still, "stands still")
+            (ProcessState::Paused, "pauses")
         } else {
-            (ProcessState::Up, "goes on")
+            (ProcessState::Up, "resumes")
         };
         self.network.lock().record_activity(node, activity, text);
     }

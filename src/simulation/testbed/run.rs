@@ -45,7 +45,7 @@ pub fn for_each_seed(
 ) {
     assert!(
         Handle::try_current().is_err(),
-        "`each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
+        "`for_each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
     );
     let seeds: Vec<u64> = match env::var(SEED_VAR) {
         Ok(seed) => vec![seed.parse().expect("PHALANX_SEED is a number")],

@@ -175,7 +175,7 @@ fn new_generation_never_shows_stale_metadata() {
             seen += 1;
         }
     }
-    assert!(seen > 0, "the new life is seen");
+    assert!(seen > 0, "the new generation is seen");
 }
 
 #[test]

@@ -127,7 +127,7 @@ pub enum ProcessState {
     /// No process is running.
     Down,
     /// Its process is paused.
-    Still,
+    Paused,
     /// Its process is running.
     Up,
 }

@@ -46,20 +46,20 @@ impl Transcript {
     }
 
     fn format_change(&self, change: &StateChange) -> String {
-        let name = |node: Option<_>| node.map_or("a stranger", |node| self.name_of(node));
+        let name = |node: Option<_>| node.map_or("an unknown member", |node| self.name_of(node));
         let cause = match change.cause {
             ChangeCause::Accused(by) => format!("accused by {}", name(by)),
-            ChangeCause::DeclaredDead(by) => format!("condemned by {}", name(by)),
+            ChangeCause::DeclaredDead(by) => format!("declared dead by {}", name(by)),
             ChangeCause::Joined => "joined".to_owned(),
             ChangeCause::Left => "left".to_owned(),
             ChangeCause::ProbeFailed => "probe failed".to_owned(),
             ChangeCause::Refuted => "refuted".to_owned(),
-            ChangeCause::Replaced => "replaced by a later life".to_owned(),
+            ChangeCause::Replaced => "replaced by a later generation".to_owned(),
             ChangeCause::SuspicionExpired => "suspicion expired".to_owned(),
             ChangeCause::Updated => "updated".to_owned(),
         };
         let reported_by = match change.reported_by {
-            Some(sender) => format!(" (told by {})", self.name_of(sender)),
+            Some(sender) => format!(" (reported by {})", self.name_of(sender)),
             None => String::new(),
         };
         // A generation is shown as the time at which it began, because its number is that time in
@@ -94,7 +94,7 @@ impl Transcript {
 
     fn format_refusal(&self, refusal: &RefusalEntry) -> String {
         let verb = match refusal.kind {
-            RefusalKind::Join => "is not let in by",
+            RefusalKind::Join => "has its join refused by",
             RefusalKind::ByNode => "refuses",
             RefusalKind::ByPeer => "is refused by",
         };
@@ -161,7 +161,7 @@ mod tests {
         };
         transcript.push(fault(begins));
         transcript.push(fault(FaultPhase::Ends));
-        transcript.record_node_event(at, b, None, "starts life 2");
+        transcript.record_node_event(at, b, None, "starts process 2");
         transcript.record_change(StateChange {
             at,
             observer: a,
@@ -191,8 +191,8 @@ mod tests {
                 "seed 7",
                 "    0.000000 -- fault 0 begins: cut",
                 "    0.000000 -- fault 0 ends",
-                "   12.345000 b: starts life 2",
-                "   12.345000 a: b was alive, is suspect (incarnation 2, begun at 0.005 s), accused by a (told by b)",
+                "   12.345000 b: starts process 2",
+                "   12.345000 a: b was alive, is suspect (incarnation 2, begun at 0.005 s), accused by a (reported by b)",
                 "   12.345000 b: ping of 9 bytes to a, lost",
             ]
         );

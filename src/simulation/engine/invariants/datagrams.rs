@@ -30,7 +30,7 @@ pub(super) fn recipient_is_other_node(
     Invariant::NodeNeverTargetsItself.require(is_other, to_itself)?;
     let was_assigned = hosts.nodes_ever_at(to).next().is_some();
     Invariant::DatagramsGoToMembersOnly.require(was_assigned, || {
-        let seen = format!("one to {to}, where nobody ever was");
+        let seen = format!("one to {to}, which no node ever had");
         ("datagrams to members", seen)
     })
 }
@@ -39,8 +39,7 @@ pub(super) fn recipient_is_other_node(
 /// number of bytes that it may still send.
 pub(super) fn no_amplification(budget: &mut usize, len: usize) -> Result<(), InvariantFailure> {
     Invariant::NoAmplification.require(len <= *budget, || {
-        let expected =
-            format!("at most {budget} bytes more in answer to a datagram that is refused");
+        let expected = format!("at most {budget} bytes more in reply to a refused datagram");
         (expected, format!("{len} bytes"))
     })?;
     *budget -= len;

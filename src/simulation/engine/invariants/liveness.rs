@@ -161,6 +161,7 @@ fn local_health_recovers(score: u32) -> Result<(), InvariantFailure> {
 
 /// Checks that no update is still waiting to be sent.
 fn gossip_queue_empties(waiting: usize) -> Result<(), InvariantFailure> {
-    Invariant::GossipQueueEmpties
-        .require(waiting == 0, || ("no news", format!("{waiting} updates")))
+    Invariant::GossipQueueEmpties.require(waiting == 0, || {
+        ("no queued updates", format!("{waiting} updates"))
+    })
 }

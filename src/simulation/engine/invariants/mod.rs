@@ -19,7 +19,7 @@
 //! | S19 | determinism | by comparing two runs of one seed |
 //! | S20 | no needless wakeup | when a node is woken, or says when to wake it (`step`) |
 //! | L1, L3, L6–L10 | completeness, convergence, later generations, quiet, recovery, stability, metadata | by [`Network::heal_and_check`](crate::Network::heal_and_check) (`liveness`); L4 and L5 are L3 after a cut and after a join |
-//! | L2, L11 | accuracy, and endurance on two-hop paths | by the expectations of scenarios, because they depend on the faults: `no_false_positives` in `links/wan-two-zones`, and `never` in `links/one-way-pair-with-helpers`, which fails if no relay is asked |
+//! | L2, L11 | accuracy, and endurance on two-hop paths | by the expectations of scenarios, because they depend on the faults: `no_false_positives` in `links/wan-two-zones`, and `never` in `links/one-way-pair-with-relays`, which fails if no relay is asked |
 
 mod checker;
 mod datagrams;

@@ -58,7 +58,7 @@ pub(super) fn wakeup_is_not_in_past(
         Some(at) if at < now && process.processor.timers_enabled() => {
             let late = now.saturating_since(at);
             Err(Invariant::NoSpuriousWakeups
-                .failure("a wakeup to come", format!("one {late:?} ago")))
+                .failure("a future wakeup", format!("one {late:?} ago")))
         }
         _ => Ok(()),
     }
@@ -73,7 +73,7 @@ pub(super) fn no_spurious_wakeups(
     let is_within_limit = history.count_wakeup(now) <= WAKEUPS_MAX;
     Invariant::NoSpuriousWakeups.require(is_within_limit, || {
         let seen = format!("{WAKEUPS_MAX} in one microsecond");
-        ("time to go on between wakeups", seen)
+        ("time to pass between wakeups", seen)
     })
 }
 

@@ -51,7 +51,7 @@ fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
         let reported = subject.is_some_and(|subject| audit.history.flapping.contains(&subject));
         if reported != member.is_flapping() {
             let [reported, actual] =
-                [reported, !reported].map(|is| if is { "unstable" } else { "not unstable" });
+                [reported, !reported].map(|is| if is { "flapping" } else { "not flapping" });
             return Err(invariant.failure(actual, reported).about(subject));
         }
         live += usize::from(version.state.is_live());
@@ -77,7 +77,7 @@ fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
     invariant.require(live == reported, || {
         (
             format!("{live} live members"),
-            format!("{reported} told of"),
+            format!("{reported} reported"),
         )
     })
 }

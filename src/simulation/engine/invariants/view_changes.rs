@@ -54,7 +54,8 @@ pub(super) fn check(change: &ViewChange<'_>) -> Vec<InvariantFailure> {
 /// Checks that a node reports nothing about itself.
 fn node_never_targets_itself(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
     let is_other = change.observer != change.subject;
-    Invariant::NodeNeverTargetsItself.require(is_other, || ("news of others", "news of itself"))
+    Invariant::NodeNeverTargetsItself
+        .require(is_other, || ("events about others", "events about itself"))
 }
 
 /// Checks that the member itself has issued the generation and incarnation that the observer sees.
@@ -140,7 +141,7 @@ fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), Invaria
     let state = change.previous.map(|previous| previous.version.state);
     let failed = change.process.membership.swim().stats().probes_failed;
     let (is_caused, expected) = match change.cause {
-        ChangeCause::Accused(_) => (change.has_external_cause, "somebody's word"),
+        ChangeCause::Accused(_) => (change.has_external_cause, "an accusation by another member"),
         ChangeCause::DeclaredDead(_) => (false, "a suspicion of its own"),
         ChangeCause::ProbeFailed => {
             let is_refused = change.history.refused.contains(&change.subject);
@@ -165,7 +166,7 @@ fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), Invaria
     };
     let invariant = Invariant::SuspicionAndDeathHaveCause;
     invariant.require(state.is_some_and(MemberState::is_live), || {
-        ("a verdict on a live member", change.to.to_string())
+        ("an accusation of a live member", change.to.to_string())
     })?;
     invariant.require(is_caused, || {
         (expected, format!("{} without it", change.to))

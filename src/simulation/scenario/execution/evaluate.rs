@@ -284,7 +284,7 @@ impl<'c> ExpectationEvaluator<'c> {
             ("finally", finally.collect::<Vec<_>>()),
         ] {
             if let Some(index) = evaluated.iter().position(|is_evaluated| !is_evaluated) {
-                let message = "the run ends before this is judged".to_owned();
+                let message = "the run ends before this is evaluated".to_owned();
                 return Err(self.failure(list, index, duration, (None, message)));
             }
         }
@@ -340,7 +340,7 @@ impl<'c> ExpectationEvaluator<'c> {
                     (!state.matches(seen)).then(|| describe_state(observer, subject, seen))
                 })
             }
-            StatePredicate::Standing(ExpectedQuorum { who, status }) => {
+            StatePredicate::Quorum(ExpectedQuorum { who, status }) => {
                 let mut found = self
                     .nodes(who)
                     .iter()
@@ -349,17 +349,17 @@ impl<'c> ExpectationEvaluator<'c> {
                 let found = found.map_or("unknown", QuorumStatus::as_str);
                 Some((
                     Some(node),
-                    format!("the standing of n{} is {found}", node_number(node)),
+                    format!("the quorum status of n{} is {found}", node_number(node)),
                 ))
             }
             StatePredicate::Stopped(who) => running(who, false),
-            StatePredicate::Unstable(who) => {
+            StatePredicate::Flapping(who) => {
                 self.find_counterexample(who, None, runner, |observer, subject| {
                     let is_marked = runner.is_flapping(observer, subject);
                     let observer = node_number(observer);
                     let subject = node_number(subject);
                     (!is_marked)
-                        .then(|| format!("n{observer} does not mark n{subject} as unstable"))
+                        .then(|| format!("n{observer} does not mark n{subject} as flapping"))
                 })
             }
             StatePredicate::Views(views) => self.find_wrong_view(*views, runner),

@@ -79,7 +79,7 @@ pub(crate) fn expand_fault(
             None,
             vec![FaultEffect::Cut],
         ),
-        FaultSpec::Jam(LinkDirection { from, to }) => {
+        FaultSpec::Hold(LinkDirection { from, to }) => {
             add_rules(direction(from, to), None, vec![FaultEffect::Hold])
         }
         FaultSpec::Leave(_) => now(FaultAction::Leave(nodes)),

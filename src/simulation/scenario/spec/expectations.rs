@@ -85,11 +85,11 @@ pub enum StatePredicate {
     Seen(ExpectedState),
     /// Nodes know whether they are with the majority of the voters. The voters are the first
     /// `clusterSize` nodes.
-    Standing(ExpectedQuorum),
+    Quorum(ExpectedQuorum),
     /// The processes of these nodes do not run.
     Stopped(NodeSelector),
     /// All others mark these members as unstable.
-    Unstable(NodeSelector),
+    Flapping(NodeSelector),
     /// The views of all running nodes are right.
     Views(ExpectedViews),
 }
@@ -276,9 +276,9 @@ impl Expectations {
                 | StatePredicate::Seen(ExpectedState { who, by, .. }) => [Some(who), by.as_mut()],
                 StatePredicate::Refused(ExpectedRefusal { who, .. })
                 | StatePredicate::Running(who)
-                | StatePredicate::Standing(ExpectedQuorum { who, .. })
+                | StatePredicate::Quorum(ExpectedQuorum { who, .. })
                 | StatePredicate::Stopped(who)
-                | StatePredicate::Unstable(who) => [Some(who), None],
+                | StatePredicate::Flapping(who) => [Some(who), None],
                 StatePredicate::GossipKeys(_) | StatePredicate::Views(_) => [None, None],
             };
             sets.into_iter().flatten().map(move |set| (line, set))

@@ -35,7 +35,7 @@ pub enum FaultSpec {
     /// Each of these nodes is cut off from all other nodes.
     Isolate(NodeSelector),
     /// Packets wait, and arrive afterwards.
-    Jam(LinkDirection),
+    Hold(LinkDirection),
     /// Nodes leave the cluster and stop. Afterwards, they start again.
     Leave(NodeSelector),
     /// Links change.
@@ -276,7 +276,7 @@ impl FaultSpec {
             | Self::Slow(SlowdownSpec { nodes, .. })
             | Self::Start(LateStartSpec { nodes, .. }) => vec![nodes],
             Self::Cut(CutSpec { a, b, .. }) | Self::Reject(CutSpec { a, b, .. }) => vec![a, b],
-            Self::Jam(LinkDirection { from, to })
+            Self::Hold(LinkDirection { from, to })
             | Self::Oneway(LinkDirection { from, to })
             | Self::Link(LinkSpec { from, to, .. }) => [from, to].into_iter().flatten().collect(),
             Self::Partition(sets) => sets.iter_mut().collect(),

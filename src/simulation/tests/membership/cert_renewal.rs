@@ -122,7 +122,7 @@ fn untrusted_member_is_dropped_until_trusted_again() {
     assert_eq!(
         network.state_seen_by(nodes[1], nodes[2]),
         own,
-        "others believe it"
+        "others trust it"
     );
     assert_eq!(network.state_seen_by(nodes[1], nodes[0]), own);
 

@@ -124,7 +124,7 @@ fn member_refuses_to_join_through_impostor() {
 #[test]
 fn member_shares_no_state_with_impostor() {
     let jobs: [(&str, MemberAction); 3] = [
-        ("push-pull", |mut member, _| {
+        ("sync", |mut member, _| {
             member.sync(&plain_options(3).local.id);
         }),
         ("gossip", |mut member, _| {

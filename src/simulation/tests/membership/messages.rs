@@ -106,7 +106,7 @@ fn message_link_closes_when_membership_ends() {
             network.run_for(secs(5)).unwrap();
         }),
         (
-            "it begins another life",
+            "it starts a new generation",
             RefusalCode::ConnectionClosed,
             |network, node| {
                 network.restart(node);
@@ -114,7 +114,7 @@ fn message_link_closes_when_membership_ends() {
             },
         ),
         (
-            "it is not believed any more",
+            "it is no longer trusted",
             RefusalCode::UnknownIssuer,
             |network, _| {
                 let survivor = network.nodes()[0];

@@ -31,7 +31,7 @@ fn forgotten_member_is_removed_but_can_rejoin() {
     let took = network.run_until(secs(10), TEN_MS, is_gone).unwrap();
     assert!(took.is_some(), "{}", network.transcript());
     network.run_for(secs(60)).unwrap();
-    assert!(is_gone(&network), "a push-pull brought it back");
+    assert!(is_gone(&network), "a sync brought it back");
     network.start(nodes[2]);
     complete_within(&mut network, secs(30));
 }

@@ -46,7 +46,7 @@ fn port_check_reports_open_refused_or_silent() {
     use PortState::{NoResponse, Open, Refused};
     let cases: [(&str, PrepareNetwork, (PortState, u128)); 10] = [
         ("a process listens", |_, _| {}, (Open, 20)),
-        ("it stands still", |net, [_, to]| net.pause(to), (Open, 20)),
+        ("it is paused", |net, [_, to]| net.pause(to), (Open, 20)),
         ("it was killed", |net, [_, to]| net.crash(to), (Refused, 20)),
         (
             "its host has vanished",

@@ -239,9 +239,14 @@ fn reset_closes_only_target_node_connections() {
 fn vanished_host_leaves_peer_half_open() {
     for (name, sends, comes_back, is_open_after) in [
         ("nothing is sent", false, false, true),
-        ("nothing is sent to the new life", false, true, true),
+        ("nothing is sent to the new generation", false, true, true),
         ("what is sent is not acknowledged", true, false, false),
-        ("what is sent is reset by the new life", true, true, false),
+        (
+            "what is sent is reset by the new generation",
+            true,
+            true,
+            false,
+        ),
     ] {
         let (mut network, [a, b]) = unjoined_pair(IDEAL_LINK);
         let end = connect(&mut network, a, b);

@@ -234,7 +234,7 @@ fn byzantine_member_barely_delays_silent_host_detection() {
         times.sort_unstable();
         let median = times[times.len() / 2];
         println!(
-            "figure {count} members, the liar {}, until the end {continues}: {median} ms",
+            "figure {count} members, the attacker {}, until the end {continues}: {median} ms",
             attack.name
         );
         median

@@ -186,7 +186,7 @@ fn per_member_junk_keys_do_not_block_rotation() {
     }
 }
 
-/// The invented members say again and again that they have only the old key.
+/// The sybils say again and again that they have only the old key.
 #[test]
 fn sybils_do_not_block_key_rotation() {
     for has_rules in [false, true] {
@@ -227,7 +227,7 @@ fn sybils_do_not_block_key_rotation() {
                 }
             }
         });
-        println!("figure rotated in {took:?}, {accepted} datagrams of invented members heard");
+        println!("figure rotated in {took:?}, {accepted} datagrams of sybils heard");
         assert_eq!(accepted == 0, has_rules, "{accepted}");
         assert!(took < secs(35), "{took:?}");
     }

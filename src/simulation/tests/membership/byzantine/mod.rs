@@ -148,7 +148,7 @@ const TAMPERINGS: [(&str, RecordTampering); 7] = [
         };
     }),
     ("has it leave", |record| record.lifecycle = Lifecycle::Left),
-    ("begins a life for it", |record| {
+    ("starts a new generation for it", |record| {
         record.generation = record.generation.next();
     }),
 ];
@@ -250,7 +250,10 @@ fn unsolicited_metadata_closes_connection() {
     for victim in fixture.victims {
         result.extend(fixture.network.command(victim, take).unwrap());
     }
-    assert!(!result.is_empty(), "nobody has a connection to the liar");
+    assert!(
+        !result.is_empty(),
+        "nobody has a connection to the attacker"
+    );
     assert!(
         result
             .iter()

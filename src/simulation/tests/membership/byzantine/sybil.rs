@@ -69,7 +69,7 @@ impl SybilAttack {
         self.announce();
     }
 
-    /// Claims once more that the invented members are alive.
+    /// Claims once more that the sybils are alive.
     fn announce(&mut self) {
         let sybils = &mut self.sybils;
         let announce = |attacker: &mut Membership, now| {
@@ -165,7 +165,7 @@ fn sybils_do_not_delay_silent_host_detection() {
 }
 
 thread_local! {
-    /// The liar, and the invented members for which it answers, by their numbers.
+    /// The liar, and the sybils for which it answers, by their numbers.
     static ACKING_SYBILS: RefCell<Option<(NodeId, Vec<SybilMember>)>> = const { RefCell::new(None) };
 }
 
@@ -209,7 +209,7 @@ fn sybil_ack(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// All invented members share one UDP socket.
+/// All sybils share one UDP socket.
 #[test]
 fn acking_sybils_do_not_hide_failures() {
     let detect = |lose: fn(&mut Network, NodeId), sybil_count: u32, runs| {
@@ -235,10 +235,10 @@ fn acking_sybils_do_not_hide_failures() {
     let silent = Network::vanish;
     let baseline = detect(silent, 0, 3);
     let during = detect(silent, SYBILS, 3);
-    println!("figure a silent host: {baseline:?}, and {during:?} among invented members");
+    println!("figure a silent host: {baseline:?}, and {during:?} among sybils");
     assert!(during <= baseline * 3 / 2);
     let during = detect(Network::crash, SYBILS, 1);
-    println!("figure a killed process among invented members: {during:?}");
+    println!("figure a killed process among sybils: {during:?}");
     assert!(during <= Duration::from_millis(500));
 }
 
@@ -320,7 +320,7 @@ fn sybil_addresses_cannot_flood_third_party() {
     sybil_attack.create_sybils(100, |_| third_party);
     for _ in 0..60 {
         sybil_attack.continue_for(1);
-        // All honest members are asked to answer the invented members, and to probe them for
+        // All honest members are asked to answer the sybils, and to probe them for
         // others.
         for number in 0..HONEST {
             let to = plain_options(number).local.id;

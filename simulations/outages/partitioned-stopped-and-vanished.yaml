@@ -1,5 +1,5 @@
 version: 1
-name: parted-stopped-and-vanished
+name: partitioned-stopped-and-vanished
 about: >
   A partition divides five nodes with TLS into three and two. One process pauses for as long as a suspicion
   lasts. A host loses power and comes back.

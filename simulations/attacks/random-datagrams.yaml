@@ -1,5 +1,5 @@
 version: 1
-name: noise-from-outside
+name: random-datagrams
 about: >
   An attacker sends each node two hundred datagrams of random bytes a second. No node answers, no view
   changes, and no node sends more than before.

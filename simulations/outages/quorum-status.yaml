@@ -1,5 +1,5 @@
 version: 1
-name: who-has-the-majority
+name: quorum-status
 about: >
   One of three brokers is cut off. It knows within seconds that it is not with the majority. The other two
   stay with the majority. Later, a process pauses. It is with the majority again soon after it continues.
@@ -15,10 +15,10 @@ timeline:
   - {id: stopped, at: 26s, pause: n1, for: 6s}
 expect:
   eventually:
-    - {within: 7s, standing: {who: all, as: majority}}
-    - {within: 5s, of: split.start, standing: {who: n3, as: minority}}
-    - {within: 1s, of: split.end, standing: {who: n1..n2, as: majority}}
-    - {within: 9s, of: split.end, standing: {who: all, as: majority}}
-    - {within: 3s, of: stopped.end, standing: {who: n1, as: majority}}
+    - {within: 7s, quorum: {who: all, as: majority}}
+    - {within: 5s, of: split.start, quorum: {who: n3, as: minority}}
+    - {within: 1s, of: split.end, quorum: {who: n1..n2, as: majority}}
+    - {within: 9s, of: split.end, quorum: {who: all, as: majority}}
+    - {within: 3s, of: stopped.end, quorum: {who: n1, as: majority}}
   finally:
-    - {after: 5s, standing: {who: all, as: majority}}
+    - {after: 5s, quorum: {who: all, as: majority}}

@@ -1,5 +1,5 @@
 version: 1
-name: born-apart
+name: start-partitioned
 about: >
   Two halves are cut off from each other before the first node starts. Each half has its own contact point,
   and forms a cluster. The two clusters merge when the partition heals.

@@ -11,7 +11,7 @@ nodes:
   tls: true
 timeline:
   - {at: 15s, every: 4s, until: 43s, for: 3s, pause: n5}
-  - {at: 15s, every: 100ms, until: 45s, inject: {to: all, kind: spoiled, count: 10}}
+  - {at: 15s, every: 100ms, until: 45s, inject: {to: all, kind: corrupted, count: 10}}
   - {at: 15s, every: 100ms, until: 45s, inject: {to: all, kind: truncated, count: 10}}
 expect:
   always:

@@ -1,5 +1,5 @@
 version: 1
-name: restart-after-long-life
+name: restart-after-long-uptime
 about: >
   A node pauses three times, and refutes a suspicion each time. Then it crashes and starts again. Its new
   generation replaces the old one, although the old one has a higher incarnation.

@@ -1,5 +1,5 @@
 version: 1
-name: one-way-pair-with-helpers
+name: one-way-pair-with-relays
 about: >
   No packet from n2 reaches n3, but all other links work. No member is suspected, because other members relay
   the probes.

@@ -1,5 +1,5 @@
 version: 1
-name: restart-in-the-midst
+name: restart-during-rotation
 about: >
   All nodes but one have the files of another CA. They still use their old certificates because of that one. A
   node that restarts trusts only the new CA. It waits, because the others announce their new certificates. It

@@ -1,5 +1,5 @@
 version: 1
-name: certificate-of-tomorrow
+name: certificate-not-yet-valid
 about: >
   A certificate is valid from tomorrow on, because the clock of its CA is a day ahead. Its node is refused
   with the reason, and no member sees it. The node keeps trying, because the certificate becomes valid by
