@@ -33,7 +33,7 @@ pub enum ClockChange {
     /// negative. At 0 they run at the speed of the network's time, which also ends
     /// [`ClockChange::Freeze`].
     Drift(i32),
-    /// The clocks stand still. No timer fires while the monotonic clock stands still.
+    /// The clocks stop. No timer fires while the monotonic clock is frozen.
     Freeze,
     /// The clocks run at the speed of the network's time. The wall clock also shows the network's
     /// time, as after a step of NTP.
@@ -54,7 +54,7 @@ pub(crate) struct ClockAnchor {
     monotonic: Timestamp,
 }
 
-/// A clock that shows `shows` when the network's time is `at`, and runs on from there.
+/// A clock that shows `reading` when the network's time is `at`, and runs on from there.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     at: Timestamp,
@@ -103,7 +103,7 @@ impl NodeClocks {
     }
 
     /// Returns when a process with this anchor sees this time, or `None` if it never does at the
-    /// present speed.
+    /// current speed.
     pub(crate) fn network_time_at(
         &self,
         anchor: ClockAnchor,

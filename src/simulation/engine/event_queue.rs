@@ -1,13 +1,13 @@
-//! [`EventQueue`]: the events to come, and the virtual time, which jumps from each event to the next.
+//! [`EventQueue`]: scheduled events, and the virtual time, which jumps from event to event.
 //!
 //! Events are ordered by time. Events of the same microsecond keep the order in which they were
 //! queued.
 //!
-//! The queue is a timer wheel. The events of the next second are in buckets of 256 µs, which are
-//! not sorted. When the time of a bucket comes, it becomes a small heap. This heap also takes new
-//! events of the same bucket. Later events are in a heap of their own. Nearly all events are in
-//! buckets, so the cost of an event does not grow with the length of the queue. Buckets and heaps
-//! have only the times and places of events, because they move their entries often.
+//! The queue is a timer wheel. Events of the next second are in unsorted buckets of 256 µs. When a
+//! bucket becomes current, it is turned into a small heap, which also takes new events of that
+//! bucket. Later events are in an overflow heap. Nearly all events are in buckets, so the cost of
+//! an event does not grow with the length of the queue. Buckets and heaps store only times and slot
+//! indices, because they move their entries often.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -19,11 +19,10 @@ const BUCKETS: u64 = 4_096;
 /// The binary logarithm of a bucket's length in microseconds.
 const BUCKET_BITS: u32 = 8;
 
-/// The time of an event, its number, and its place in [`EventQueue::events`]. Later events have higher
-/// numbers.
+/// The time of an event, its sequence number, and its slot in [`EventQueue::events`].
 type HeapEntry = Reverse<(Timestamp, u64, u32)>;
 
-/// The events to come, and the virtual time.
+/// The scheduled events, and the virtual time.
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
     now: Timestamp,
@@ -36,7 +35,7 @@ pub(crate) struct EventQueue<T> {
     /// The events after these buckets.
     far: BinaryHeap<HeapEntry>,
     events: Vec<Option<T>>,
-    /// The free places in `events`.
+    /// The free slots in `events`.
     free: Vec<u32>,
     pushed: u64,
 }
@@ -100,7 +99,7 @@ impl<T> EventQueue<T> {
         self.now = end;
     }
 
-    /// Goes on to the bucket of the next event.
+    /// Advances to the bucket of the next event.
     fn advance_bucket(&mut self) {
         let far = self.far.peek().map(|Reverse((at, ..))| bucket(*at));
         let mut near = self.current_bucket + 1..self.current_bucket + BUCKETS;

@@ -1,5 +1,5 @@
-//! [`HostTable`]: all nodes, their addresses and their member ids. A [`SimHost`] is the part of a node
-//! that outlives its processes.
+//! [`HostTable`]: all nodes, their addresses and their member ids. A [`SimHost`] is the part of a
+//! node that outlives its processes.
 
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
@@ -25,7 +25,7 @@ pub(crate) struct HostTable {
     hosts: Vec<SimHost>,
     addresses: AddressTable,
     ids: HashMap<Box<str>, NodeId>,
-    /// The data that the cores of one run share to save memory.
+    /// The data that the state machines of one run share to save memory.
     interned: Interned,
 }
 
@@ -99,7 +99,7 @@ impl HostTable {
         host.starts
     }
 
-    /// Moves a host to another address. A node that had this address is no longer reached there.
+    /// Moves a host to another address. A node that had this address loses it.
     pub(crate) fn move_to(&mut self, node: NodeId, addr: SocketAddr) {
         let old = self[node].addr();
         self.addresses.release(old, node);
@@ -148,7 +148,7 @@ impl HostTable {
         self.hosts.len()
     }
 
-    /// Returns all nodes, in the order of adding.
+    /// Returns all nodes, in the order in which they were added.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         (0..self.hosts.len()).filter_map(|index| u32::try_from(index).ok().map(NodeId))
     }
@@ -166,12 +166,12 @@ impl HostTable {
         self.ids.get(id).copied()
     }
 
-    /// Returns the node that is reached at an address.
+    /// Returns the node that currently has an address.
     pub(crate) fn node_at(&self, addr: SocketAddr) -> Option<NodeId> {
         self.addresses.owner(addr)
     }
 
-    /// Returns all nodes that are or were reached at an address.
+    /// Returns all nodes that have or had an address.
     pub(crate) fn nodes_ever_at(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
         self.addresses.all_owners(addr)
     }
@@ -229,9 +229,9 @@ pub(crate) struct SimHost {
     /// The number of processes that it has started.
     pub(crate) starts: u32,
     pub(crate) clocks: NodeClocks,
-    /// False after the host has vanished. Otherwise the host answers even without a process.
+    /// False after the host has vanished. Otherwise its kernel responds even without a process.
     pub(crate) is_reachable: bool,
-    /// The events that its processes have reported to applications, if a test asks for them.
+    /// The events that its processes have reported to applications, if a test records them.
     events: Option<Vec<(Timestamp, Event)>>,
     process: Option<SimProcess>,
 }
@@ -324,7 +324,7 @@ impl SimHost {
         credentials.expect("only nodes with TLS need it").trust()
     }
 
-    /// Returns whether the node, as a listener, asks for certificates.
+    /// Returns whether the node requests client certificates.
     pub(crate) fn requests_client_certificate(&self) -> bool {
         self.credentials()
             .is_some_and(HostCredentials::requests_client_certificate)
@@ -355,13 +355,13 @@ struct AddressOwners {
 }
 
 impl AddressTable {
-    /// Gives an address to a node. The previous owner is no longer reached there.
+    /// Assigns an address to a node. The previous owner loses it.
     fn assign(&mut self, addr: SocketAddr, node: NodeId) {
         let address = self.0.entry(addr).or_default();
         address.previous.extend(address.current.replace(node));
     }
 
-    /// Takes an address from a node, if the node is still reached there.
+    /// Releases an address, if the node still has it.
     fn release(&mut self, addr: SocketAddr, node: NodeId) {
         if let Some(address) = self.0.get_mut(&addr)
             && address.current == Some(node)

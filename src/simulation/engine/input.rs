@@ -1,4 +1,5 @@
-//! The events of a run: an [`ScheduledEvent`] waits in the queue, and an [`NodeInput`] is given to a node.
+//! The events of a run: a [`ScheduledEvent`] waits in the queue, and a [`NodeInput`] is passed to a
+//! node.
 
 use std::net::SocketAddr;
 
@@ -16,7 +17,7 @@ use phalanx_trust::VerifiedIdentitySignature;
 /// A future event.
 #[derive(Debug)]
 pub(crate) enum ScheduledEvent {
-    /// The time limit of a dial has passed.
+    /// The timeout of a dial has passed.
     ConnectTimeout(TcpConnectionId),
     /// A node receives an input.
     Input(NodeId, NodeInput),
@@ -32,11 +33,11 @@ pub(crate) enum ScheduledEvent {
     Timer(NodeId),
 }
 
-/// An input of a node. It waits while the node is busy or stands still.
+/// An input of a node. It waits while the node is busy or paused.
 #[derive(Debug)]
 pub(crate) enum NodeInput {
-    /// The answer to a request of the process with this number. Later processes of the node ignore
-    /// it.
+    /// The response to a request of the process with this number. Later processes of the node
+    /// ignore it.
     Response(u32, DriverResponse),
     /// A datagram arrives.
     Datagram {
@@ -50,14 +51,15 @@ pub(crate) enum NodeInput {
     TimedOut(EndpointId),
 }
 
-/// The answer to a request of a process.
+/// The driver's response to a request of the state machine.
 #[derive(Debug)]
 pub(crate) enum DriverResponse {
-    /// The certificates that a member would present were judged.
+    /// The certificate chain that a member would present was verified or rejected.
     ChainVerified(ChainId, Option<PeerCheckFailure>),
-    /// A dial has failed, because there is no host at the address, or because a firewall rejects it.
+    /// A dial has failed, because there is no host at the address, or because a firewall rejects
+    /// it.
     DialFailed(LinkId),
-    /// The state of a port is known, or the host has not answered in time.
+    /// A port check has finished or timed out.
     PortChecked {
         host: Option<NodeId>,
         seq: u64,
@@ -65,11 +67,11 @@ pub(crate) enum DriverResponse {
     },
     /// The addresses of a contact point are known.
     Resolved(ContactPoint, Vec<SocketAddr>),
-    /// It may be time to remove former trust anchors.
+    /// It may be time to remove previous trust anchors.
     ReviewTrust,
-    /// An introduction is signed.
+    /// An identity was signed.
     Signed(Box<SignedIdentity>),
-    /// An introduction was verified or rejected.
+    /// An identity was verified or rejected.
     Verified(
         VerificationId,
         Result<Box<VerifiedIdentitySignature>, RefusalCode>,
@@ -91,7 +93,7 @@ pub(crate) enum TcpEvent {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PortCheckSyn {
     pub(crate) node: NodeId,
-    /// The number of the process that asked.
+    /// The number of the process that requested the check.
     pub(crate) process_number: u32,
     pub(crate) seq: u64,
     pub(crate) host: NodeId,
@@ -99,7 +101,7 @@ pub(crate) struct PortCheckSyn {
     pub(crate) deadline: Timestamp,
 }
 
-/// A connection. Its number is its place in the order of dialling.
+/// Identifies a connection. Connections are numbered in dial order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TcpConnectionId(pub(crate) u64);
 
@@ -140,7 +142,7 @@ pub(crate) enum TcpSegment {
     Handshake(u8, usize),
     /// The listener ends the handshake.
     Refusal(RefusalCode),
-    /// The sending end does not exist, or something on the way has reset the connection: RST.
+    /// The sending end does not exist, or a middlebox has reset the connection: RST.
     Reset,
 }
 

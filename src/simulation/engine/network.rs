@@ -1,6 +1,6 @@
 //! [`Network`]: the virtual network, as tests, examples and scenarios use it.
 //!
-//! The network adds nodes, injects faults, lets time pass, and shows the views of nodes. The parts
+//! The network adds nodes, injects faults, advances time, and shows the views of nodes. The parts
 //! in its [`World`] do the work.
 
 use std::net::SocketAddr;
@@ -46,9 +46,10 @@ impl Network {
 
     /// Adds a node at the address that it advertises. It does not run yet.
     ///
-    /// With TLS, `trust` has the node's credentials and truststore, and [`MembershipOptions::certificate`]
-    /// must be the hash of the same certificate. Its key must make signatures of one length, as
-    /// Ed25519 and RSA do and ECDSA does not. Otherwise transcripts are not repeatable.
+    /// With TLS, `trust` has the node's credentials and truststore, and
+    /// [`MembershipOptions::certificate`] must be the hash of the same certificate. Its key must
+    /// make signatures of one length, as Ed25519 and RSA do and ECDSA does not. Otherwise
+    /// transcripts are not repeatable.
     ///
     /// # Panics
     ///
@@ -101,11 +102,11 @@ impl Network {
 
 // Time.
 impl Network {
-    /// Lets time pass.
+    /// Advances time.
     ///
     /// # Errors
     ///
-    /// The first [`InvariantViolation`] of an invariant. It stops the run for good.
+    /// The first [`InvariantViolation`]. It stops the run permanently.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), InvariantViolation> {
         let end = self.now() + duration;
         while self.world.step(end) {}
@@ -113,8 +114,8 @@ impl Network {
         self.world.checker.violation().cloned().map_or(Ok(()), Err)
     }
 
-    /// Lets time pass until `is_done` returns true, or until `limit` has passed. Returns how long
-    /// it took, or `None`. `is_done` is called every `step`, so the answer is late by at most one
+    /// Advances time until `is_done` returns true, or until `limit` has passed. Returns how long it
+    /// took, or `None`. `is_done` is called every `step`, so the result is late by at most one
     /// `step`.
     ///
     /// # Errors
@@ -167,8 +168,8 @@ impl Network {
         }
     }
 
-    /// Makes a host vanish with its process, as if it had lost its power or its cable. It answers
-    /// nothing until the node is started again.
+    /// Makes a host vanish with its process, as after a power loss. It sends nothing, not even
+    /// resets, until the node is started again.
     pub fn vanish(&mut self, node: NodeId) {
         if self.is_running(node) {
             self.world
@@ -177,15 +178,15 @@ impl Network {
         }
     }
 
-    /// Kills a process, if it is running, and starts it again at once.
+    /// Kills a process, if it is running, and starts it again immediately.
     pub fn restart(&mut self, node: NodeId) {
         self.crash(node);
         self.start(node);
     }
 
-    /// Kills a process, if it is running, and starts it again at once at another address. The node
-    /// is no longer reached at the old address. If another node had the new address, that node is
-    /// no longer reached there, but it can still send.
+    /// Kills a process, if it is running, and restarts it immediately at another address. If
+    /// another node had the new address, that node no longer receives packets, but it can still
+    /// send.
     pub fn restart_at(&mut self, node: NodeId, addr: SocketAddr) {
         self.crash(node);
         self.world.hosts.move_to(node, addr);
@@ -236,9 +237,9 @@ impl Network {
             .record_node_event(node, None, "is given other certificates");
     }
 
-    /// Gives a node other certificate files. A running process loads them at once, as in
-    /// production. It trusts the trust anchors of its former files for the time `overlap`, or until
-    /// no member needs them.
+    /// Gives a node other certificate files. A running process reloads them immediately, as in
+    /// production. It trusts its previous anchors for the time `overlap`, or until no member needs
+    /// them.
     ///
     /// # Panics
     ///
@@ -267,7 +268,7 @@ impl Network {
         world.fabric.add_rule(now, rule, &mut world.transcript)
     }
 
-    /// Ends a rule. Connections that waited go on, and held datagrams are delivered.
+    /// Removes a rule. Stalled connections resume, and held datagrams are delivered.
     pub fn remove_rule(&mut self, rule: RuleId) {
         let now = self.now();
         let world = &mut self.world;
@@ -317,8 +318,8 @@ impl Network {
         }
     }
 
-    /// Lets a paused process go on. It first receives the messages that waited, and then its
-    /// overdue timers fire.
+    /// Resumes a paused process. It first receives the queued messages, and then its overdue timers
+    /// fire.
     pub fn resume(&mut self, node: NodeId) {
         let process = self.world.hosts.process_mut(node);
         let resumed = process.and_then(|process| process.processor.resume());
@@ -346,8 +347,8 @@ impl Network {
         }
     }
 
-    /// Lets a blocked process go on. It sends its waiting messages, does the work that is overdue,
-    /// and then receives the messages that waited.
+    /// Unblocks a process. It sends its deferred messages, runs its overdue timers, and then
+    /// receives the queued messages.
     pub fn unblock(&mut self, node: NodeId) {
         let now = self.world.time_at(node);
         let Some(process) = self.world.hosts.process_mut(node) else {
@@ -392,7 +393,7 @@ impl Network {
     }
 
     /// Makes an attacker send a datagram to a node. If the attacker replays or changes a member's
-    /// datagram, it also uses the address of that member. It has heard datagrams only with
+    /// datagram, it also spoofs the address of that member. It captures datagrams only with
     /// [`NetworkOptions::eavesdrop`].
     pub fn send_forged(&mut self, to: NodeId, forgery: ForgeryKind) {
         if let Some(input) = self.world.udp.forge(forgery) {
@@ -401,8 +402,8 @@ impl Network {
         }
     }
 
-    /// Ends every fault. Rules are lifted. Nodes that are paused, blocked or slowed go on as
-    /// before. Links, clocks and certificates stay as they were set, and crashed nodes stay down.
+    /// Ends every fault. Rules are removed, and paused, blocked or slowed nodes run normally again.
+    /// Links, clocks and certificates stay as they were set, and crashed nodes stay down.
     pub fn heal(&mut self) {
         let rules = self.world.fabric.rules().map(|(id, _)| id);
         for rule in rules.collect::<Vec<_>>() {
@@ -422,8 +423,8 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// The first [`InvariantViolation`] of a safety invariant, or of a liveness invariant that did not hold
-    /// in time.
+    /// The first [`InvariantViolation`] of a safety invariant, or of a liveness invariant that did
+    /// not hold in time.
     pub fn heal_and_check(
         &mut self,
         recovery: &RecoveryOptions,
@@ -460,8 +461,8 @@ impl Network {
 
 // Inputs from outside the network.
 impl Network {
-    /// Gives a command to a running node, and carries out the node's requests. Returns `None` if
-    /// the node does not run.
+    /// Gives a command to a running node, and executes the node's requests. Returns `None` if the
+    /// node does not run.
     pub fn command<T>(
         &mut self,
         node: NodeId,
@@ -476,8 +477,8 @@ impl Network {
         Some(outcome)
     }
 
-    /// Gives a running node a datagram at once, which seems to come from `from`. Returns `None` if
-    /// the node does not run.
+    /// Gives a running node a datagram immediately, which seems to come from `from`. Returns `None`
+    /// if the node does not run.
     ///
     /// ```
     /// # use phalanx_simulation::{Network, NetworkOptions};
@@ -516,20 +517,20 @@ impl Network {
         self.world.time_at(node)
     }
 
-    /// Returns all nodes, in the order of adding.
+    /// Returns all nodes, in the order in which they were added.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.world.hosts.nodes().collect()
     }
 
-    /// Returns the core of a node, or `None` if the node does not run.
+    /// Returns the state machine of a node, or `None` if the node does not run.
     #[must_use]
     pub fn membership(&self, node: NodeId) -> Option<&Membership> {
         self.world.membership(node)
     }
 
-    /// Removes the core of a node and returns it unchanged, so that a caller can drive it. The
-    /// process ends as in a crash.
+    /// Removes the state machine of a node and returns it unchanged, so that a caller can drive it.
+    /// The process ends as in a crash.
     pub fn take_membership(&mut self, node: NodeId) -> Option<Membership> {
         let process = self.world.end_process(node)?;
         Some(process.membership)
@@ -541,8 +542,8 @@ impl Network {
         self.world.hosts.process(node).is_some()
     }
 
-    /// Returns the state that one running node has recorded for another, or `None` if it has never
-    /// heard of the other node or does not run.
+    /// Returns the state that one running node has recorded for another, or `None` if it has no
+    /// record or does not run.
     #[must_use]
     pub fn state_seen_by(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
         self.world.checker.views().state(observer, subject)
@@ -573,7 +574,7 @@ impl Network {
         running.iter().all(counts_agree) && running.iter().all(sees_all)
     }
 
-    /// Returns the traffic that a node has sent in all its runs.
+    /// Returns the traffic that a node has sent in all its processes.
     #[must_use]
     pub fn traffic(&self, node: NodeId) -> &NodeTraffic {
         self.world.fabric.traffic(node)

@@ -20,7 +20,7 @@ pub struct NetworkOptions {
     pub start: Timestamp,
     /// The link of each direction without a link of its own.
     pub link: LinkConfig,
-    /// The time that a dial waits for an answer.
+    /// The timeout of a dial.
     pub connect_timeout: Duration,
     /// The time that the sender on a connection waits for an acknowledgement before it gives up.
     pub stream_timeout: Duration,
@@ -33,8 +33,8 @@ pub struct NetworkOptions {
     pub service_time: Duration,
     /// The time that a signature or a verification takes.
     pub signing: Latency,
-    /// True if an attacker hears all datagrams.
-    /// [`Network::send_forged`](crate::Network::send_forged) can then repeat and change them.
+    /// True if an attacker captures all datagrams.
+    /// [`Network::send_forged`](crate::Network::send_forged) can then replay and change them.
     pub eavesdrop: bool,
     /// The level of detail of the transcript.
     pub detail: TranscriptDetail,

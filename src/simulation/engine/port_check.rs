@@ -1,15 +1,15 @@
-//! The answers of hosts to a [`PortCheckSyn`], a TCP connection that only shows whether a process
+//! How hosts respond to a [`PortCheckSyn`], a TCP connection that only tests whether a process
 //! listens.
 //!
 //! ```text
 //! node                                host
-//!   | SYN ----------------------------> |   a process, even one that stands still: SYN-ACK
+//!   | SYN ----------------------------> |   a process, even a paused one: SYN-ACK
 //!   | <-------------------- SYN-ACK, RST |   no process: RST
 //! ```
 //!
-//! The answer does not come in time if the host has vanished, the path is cut, or a packet is lost,
-//! because a lost SYN is repeated only after a second. A firewall that rejects connections refuses
-//! this one at once.
+//! The check times out if the host has vanished, the path is cut, or a packet is lost, because a
+//! lost SYN is retransmitted only after a second. A firewall that rejects connections refuses this
+//! one immediately.
 
 use std::net::SocketAddr;
 
@@ -23,7 +23,7 @@ use phalanx_gossip::swim::{PORT_CHECK_TIMEOUT, PortState};
 use phalanx_time::Timestamp;
 
 impl PortCheckSyn {
-    /// Sends the SYN of a node. The node always gets exactly one answer.
+    /// Sends the SYN of a node. The node always gets exactly one result.
     pub(crate) fn begin(net: &mut NetContext<'_>, node: NodeId, seq: u64, addr: SocketAddr) {
         let now = net.queue.now();
         let process_number = net.hosts[node].starts;
@@ -53,7 +53,7 @@ impl PortCheckSyn {
         }
     }
 
-    /// Handles the SYN at the host, whose kernel answers at once.
+    /// Handles the SYN at the host, whose kernel responds immediately.
     pub(crate) fn arrive(self, net: &mut NetContext<'_>) {
         if !net.hosts[self.host].is_reachable {
             return self.respond(net, self.deadline, PortState::NoResponse);

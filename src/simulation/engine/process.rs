@@ -1,13 +1,13 @@
-//! [`SimProcess`]: one run of a node. It drives the node's core, as a node's driver does in
-//! production.
+//! [`SimProcess`]: one process of a node. It drives the node's state machine, as a node's driver
+//! does in production.
 //!
-//! The world gives the process its inputs, and carries out its requests. The process owns its core
-//! and its [`InputProcessor`]. The processor decides how fast messages are processed, and how the
-//! process behaves in these states:
+//! The world gives the process its inputs, and executes its requests. The process owns its state
+//! machine and its [`InputProcessor`]. The processor decides how fast messages are processed, and
+//! how the process behaves in these states:
 //!
 //! | | messages | timers | sends |
 //! |---|---|---|---|
-//! | busy | wait their turn, each takes the service time | on time | at once |
+//! | busy | wait their turn, each takes the service time | on time | immediately |
 //! | paused | wait; at the end they come first | fire late, after the waiting messages | none |
 //! | blocked | wait; at the end they come last | on time | wait; at the end they come first |
 //!
@@ -32,7 +32,7 @@ use phalanx_trust::TlsContext;
 /// measured on Linux with datagrams of 400 bytes.
 const DATAGRAM_OVERHEAD: usize = 404;
 
-/// One run of a node.
+/// One process of a node.
 #[derive(Debug)]
 pub(crate) struct SimProcess {
     pub(crate) membership: Membership,
@@ -40,12 +40,12 @@ pub(crate) struct SimProcess {
     /// The values of its clocks at its start, from which it computes the time.
     pub(crate) anchor: ClockAnchor,
     pub(crate) credentials: Option<HostCredentials>,
-    /// The time at which the core wants to be woken, by the clock of the process.
+    /// The time at which the state machine wants to be woken, by the clock of the process.
     pub(crate) wakeup: Option<Timestamp>,
     /// The time at which the queue will wake the process, by the clock of the network. It is no
     /// later than `wakeup`.
     pub(crate) timer: Option<Timestamp>,
-    /// True if the node has left, or cannot go on. The process ends when its core has no more
+    /// True if the node has left or stopped. The process ends when its state machine has no more
     /// outputs.
     pub(crate) is_ending: bool,
 }
@@ -67,10 +67,10 @@ impl SimProcess {
         }
     }
 
-    /// Reports an event of a connection to the core.
+    /// Reports an event of a connection to the state machine.
     pub(crate) fn handle_stream(&mut self, now: Timestamp, event: TcpEvent) {
         match event {
-            // The core itself refuses a node that breaks the protocol.
+            // The state machine itself refuses a node that breaks the protocol.
             TcpEvent::Frame(link, frame) => {
                 let _ = self.membership.handle_frame(now, link, frame);
             }
@@ -79,7 +79,7 @@ impl SimProcess {
         }
     }
 
-    /// Gives the core the answer to one of its requests.
+    /// Passes the response to one of its requests to the state machine.
     pub(crate) fn handle_response(&mut self, now: Timestamp, response: DriverResponse) {
         let membership = &mut self.membership;
         match response {
@@ -123,7 +123,7 @@ impl SimProcess {
         self.membership.offer_certificate(now, offer);
     }
 
-    /// Drops former trust anchors that no member needs. Returns whether some are left.
+    /// Drops previous trust anchors that no member needs. Returns whether some are left.
     pub(crate) fn review_trust(&mut self, now: Timestamp, date: Timestamp) -> bool {
         let members: Vec<_> = self.membership.certificates().all().cloned().collect();
         let rotation = self.cert_rotation();
@@ -209,8 +209,8 @@ impl InputProcessor {
         self.done_at = None;
     }
 
-    /// Lets a paused process go on. Returns whether inputs have waited, or `None` if the process
-    /// was not paused.
+    /// Resumes a paused process. Returns whether inputs are queued, or `None` if the process was
+    /// not paused.
     pub(crate) fn resume(&mut self) -> Option<bool> {
         if !self.paused {
             return None;
@@ -226,8 +226,8 @@ impl InputProcessor {
         self.done_at = None;
     }
 
-    /// Lets a blocked process go on. Returns the outputs that it could not send, or `None` if the
-    /// process was not blocked.
+    /// Unblocks a process. Returns the outputs that it could not send, or `None` if the process was
+    /// not blocked.
     pub(crate) fn unblock(&mut self) -> Option<Vec<Output>> {
         if !self.blocked {
             return None;
@@ -253,7 +253,7 @@ impl InputProcessor {
         Some(output)
     }
 
-    /// Queues an input, unless it is a datagram that finds no room.
+    /// Queues an input. Drops a datagram if the receive buffer is full.
     pub(crate) fn push(&mut self, input: NodeInput, receive_buffer: usize) {
         let bytes = buffered_len(&input);
         if bytes == 0 || self.datagram_bytes + bytes <= receive_buffer {
@@ -314,7 +314,7 @@ impl InputProcessor {
         self.blocked
     }
 
-    /// Returns whether the process can receive an input at once.
+    /// Returns whether the process can receive an input immediately.
     pub(crate) fn is_idle(&self) -> bool {
         !self.paused && !self.blocked && self.inbox.is_empty()
     }

@@ -13,7 +13,7 @@ use phalanx_time::Timestamp;
 pub(crate) struct TcpConnections {
     open: BTreeMap<TcpConnectionId, TcpConnection>,
     dialed: u64,
-    /// The connections of each node's process, by the names that its core gives them.
+    /// The connections of each node's process, by link id.
     link_tables: Vec<LinkTable>,
 }
 
@@ -31,18 +31,18 @@ struct TcpConnection {
     exporter: [u8; 32],
 }
 
-/// One end of a connection: its state, and the segments on their way to it.
+/// One end of a connection: its state, and the segments in flight to it.
 #[derive(Debug)]
 pub(crate) struct TcpEndpoint {
     pub(crate) node: NodeId,
-    /// The name that the core of its process gives the connection.
+    /// The link id that the state machine of its process gives the connection.
     pub(crate) link: Option<LinkId>,
     pub(crate) state: TcpState,
     /// True if the end was closed without notice. It resets the connection when anything arrives.
     pub(crate) is_abandoned: bool,
     pub(crate) unacknowledged_since: Option<Timestamp>,
     last_arrival: Timestamp,
-    /// The segments that cannot go on for now. Later segments wait behind them.
+    /// The stalled segments. Later segments queue behind them.
     pub(crate) waiting: Vec<TcpSegment>,
 }
 
@@ -76,7 +76,7 @@ impl TcpConnections {
         id
     }
 
-    /// Opens an end whose handshake is complete. Returns its name and the value that both nodes
+    /// Opens an end whose handshake is complete. Returns its link id and the value that both nodes
     /// export from TLS, or `None` if the end was not opening.
     pub(crate) fn open(&mut self, end: EndpointId) -> Option<(LinkId, [u8; 32])> {
         let exporter = self.open.get(&end.connection)?.exporter;
@@ -99,7 +99,7 @@ impl TcpConnections {
         Some((link, exporter))
     }
 
-    /// Closes an end. Returns whether the other end must be told.
+    /// Closes an end. Returns whether the other end must be notified.
     pub(crate) fn close(&mut self, end: EndpointId) -> bool {
         let Some(connection) = self.open.get_mut(&end.connection) else {
             return false;
@@ -121,19 +121,18 @@ impl TcpConnections {
         self.remove_if_closed(end.connection);
     }
 
-    /// Returns the ends of a process that has ended, in the order of dialling, and forgets their
-    /// names.
+    /// Returns the ends of a process that has ended, in dial order, and clears their link ids.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<EndpointId> {
         *self.link_table_mut(node) = LinkTable::default();
         self.ends_of(node)
     }
 
-    /// Returns the ends of a node that are not closed, in the order of dialling.
+    /// Returns the ends of a node that are not closed, in dial order.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
         self.ends(|end| end.node == node && end.state != TcpState::Closed)
     }
 
-    /// Removes the name of an end, and returns it.
+    /// Removes the link id of an end, and returns it.
     pub(crate) fn remove_link_id(&mut self, end: EndpointId) -> Option<LinkId> {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
@@ -155,7 +154,7 @@ impl TcpConnections {
         })
     }
 
-    /// Returns the end to which a process gives this name.
+    /// Returns the end to which a process gives this link id.
     pub(crate) fn find(&self, node: NodeId, link: LinkId) -> Option<EndpointId> {
         self.link_tables.get(node.index())?.ends.get(&link).copied()
     }
@@ -165,7 +164,7 @@ impl TcpConnections {
         Some((self.end(to.other())?.node, self.end(to)?.node))
     }
 
-    /// Returns the ends with segments that are not acknowledged, in the order of dialling.
+    /// Returns the ends with segments that are not acknowledged, in dial order.
     pub(crate) fn unacknowledged(&self) -> Vec<EndpointId> {
         self.ends(|end| end.unacknowledged_since.is_some())
     }

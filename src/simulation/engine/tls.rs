@@ -6,14 +6,14 @@
 //! real, and [`TlsContext`] verifies their chains.
 //!
 //! The sizes are those of rustls with the settings of this project: hybrid key exchange
-//! X25519MLKEM768, AES-256-GCM with SHA-384, ALPN, no tickets. `tests/it/tls/handshake_sizes.rs` compares
-//! them with real handshakes.
+//! X25519MLKEM768, AES-256-GCM with SHA-384, ALPN, no tickets. `tests/it/tls/handshake_sizes.rs`
+//! compares them with real handshakes.
 //!
 //! | flight | from | messages | bytes |
 //! |---|---|---|---|
 //! | 1 | dialer | ClientHello | 1,444 |
 //! | 2 | listener | ServerHello, EncryptedExtensions, Certificate, CertificateVerify, Finished | 1,333 + 5 and its length for each certificate + the signature |
-//! | 3 | dialer | Finished | 80, and the same for its certificates if it is asked for some |
+//! | 3 | dialer | Finished | 80, and the same for its certificates if they are requested |
 
 use rustls::pki_types::CertificateDer;
 
@@ -48,7 +48,7 @@ impl HostCredentials {
         &mut self.rotation
     }
 
-    /// Selects the certificate that this introduction names, so that the node presents it.
+    /// Selects the certificate that this identity names, so that the node presents it.
     pub(crate) fn present(&mut self, identity: &SignedIdentity) {
         let fields = IdentityClaims::decode(&identity.claims);
         let leaf = fields.expect("the core has encoded it").leaf;
@@ -67,12 +67,12 @@ impl HostCredentials {
         self.flights
     }
 
-    /// Returns whether the node, as a listener, asks dialers for a certificate.
+    /// Returns whether the node requests client certificates.
     pub(crate) fn requests_client_certificate(&self) -> bool {
         self.trust().client_auth() != ClientAuth::None
     }
 
-    /// Signs the fields of an introduction.
+    /// Signs the claims of an identity.
     pub(crate) fn sign(&mut self, claims: Vec<u8>) -> SignedIdentity {
         let signer = self.rotation.signer(&claims);
         let signature = signer
@@ -97,7 +97,7 @@ pub struct TlsFlights {
     pub server: usize,
     /// The dialer's last flight, without a certificate.
     pub client_finished: usize,
-    /// The bytes that a certificate adds to the dialer's last flight, if the listener asks for one.
+    /// The bytes that a certificate adds to the dialer's last flight, if the listener requests one.
     pub client_certificate: usize,
 }
 

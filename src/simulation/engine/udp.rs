@@ -1,7 +1,6 @@
-//! [`UdpStack`]: the datagrams that leave a host, and [`ForgeryKind`], the datagrams of an attacker.
+//! [`UdpStack`] sends the datagrams of hosts, and forges those of an attacker ([`ForgeryKind`]).
 //!
-//! An attacker is not a member, but can hear all datagrams that members send. This part owns the
-//! datagrams that the attacker has heard.
+//! The attacker is not a member, but can capture all datagrams that members send.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,14 +18,14 @@ const RANDOM_LEN_MAX: u64 = 1_400;
 /// An address that no node has (RFC 5737).
 const ATTACKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66)), 26_502);
 
-/// A forged or repeated datagram.
+/// A forged or replayed datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ForgeryKind {
     /// Random bytes.
     Random,
-    /// A repeated datagram of a member.
+    /// A replayed datagram of a member.
     Replayed,
     /// A datagram of a member with one wrong byte.
     Corrupted,
@@ -34,7 +33,7 @@ pub enum ForgeryKind {
     Truncated,
 }
 
-/// The datagrams on their way.
+/// The datagrams in flight.
 #[derive(Debug)]
 pub(crate) struct UdpStack {
     attacker: Attacker,
@@ -54,8 +53,7 @@ impl UdpStack {
         }
     }
 
-    /// Returns a datagram of the attacker, or `None` if the attacker needs a member's datagram and
-    /// has heard none.
+    /// Returns a forged datagram, or `None` if it needs a captured datagram and there is none.
     pub(crate) fn forge(&mut self, forgery: ForgeryKind) -> Option<NodeInput> {
         let (from, payload) = self.attacker.forge(forgery)?;
         Some(NodeInput::Datagram {
@@ -103,7 +101,7 @@ impl UdpStack {
     }
 }
 
-/// An attacker who hears all datagrams.
+/// An attacker who captures all datagrams.
 #[derive(Debug)]
 struct Attacker {
     rng: SimRng,
@@ -119,8 +117,8 @@ impl Attacker {
         self.captured.push_back((from, payload.into()));
     }
 
-    /// Returns a datagram and its forged sender, or `None` if the attacker needs a member's
-    /// datagram and has heard none.
+    /// Returns a datagram and its spoofed sender, or `None` if it needs a captured datagram and
+    /// there is none.
     fn forge(&mut self, forgery: ForgeryKind) -> Option<(SocketAddr, Vec<u8>)> {
         if forgery == ForgeryKind::Random {
             let len = self.rng.between(1, RANDOM_LEN_MAX);

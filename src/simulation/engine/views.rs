@@ -1,6 +1,7 @@
-//! [`ObservedViews`]: the view of every running node, rebuilt from the events that its core has reported.
+//! [`ObservedViews`]: the view of every running node, rebuilt from the events that its state
+//! machine has reported.
 //!
-//! The judge compares these views with the invariants.
+//! The checker compares these views with the invariants.
 
 use foldhash::HashMap;
 
@@ -34,7 +35,7 @@ impl ObservedViews {
         view.live_max = view.live_max.max(view.live);
     }
 
-    /// Returns the record that a node has of a member, or `None` if the node never heard of it.
+    /// Returns the record that a node has of a member, if any.
     pub(crate) fn get(&self, observer: NodeId, subject: NodeId) -> Option<ObservedRecord> {
         self.versions.unpack(self.packed_record(observer, subject)?)
     }

@@ -1,14 +1,14 @@
 //! [`World`]: all parts of the virtual network, and the loop that gives each event to its node.
 //!
-//! An event comes from the [`EventQueue`]. [`World::handle_input`] gives it to the core of its node as an input.
-//! [`World::run_to_quiescence`] then asks the core for outputs, one after the other, and [`World::handle_output`]
-//! carries out each of them. For example, it sends, dials or signs. The turn of the node ends when
-//! the core has no more outputs.
+//! An event comes from the [`EventQueue`]. [`World::handle_input`] passes it to the state machine
+//! of its node. [`World::run_to_quiescence`] then polls the state machine for outputs, and
+//! [`World::handle_output`] executes each of them. For example, it sends, dials or signs. The step
+//! of the node ends when there are no more outputs.
 //!
 //! ```text
-//! Queue ──event──▶ give ──▶ feed ──input──▶ core ──output──▶ carry_out
-//!   ▲                                                            │
-//!   └─────────── datagrams, segments, timers, answers ───────────┘
+//! EventQueue ──event──▶ handle_input ──input──▶ Membership ──output──▶ handle_output
+//!     ▲                                                                      │
+//!     └──────────────── datagrams, segments, timers, responses ──────────────┘
 //! ```
 //!
 //! Parts never call the world. They borrow what they need for one call, and return the work that is
@@ -85,7 +85,7 @@ impl World {
         self.hosts[node].time(self.now())
     }
 
-    /// Returns the core of a node, or `None` if the node does not run.
+    /// Returns the state machine of a node, or `None` if the node does not run.
     pub(crate) fn membership(&self, node: NodeId) -> Option<&Membership> {
         self.hosts.process(node).map(|process| &process.membership)
     }
@@ -101,7 +101,7 @@ impl World {
             .record_node_event(self.queue.now(), node, activity, text);
     }
 
-    /// Lends connections the parts that they need to send.
+    /// Splits the borrow into the TCP stack and the parts that it needs to send.
     pub(crate) const fn tcp(&mut self) -> (&mut TcpStack, NetContext<'_>) {
         let net = NetContext {
             fabric: &mut self.fabric,
@@ -112,7 +112,7 @@ impl World {
         (&mut self.tcp, net)
     }
 
-    /// Lends the judge the parts that it needs to see.
+    /// Splits the borrow into the checker and the parts that it reads.
     pub(crate) const fn checker_context(&mut self) -> (&mut InvariantChecker, CheckContext<'_>) {
         let context = CheckContext {
             now: self.queue.now(),
@@ -179,8 +179,8 @@ impl World {
         }
     }
 
-    /// Makes a node begin with the next message, if it can. Messages that take no time are done at
-    /// once.
+    /// Makes a node begin with the next message, if it can. Messages that take no time are done
+    /// immediately.
     pub(crate) fn serve(&mut self, node: NodeId) {
         let now = self.now();
         while let Some(done_at) = self.hosts[node].begin_next(now) {
@@ -213,10 +213,10 @@ impl World {
     }
 }
 
-// The turn of a node.
+// The step of a node.
 impl World {
-    /// Gives an input to the core of a node, and carries out the core's requests. Every input from
-    /// the network passes through this function.
+    /// Gives an input to the state machine of a node, and executes the state machine's requests.
+    /// Every input from the network passes through this function.
     pub(crate) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
         #[cfg(test)]
         let Some(input) = self.interfere_with_input(node, input) else {
@@ -272,14 +272,14 @@ impl World {
         let now = self.time_at(node);
         if let Some(process) = self.hosts.process_mut(node) {
             let view = process.membership.swim().view().hash();
-            // The core counts what it refuses.
+            // The state machine counts what it refuses.
             let result = process.membership.handle_datagram(now, from, payload);
             let (checker, mut context) = self.checker_context();
             checker.check_received(&mut context, node, payload.len(), view, result);
         }
     }
 
-    /// Gives the event of a connection to the core.
+    /// Gives the event of a connection to the state machine.
     fn handle_tcp_input(&mut self, node: NodeId, input: NodeInput) {
         if let NodeInput::Segment(to, segment) = &input {
             let Some((from, _)) = self.tcp.nodes_if_open(*to) else {
@@ -303,7 +303,7 @@ impl World {
         }
     }
 
-    /// Carries out the requests of a node until it has no more. This ends the node's turn.
+    /// Executes the requests of a node until it has no more. This ends the node's turn.
     pub(crate) fn run_to_quiescence(&mut self, node: NodeId) {
         if let Some(process) = self.hosts.process(node) {
             self.checker
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// Returns the next request of a running node's core.
+    /// Returns the next request of a running node's state machine.
     fn next_output(&mut self, node: NodeId) -> Option<Output> {
         let process = self.hosts.process_mut(node)?;
         let output = process.membership.poll_output();
@@ -344,8 +344,8 @@ impl World {
         Some(output)
     }
 
-    /// Carries out an output of a node's core. Every output passes through this function, except
-    /// [`Output::Wait`].
+    /// Executes an output of a node's state machine. Every output passes through this function,
+    /// except [`Output::Wait`].
     pub(crate) fn handle_output(&mut self, node: NodeId, output: Output) {
         let now = self.time_at(node);
         let Some(process) = self.hosts.process_mut(node) else {
@@ -376,7 +376,7 @@ impl World {
                 let (checker, mut context) = self.checker_context();
                 checker.handle_suppressed_event(&mut context, node, &event);
             }
-            // No scenario asks for an examination, and nobody sends messages.
+            // No scenario runs a connectivity check or a dry run, and no node sends messages.
             Output::ConnectFailed { .. }
             | Output::ConnectivityChecked(_)
             | Output::DryRunFinished(_)
@@ -484,7 +484,7 @@ impl World {
         self.respond_after_crypto_delay(node, DriverResponse::ChainVerified(id, fault));
     }
 
-    /// Makes a process drop the former trust anchors that no member needs. This is repeated later
+    /// Makes a process drop the previous trust anchors that no member needs. This is repeated later
     /// if some are left.
     fn review_trust(&mut self, node: NodeId) {
         let now = self.time_at(node);
@@ -495,13 +495,13 @@ impl World {
         }
     }
 
-    /// Gives a node an answer after the time that a signature or a verification takes.
+    /// Schedules a response after the time that a signature or a verification takes.
     fn respond_after_crypto_delay(&mut self, node: NodeId, response: DriverResponse) {
         let delay = self.options.signing.sample(&mut self.signing);
         self.respond_after(node, delay, response);
     }
 
-    /// Gives the present process of a node an answer after this delay.
+    /// Schedules a response to the current process of a node after this delay.
     pub(crate) fn respond_after(
         &mut self,
         node: NodeId,

@@ -1,9 +1,9 @@
 //! [`CertificateAuthority`]: issues real certificates for virtual nodes.
 //!
 //! The keys are Ed25519 keys, which are derived from the seed. Certificates and signatures are
-//! repeatable, because an Ed25519 key always makes the same signature for the same text. A scenario
-//! chooses the dates. [`TlsContext`] reads the certificates as PEM, as it reads files, and judges them
-//! by the virtual wall clock of its node.
+//! reproducible, because Ed25519 is deterministic. A scenario chooses the dates. [`TlsContext`]
+//! reads the certificates as PEM, as it reads files, and verifies them by the virtual wall clock of
+//! its node.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! [`Fabric`]: the network between the hosts. It decides the fate of each packet.
+//! [`Fabric`]: the network between the hosts. It decides whether and when each packet arrives.
 //!
-//! The fabric owns the links, the active rules with the datagrams that they hold back, the random
-//! generators for packets, and the counters of traffic. It knows neither connections nor processes.
-//! `udp` and `tcp` ask it about each of their packets.
+//! The fabric owns the links, the active rules with the datagrams that they hold, the random
+//! generators for packets, and the traffic counters. It knows neither connections nor processes.
+//! The UDP and TCP models call it for each packet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const UDP_HEADERS_LEN: usize = 20 + 8;
 /// The MTU of Ethernet, for links without an MTU of their own.
 const MTU: usize = 1_500;
 
-/// The parts that a datagram or a segment needs on its way. They are lent for one call.
+/// The parts of the world that the UDP and TCP models borrow for one call.
 #[derive(Debug)]
 pub(crate) struct NetContext<'a> {
     pub(crate) fabric: &'a mut Fabric,
@@ -37,13 +37,14 @@ pub(crate) struct NetContext<'a> {
     pub(crate) transcript: &'a mut Transcript,
 }
 
-/// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can hold back.
+/// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can
+/// hold back.
 #[derive(Debug)]
 pub(crate) struct Fabric<Arrival = ScheduledEvent> {
     seed: u64,
     default_link: LinkConfig,
     links: BTreeMap<(NodeId, NodeId), LinkConfig>,
-    /// The memory of the links on which the fate of a packet depends on earlier packets.
+    /// The state of the links with burst loss or limited bandwidth.
     flows: HashMap<(NodeId, NodeId), FlowState>,
     rules: BTreeMap<RuleId, ActiveRule<Arrival>>,
     next_rule_id: usize,
@@ -70,7 +71,7 @@ pub(crate) struct Packet {
     pub(crate) len: usize,
 }
 
-/// The fate of a packet.
+/// Whether and when a packet arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PacketDelivery {
     /// The rule that holds it back.
@@ -151,7 +152,7 @@ impl<Arrival> Fabric<Arrival> {
         Some((removed.rule.effect, removed.held))
     }
 
-    /// Returns the active rules, in the order in which they were imposed.
+    /// Returns the active rules, in the order in which they were added.
     pub(crate) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
         self.rules.iter().map(|(id, active)| (*id, &active.rule))
     }
@@ -159,7 +160,7 @@ impl<Arrival> Fabric<Arrival> {
 
 // Called for each packet.
 impl<Arrival> Fabric<Arrival> {
-    /// Sends a packet on its way.
+    /// Sends a packet.
     pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
         let mut held_by = None;
@@ -230,7 +231,7 @@ impl<Arrival> Fabric<Arrival> {
 
     /// Sends a segment with this number of bytes, and repeats its packets until all have arrived.
     /// Returns when the last byte arrives, or `None` if that takes longer than `timeout`. The
-    /// pause before a packet is sent again doubles each time (RFC 6298 §5.5).
+    /// timeout before a packet is retransmitted doubles each time (RFC 6298 §5.5).
     pub(crate) fn send_segment(
         &mut self,
         now: Timestamp,
@@ -273,7 +274,7 @@ impl<Arrival> Fabric<Arrival> {
         }
     }
 
-    /// Keeps a datagram until an active rule is lifted.
+    /// Keeps a datagram until an active rule is removed.
     pub(crate) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Arrival) {
         if let Some(rule) = self.rules.get_mut(&rule) {
             rule.held.push((delay, arrival));
@@ -325,7 +326,7 @@ impl PacketDelivery {
     }
 }
 
-/// An active rule, with its random generator and its memory.
+/// An active rule, with its random generator and its state.
 #[derive(Debug)]
 struct ActiveRule<Arrival> {
     rule: FaultRule,
@@ -335,7 +336,7 @@ struct ActiveRule<Arrival> {
 }
 
 impl<Arrival> ActiveRule<Arrival> {
-    /// Applies the rule to a packet. Returns whether the packet is held until the rule is lifted.
+    /// Applies the rule to a packet. Returns whether the packet is held until the rule is removed.
     fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
         if !self.rule.matches(packet.from, packet.to, packet.protocol) {
             return false;
@@ -352,7 +353,7 @@ impl<Arrival> ActiveRule<Arrival> {
     }
 }
 
-/// The fate of one packet, as far as rules and link have decided it.
+/// The effects that rules and link have applied to one packet so far.
 #[derive(Debug)]
 struct PacketState {
     is_lost: bool,
@@ -378,7 +379,7 @@ impl PacketState {
         }
     }
 
-    /// Applies one effect to the packet. `flow` is the memory of earlier packets.
+    /// Applies one effect to the packet. `flow` is the state left by earlier packets.
     fn apply_effect(&mut self, effect: FaultEffect, flow: &mut FlowState, rng: &mut SimRng) {
         match effect {
             FaultEffect::Cut | FaultEffect::Reject => self.is_lost = true,
@@ -397,7 +398,7 @@ impl PacketState {
         }
     }
 
-    /// Joins a queue. A packet that is already lost takes no room in it.
+    /// Enqueues the packet at a bottleneck. A packet that is already lost uses no capacity.
     fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut FlowState) {
         if self.is_lost {
             return;

@@ -1,8 +1,8 @@
-//! [`FaultRule`]: a network fault as a value. It decides the fate of the packets on some paths.
+//! [`FaultRule`]: a network fault as a value. It affects the packets on a set of links.
 //!
-//! All active rules take part, in the order in which they were imposed, and the link comes last. A
-//! packet is lost if any of them loses it. It waits for each of them that makes it wait. The first
-//! one that sets a latency decides the latency.
+//! All active rules apply, in the order in which they were added, and the link's own effects come
+//! last. A packet is lost if any of them drops it, and queueing delays add up. The first one that
+//! sets a latency decides the latency.
 
 use std::fmt;
 
@@ -11,8 +11,8 @@ use super::link::{Bandwidth, LossModel};
 use super::nodes::{LinkSet, NodeGroups, NodeId, NodeNameFn};
 use super::rng::Probability;
 
-/// The number of an active rule, with which it can be lifted. Rules are counted from 0 in the order
-/// in which they are imposed.
+/// Identifies an active rule, so that it can be removed. Rules are numbered from 0 in the order in
+/// which they are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleId(pub(crate) usize);
 
@@ -38,8 +38,8 @@ pub struct FaultRule {
     pub effect: FaultEffect,
 }
 
-/// The effect of a rule on its packets. A [`Link`](crate::Link) can have most of these effects too,
-/// and its fields describe them in more detail.
+/// The effect of a rule on its packets. A [`LinkConfig`](crate::LinkConfig) can have most of these
+/// effects too, and its fields describe them in more detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultEffect {
@@ -49,13 +49,13 @@ pub enum FaultEffect {
     Delay(Latency),
     /// This share of datagrams arrives twice.
     Duplicate(Probability),
-    /// Datagrams are held back until the rule is lifted. Connections wait, and die if this lasts.
+    /// Datagrams are held until the rule is removed. Connections stall, and time out if this lasts.
     Hold,
     /// This share of packets is lost, in addition to the losses of the link.
     Lose(LossModel),
     /// Datagrams in IP packets longer than this number of bytes are lost.
     Mtu(usize),
-    /// A firewall rejects the packets. New connections are refused at once, and nothing else
+    /// A firewall rejects the packets. New connections are refused immediately, and nothing else
     /// arrives, as with a cut.
     Reject,
     /// This share of packets takes a second latency.
@@ -75,7 +75,7 @@ impl FaultRule {
         }
     }
 
-    /// Returns a rule for every path, and for the packets of one protocol or of both.
+    /// Returns a rule forevery path, and for the packets of one protocol or of both.
     #[must_use]
     pub const fn everywhere(protocol: Option<IpProtocol>, effect: FaultEffect) -> Self {
         Self {
@@ -114,7 +114,7 @@ impl FaultRule {
 }
 
 impl FaultRule {
-    /// Returns the rule in words.
+    /// Describes the rule for transcripts.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
         let packets = match self.protocol {
             Some(IpProtocol::Tcp) => "TCP",

@@ -1,10 +1,10 @@
 //! Logarithms and powers of two, computed with integers. The results are the same on every machine,
 //! unlike those of a platform's mathematics library.
 //!
-//! A real number is an integer with 32 binary places (`1 << 32` is one). Results are accurate to
+//! A real number is an integer with 32 fractional bits (`1 << 32` is one). Results are accurate to
 //! about 2^-24.
 
-/// A real number with 32 binary places.
+/// A real number with 32 fractional bits.
 pub(crate) type FixedPoint = i64;
 
 /// One.
@@ -12,7 +12,7 @@ pub(crate) const ONE: FixedPoint = 1 << 32;
 /// The natural logarithm of 2.
 pub(crate) const LN_2: FixedPoint = 2_977_044_472;
 
-/// The number of binary places of a logarithm or a power that are computed.
+/// The number of fractional bits of a logarithm or a power that are computed.
 const PRECISION_BITS: usize = 26;
 
 /// Returns the binary logarithm of an integer above 0. It is computed bit by bit, because the
@@ -58,7 +58,7 @@ pub(crate) const fn div(one: FixedPoint, other: FixedPoint) -> FixedPoint {
     (((one as i128) << 32) / other as i128) as FixedPoint
 }
 
-/// Two to the power of 1/2, 1/4, 1/8 and so on, with 62 binary places. Each is the square root of
+/// Two to the power of 1/2, 1/4, 1/8 and so on, with 62 fractional bits. Each is the square root of
 /// the one before.
 const ROOTS: [u64; PRECISION_BITS] = {
     let mut roots = [0; PRECISION_BITS];

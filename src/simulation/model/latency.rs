@@ -118,7 +118,7 @@ fn normal(rng: &mut SimRng) -> FixedPoint {
         let Ok(radius) = u64::try_from(square(x) + square(y)) else {
             continue; // outside the circle
         };
-        // The root of -2 ln r / r has 24 binary places, because `radius` itself has 64.
+        // The root of -2 ln r / r has 24 fractional bits, because `radius` itself has 64.
         let numerator = 2 * mul(LN_2, 64 * ONE - log2(radius));
         let ratio = (u128::from(numerator.unsigned_abs()) << 80) / u128::from(radius);
         let root = FixedPoint::try_from(ratio.isqrt()).expect("59 bits at most");

@@ -7,7 +7,7 @@ use super::latency::Latency;
 use super::rng::{Probability, SimRng};
 use phalanx_time::Timestamp;
 
-/// One direction between two nodes. A [`Rule`](crate::Rule) can change it for a time.
+/// One direction between two nodes. A [`FaultRule`](crate::FaultRule) can change it for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
     /// The time that a packet takes.
@@ -39,7 +39,7 @@ impl LinkConfig {
         mtu: None,
     };
 
-    /// Returns whether the fate of a packet depends on earlier packets.
+    /// Returns whether the outcome of a packet depends on earlier packets.
     pub(crate) const fn is_stateful(&self) -> bool {
         self.bandwidth.is_some() || matches!(self.loss, LossModel::Burst { .. })
     }
@@ -122,14 +122,14 @@ impl fmt::Display for LossModel {
 pub struct Bandwidth {
     /// The number of bits per second, with IP headers; 0 counts as 1.
     pub bits_per_second: u64,
-    /// The number of bytes that can wait. A datagram that finds no room is lost. A segment waits at
-    /// its sender.
+    /// The capacity of the queue in bytes. A datagram that does not fit is dropped. A segment waits
+    /// at its sender.
     pub queue: usize,
 }
 
 impl Bandwidth {
-    /// Adds a packet to the queue. Returns when its last bit has left, or `None` if there is no
-    /// room.
+    /// Adds a packet to the queue. Returns when its last bit has left, or `None` if the queue is
+    /// full.
     pub(crate) fn enqueue(
         self,
         flow: &mut FlowState,
@@ -166,7 +166,7 @@ impl fmt::Display for Bandwidth {
     }
 }
 
-/// The memory of earlier packets in one direction between two nodes.
+/// The state that earlier packets have left in one direction between two nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FlowState {
     /// True during a burst of loss.

@@ -1,8 +1,9 @@
-//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`NodeGroups`] and [`LinkSet`].
+//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`NodeGroups`] and
+//! [`LinkSet`].
 
 use std::collections::BTreeSet;
 
-/// A node of the virtual network. The number is its place in the order of adding, from 0.
+/// A node of the virtual network. Nodes are numbered from 0 in the order in which they are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub(crate) u32);
 
@@ -12,7 +13,7 @@ impl NodeId {
         (0..count).map(Self)
     }
 
-    /// Returns the node's place as an index.
+    /// Returns the node's number as an index.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
@@ -157,7 +158,7 @@ impl NodeSet {
 }
 
 impl LinkSet {
-    /// Returns the path in words.
+    /// Describes the links for transcripts.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
         let of = |nodes: &NodeSet| nodes.describe(name);
         match self {
@@ -192,7 +193,7 @@ mod tests {
     const C: NodeId = NodeId(2);
     const Z: NodeId = NodeId(100);
 
-    /// The expected answers of a path for the pairs A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
+    /// Each row says whether the set contains A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
     #[test]
     fn link_set_contains_expected_pairs() {
         let set = |nodes: &[NodeId]| NodeSet::from(nodes);

@@ -1,4 +1,4 @@
-//! [`Probability`], a probability, and [`SimRng`], a random generator.
+//! [`Probability`], and the seeded random generator [`SimRng`].
 //!
 //! Each generator is derived from the seed of the run and from its own name. Therefore a new fault
 //! or a new node does not change what other generators draw, and two runs that differ in one fault

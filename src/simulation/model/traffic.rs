@@ -1,5 +1,5 @@
-//! [`NodeTraffic`]: the numbers of packets and bytes that each node has sent, by kind. Tests compare
-//! them with budgets.
+//! [`NodeTraffic`]: the numbers of packets and bytes that each node has sent, by kind. Tests
+//! compare them with budgets.
 
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::frame::Frame;
@@ -9,11 +9,11 @@ use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum PacketKind {
-    /// A datagram: the answer to a probe.
+    /// A datagram: the ack of a probe.
     Ack,
     /// A datagram that has only updates.
     Gossip,
-    /// A datagram in which a relay reports that it has no answer so far.
+    /// A datagram in which a relay reports that it has no ack so far.
     Nack,
     /// A datagram: a probe.
     Ping,
@@ -27,13 +27,13 @@ pub enum PacketKind {
     Admission,
     /// A frame of a sync.
     Sync,
-    /// A frame that probes a member, or answers a probe.
+    /// A frame with a probe or its ack.
     StreamProbe,
     /// A frame with the body of a datagram, for members without a datagram socket.
     StreamBody,
     /// A frame with gossip keys.
     Keys,
-    /// A frame that asks for metadata, or has metadata.
+    /// A frame that requests or carries metadata.
     Metadata,
     /// Bytes on a connection of a [`Testbed`](crate::Testbed), which has TLS.
     Application,
@@ -116,7 +116,7 @@ impl std::iter::Sum for TrafficCount {
     }
 }
 
-/// The traffic that a node has sent in all its runs, by kind.
+/// The traffic that a node has sent in all its processes, by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeTraffic {
     /// One count per kind, those of datagrams first.

@@ -1,4 +1,4 @@
-//! [`Invariant`]: every promise with its number and name; and [`InvariantViolation`], a broken promise.
+//! [`Invariant`]: every invariant with its number and name; and [`InvariantViolation`].
 
 use std::fmt;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use phalanx_gossip::member::MemberId;
 
 macro_rules! invariants {
     ($( $(#[$doc:meta])+ $variant:ident = $number:literal $name:ident, )+) => {
-        /// A promise that holds in every run, whatever the faults. The numbers of safety invariants
-        /// begin with S, and these are checked after every step. The numbers of liveness invariants
-        /// begin with L, and these are checked after the network is healed.
+        /// A property that holds in every run, whatever the faults. The numbers of safety
+        /// invariants begin with S, and these are checked after every step. The numbers of liveness
+        /// invariants begin with L, and these are checked after the network is healed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Invariant {
@@ -22,8 +22,8 @@ macro_rules! invariants {
             pub const ALL: &'static [Self] = &[$( Self::$variant, )+];
         }
 
-        /// Prints the number and the name. The name is a sentence, and also the name of the
-        /// function that checks the invariant.
+        /// Prints the number and the name. The name is also the name of the function that checks
+        /// the invariant.
         impl fmt::Display for Invariant {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(match self {
@@ -44,11 +44,11 @@ invariants! {
     RevivalRequiresNewerVersion = "S2" revival_requires_newer_version,
     /// The member itself has issued every generation and incarnation that any node has seen.
     OnlyOwnerIssuesVersions = "S3" only_owner_issues_versions,
-    /// The generation and incarnation of a running node never fall.
+    /// The generation and incarnation of a running node never decrease.
     LocalVersionNeverDecreases = "S4" local_version_never_decreases,
     /// No node suspects itself, reports itself dead or sends datagrams to itself.
     NodeNeverTargetsItself = "S5" node_never_targets_itself,
-    /// If a node receives an accusation that its own version does not outrank, it has outranked it
+    /// If a node receives an accusation that its own version does not supersede, it has refuted it
     /// by the end of the step.
     AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_immediately,
     /// A suspicion follows a probe that failed in the same step, a refused connection, or the
@@ -60,12 +60,12 @@ invariants! {
     /// host has refused a connection.
     DeathsFollowFinalCheck = "S8" deaths_follow_final_check,
     /// The score of local health stays within its bounds. It multiplies the time between probes by
-    /// the score plus one. The probes after a roll call are out of turn and do not count.
+    /// the score plus one. The probes after a probe burst are out of order and do not count.
     LocalHealthScalesProbeInterval = "S9" local_health_scales_probe_interval,
     /// Only live members are probed. No member is probed over and over while others wait, except
-    /// after a roll call. No member waits for longer than two rounds.
+    /// after a probe burst. No member waits for longer than two rounds.
     MembersAreProbedRoundRobin = "S10" members_are_probed_round_robin,
-    /// The events that a node has reported to its application add up to its view.
+    /// The events that a node has reported to its application reproduce its view.
     EventsMatchView = "S11" events_match_view,
     /// No datagram is longer than the agreed limit.
     DatagramsRespectSizeLimit = "S12" datagrams_respect_size_limit,
@@ -79,12 +79,12 @@ invariants! {
     LeftMembersAreNotReportedDead = "S16" left_members_are_not_reported_dead,
     /// No tombstone exists for longer than its lifetime.
     TombstonesExpire = "S18" tombstones_expire,
-    /// No node asks to be woken in the past, or over and over while time stands still.
+    /// No node requests a wakeup in the past, or wakeups in a busy loop.
     NoSpuriousWakeups = "S20" no_spurious_wakeups,
     /// A node sends datagrams only to members that it has admitted.
     DatagramsGoToMembersOnly = "S21" datagrams_go_to_members_only,
-    /// The answer to a refused datagram is no longer than that datagram. Otherwise an attacker
-    /// could use a node to amplify traffic against others.
+    /// The reply to a refused datagram is no longer than that datagram. Otherwise an attacker could
+    /// use a node to amplify traffic against others.
     NoAmplification = "S22" no_amplification,
     /// No update is sent more often than the number of members demands.
     RetransmitsAreBounded = "S23" retransmits_are_bounded,
@@ -105,7 +105,7 @@ invariants! {
     ViewsStayStable = "L9" views_stay_stable,
 }
 
-/// A broken promise.
+/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InvariantViolation {
@@ -113,9 +113,9 @@ pub struct InvariantViolation {
     pub seed: u64,
     /// The time since the start of the run.
     pub after: Duration,
-    /// The promise.
+    /// The violated invariant.
     pub invariant: Invariant,
-    /// The node that broke the promise, or `None` for the run as a whole.
+    /// The node that violates it, or `None` for the run as a whole.
     pub node: Option<MemberId>,
     /// The member that the node's error concerns.
     pub subject: Option<MemberId>,
@@ -157,7 +157,7 @@ pub(crate) struct InvariantFailure {
 }
 
 impl Invariant {
-    /// Reports this invariant as broken.
+    /// Reports this invariant as violated.
     pub(crate) fn failure(
         self,
         expected: impl Into<String>,
@@ -171,8 +171,8 @@ impl Invariant {
         }
     }
 
-    /// Reports this invariant as broken unless `holds` is true. `describe` returns the expected and
-    /// the actual result.
+    /// Reports this invariant as violated unless `holds` is true. `describe` returns the expected
+    /// and the actual result.
     pub(crate) fn require<E: Into<String>, S: Into<String>>(
         self,
         holds: bool,

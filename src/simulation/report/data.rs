@@ -1,5 +1,5 @@
 //! [`data`]: the data of the page, as JSON. Times are microseconds since the start of the run, and
-//! nodes are numbered in the order of adding.
+//! nodes are numbered in the order in which they were added.
 
 use serde_json::{Value, json};
 

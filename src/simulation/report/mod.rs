@@ -31,7 +31,7 @@ pub struct ReportMeta<'a> {
     pub description: &'a str,
     /// The command that runs it again.
     pub replay_command: &'a str,
-    /// The broken promise or expectation, or `None` if the run succeeded.
+    /// The failed invariant or expectation, or `None` if the run succeeded.
     pub failure: Option<&'a ScenarioFailure>,
     /// The planned length of the run.
     pub duration: Duration,
@@ -42,7 +42,7 @@ pub struct ReportMeta<'a> {
 /// A fault of nodes, with its begin and end since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
-    /// The row of the band. Bands of one row are drawn side by side.
+    /// The row in the chart. Spans of one row are drawn side by side.
     pub row: String,
     /// A description of the fault.
     pub text: String,

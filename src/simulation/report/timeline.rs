@@ -1,5 +1,5 @@
-//! [`ChartSeries`]: computes from a transcript's entries the activity of nodes, and how they saw each
-//! other.
+//! [`ChartSeries`]: computes from a transcript's entries the activity of nodes, and how they saw
+//! each other.
 //!
 //! A process keeps nothing from earlier runs. Therefore a view begins at its observer's last start.
 
@@ -25,7 +25,7 @@ pub(super) struct ChartSeries {
     pub(super) activities: Vec<TimeSeries<ProcessState>>,
     /// The number of running nodes that saw each node as alive, suspect, dead and left.
     pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
-    /// The share of correct answers among all ordered pairs whose first node is running. An answer
+    /// The share of correct records among all ordered pairs whose first node is running. A record
     /// is correct if the first node sees a running second node as alive, or a stopped one as not
     /// live.
     pub(super) convergence: TimeSeries<f64>,

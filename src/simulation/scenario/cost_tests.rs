@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::docs_tests::scenarios;
 use super::{LoadedScenario, ScenarioCost, SimRunner, run};
 
-/// The most processor time that a seed of a quick scenario takes.
+/// The most CPU time that a seed of a quick scenario takes.
 const QUICK_MAX: Duration = Duration::from_millis(250);
 const SEEDS: u32 = 3;
 
-/// Returns the processor time of this thread, or `None` if the system does not report it.
+/// Returns the CPU time of this thread, or `None` if the system does not report it.
 fn cpu_time() -> Option<Duration> {
     let times = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let nanos = times.split_whitespace().next()?.parse().ok()?;

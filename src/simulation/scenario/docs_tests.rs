@@ -1,4 +1,5 @@
-//! Compares the tables of `docs/reference/scenarios.md` with the types, and reads every shipped scenario.
+//! Compares the tables of `docs/reference/scenarios.md` with the types, and reads every shipped
+//! scenario.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -102,7 +103,7 @@ fn description(schema: &Json) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the type of a value, in a few words.
+/// Returns the type of a value, briefly.
 fn type_name(schema: &Json) -> String {
     let name = schema["$ref"]
         .as_str()

@@ -1,9 +1,10 @@
 //! Scenarios. A scenario is a YAML file that describes a simulated cluster, its faults and what
 //! must hold.
 //!
-//! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a seed. Its [`RunPlan`]
-//! has steps at fixed times. [`run`] carries out the plan on a [`Runner`], and judges the
-//! expectations. `docs/reference/scenarios.md` describes the files, and `schema.json` is their JSON Schema.
+//! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a
+//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`Runner`], and
+//! evaluates the expectations. `docs/reference/scenarios.md` describes the files, and `schema.json`
+//! is their JSON Schema.
 //!
 //! | module | owns |
 //! |---|---|
@@ -11,7 +12,7 @@
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
 //! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
 //! | `execution::plan`, `execution::expand` | the timeline at fixed times, for one seed |
-//! | `execution::runner`, `execution::evaluate` | the run, and the judgement |
+//! | `execution::runner`, `execution::evaluate` | the run, and the evaluation |
 //! | `execution::sim_runner` | the runner on the virtual network |
 //! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
 
@@ -121,17 +122,18 @@ impl ScenarioCase {
         self.node_table.len() as usize
     }
 
-    /// Returns the faults that the page of a run shows. It finds faults of the network by itself.
+    /// Returns the faults that the report of a run shows. It finds faults of the network by itself.
     #[must_use]
     pub fn fault_spans(&self) -> Vec<FaultSpan> {
         self.plan.fault_spans.clone()
     }
 }
 
-/// A broken promise: an invariant or an expectation that did not hold.
+/// An invariant or an expectation that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioFailure {
-    /// The name of the promise. It is the same for two runs that fail in the same way.
+    /// The name of the invariant or expectation. It is the same for two runs that fail in the same
+    /// way.
     pub rule: String,
     /// The time since the start of the run.
     pub at: Duration,

@@ -1,8 +1,8 @@
-//! Tests that the expectations of every shipped scenario fail for a known cause, and that they come
-//! true with the same seed without this cause.
+//! Tests that the expectations of every shipped scenario fail for a known cause, and that they are
+//! satisfied with the same seed without this cause.
 //!
-//! The cause is a fault between the cores and the network (see
-//! [`interference`](crate::tests::fault_injection)), or a change of the scenario's settings,
+//! The cause is a bug injected between the state machines and the network (see
+//! [`fault_injection`](crate::tests::fault_injection)), or a change of the scenario's settings,
 //! certificates or clocks. Invariants do not stop these runs, because they would fail before the
 //! expectations.
 //!
@@ -31,7 +31,7 @@ const SEEDS: u64 = 20;
 /// The cause of the failure.
 #[derive(Clone, Copy, Debug)]
 enum Mutation {
-    /// Faults between the cores and the network.
+    /// Faults between the state machines and the network.
     Io(&'static [Interference]),
     /// A change of the scenario's nodes or steps.
     Case(fn(&mut ScenarioCase)),
@@ -279,7 +279,7 @@ fn couple_timers_to_wall_clock(case: &mut ScenarioCase) {
         if let FaultAction::Clock(_, clocks, change) = &mut step.action {
             *clocks = ClockSelection::Both;
             if let ClockChange::Back(_) = change {
-                // The time of a process never goes back, so it stands still instead.
+                // The time of a process never goes back, so it freezes instead.
                 *change = ClockChange::Freeze;
             }
         }
@@ -318,7 +318,7 @@ fn keep_settings(case: &mut ScenarioCase) {
     case.plan.steps.retain(|step| is_kept(&step.action));
 }
 
-/// Ends the trust in former certificates as soon as files change.
+/// Ends the trust in previous certificates as soon as files change.
 fn disable_trust_overlap(case: &mut ScenarioCase) {
     change_certificates(case, |spec| spec.overlap = DurationSpec(Duration::ZERO));
 }

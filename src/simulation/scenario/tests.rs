@@ -53,7 +53,7 @@ fn failed_expectation_has_readable_message() {
     );
 }
 
-/// All expectations come true, but the cluster has not recovered.
+/// All expectations are satisfied, but the cluster has not recovered.
 #[test]
 fn scenario_checks_liveness_after_last_fault() {
     use Interference::{Input, Output};
@@ -253,7 +253,7 @@ fn failure_of(text: &str) -> Option<ScenarioFailure> {
 }
 
 /// A fault that affects no node is a mistake of the author, and so is an expectation that is never
-/// judged.
+/// evaluated.
 #[test]
 fn ineffective_fault_or_expectation_fails_run() {
     for wrong in [
@@ -281,7 +281,7 @@ fn ineffective_fault_or_expectation_fails_run() {
     }
 }
 
-/// All nodes are gone, so no node can object to a claim.
+/// All nodes are gone, so no node can contradict a predicate.
 #[test]
 fn expectation_fails_without_running_observer() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");

@@ -1,12 +1,12 @@
 //! [`Testbed`]: runs nodes and async programs as in production, on a simulated network in virtual
 //! time.
 //!
-//! The nodes use TLS with certificates that the testbed makes. Only their
-//! [`NodeRuntime`](phalanx_node::runtime::traits::NodeRuntime) differ from production.
+//! The nodes use TLS with certificates that the testbed issues. Only their
+//! [`NodeRuntime`](phalanx_node::runtime::traits::NodeRuntime) differs from production.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `lock` | `SimNet`: the hosts, and everything on its way between them |
+//! | `net` | `SimNet`: the hosts, and the packets in flight between them |
 //! | `sockets` | `SimRuntime`: the network, clocks and threads that a node gets from its host |
 //! | `run` | [`for_each_seed`], and the time of all programs |
 //! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
@@ -33,8 +33,8 @@ use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 use processes::TestbedProcesses;
 use sockets::{SharedNet, SimRuntime};
 
-/// A simulated network for unchanged nodes and programs. [`for_each_seed`] makes a new one for each run
-/// of a test. Clones are the same network.
+/// A simulated network for unchanged nodes and programs. [`for_each_seed`] makes a new one for each
+/// run of a test. Clones are the same network.
 ///
 /// Members are named by their ids. A method panics if no member has the given id, and lists the
 /// members that exist.
@@ -91,8 +91,8 @@ impl Testbed {
     /// the same member run in the same process. If the process is killed, the handle reports that
     /// the program was cancelled.
     ///
-    /// Each process costs some processor time. Therefore run programs that need no process of their
-    /// own in the test itself.
+    /// Each process costs some CPU time. Therefore run programs that need no process of their own
+    /// in the test itself.
     pub fn spawn<T: Send + 'static>(
         &self,
         id: impl ToString,
@@ -123,7 +123,7 @@ impl Testbed {
         self.set_paused(id, true);
     }
 
-    /// Lets a paused process go on. It notices at once how much time has passed.
+    /// Resumes a paused process. It immediately sees how much time has passed.
     ///
     /// # Panics
     ///
@@ -154,12 +154,12 @@ impl Testbed {
         self.add_rule(FaultRule::partition(&groups))
     }
 
-    /// Activates a rule until it is lifted.
+    /// Activates a rule until it is removed.
     pub fn add_rule(&self, rule: FaultRule) -> RuleId {
         self.network.lock().add_rule(rule)
     }
 
-    /// Ends a rule. Connections that waited go on.
+    /// Removes a rule. Stalled connections resume.
     pub fn remove_rule(&self, rule: RuleId) {
         self.network.lock().remove_rule(rule);
     }

@@ -1,11 +1,11 @@
-//! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and everything on its way between them.
+//! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and the packets in flight between them.
 //!
-//! The [`Fabric`] decides the fate of a packet, as in the simulator of the state machine. For a
-//! node, connections behave like those of Linux:
+//! The [`Fabric`] decides whether and when a packet arrives, as in the simulator of the state
+//! machine. For a node, connections behave like those of Linux:
 //!
-//! * A cut holds segments back. They go on when the timer of the sender fires next. Its pause has
-//!   grown in the meantime.
-//! * A port without a listener refuses a connection at once. A cut path gives no answer.
+//! * A cut stalls segments. They are retransmitted at the sender's next timeout, which has backed
+//!   off in the meantime.
+//! * A port without a listener refuses a connection immediately. A cut path gives no response.
 //! * If an end is closed while it has unread bytes, or receives more bytes later, the connection is
 //!   reset.
 //! * While a process is paused, its kernel still accepts connections, bytes and datagrams.
@@ -42,10 +42,10 @@ const START: Timestamp = Timestamp::from_secs(1_800_000_000);
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
 /// The port of every member.
 const PORT: u16 = 26_502;
-/// The time for which a sender goes on without an acknowledgement. This is Linux's default.
+/// The time for which a sender retransmits without an ack. This is Linux's default.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(924);
 
-/// The hosts, and everything on its way between them.
+/// The hosts, and everything in flight between them.
 pub(super) struct SimNet {
     started: Instant,
     authority: CertificateAuthority,
@@ -77,13 +77,13 @@ struct TestbedHost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SocketId(u64, usize);
 
-/// The state of an end, and of the segments on their way to it.
+/// The state of an end, and of the segments in flight to it.
 struct SocketState {
     node: NodeId,
     reader: UnboundedSender<StreamChunk>,
     is_closed: bool,
     last_arrival: Timestamp,
-    /// The segments that cannot go on. `held_since` is the time since which they wait.
+    /// The stalled segments. They wait since `stalled_since`.
     stalled: Vec<StreamChunk>,
     stalled_since: Timestamp,
 }
@@ -93,7 +93,7 @@ pub(super) type StreamChunk = Result<Bytes, ErrorKind>;
 /// The segments that arrive at an end.
 pub(super) type ChunkReceiver = tokio::sync::mpsc::UnboundedReceiver<StreamChunk>;
 
-/// A datagram on its way.
+/// A datagram in flight.
 struct InFlightDatagram {
     from: SocketAddr,
     to: (NodeId, u16),
@@ -229,7 +229,7 @@ impl SimNet {
                 InFlightPacket::Datagram(datagram) => {
                     let (node, port) = datagram.to;
                     if let Some(socket) = self.hosts[node.index()].udp_sockets.get(&port) {
-                        // The newest datagram is lost if there is no room, as in the kernel.
+                        // The newest datagram is dropped if the buffer is full, as in the kernel.
                         let _ = socket.try_send((datagram.from, datagram.payload));
                     }
                 }
@@ -288,7 +288,7 @@ impl SimNet {
 
 // Datagrams.
 impl SimNet {
-    /// Gives a port a mailbox. Returns its address, unless the port is taken.
+    /// Binds a UDP socket to a port. Returns its address, unless the port is taken.
     pub(super) fn bind(
         &mut self,
         node: NodeId,
@@ -312,7 +312,7 @@ impl SimNet {
         to: SocketAddr,
         payload: &[u8],
     ) {
-        // A process that was killed has no mailbox. Its node still tries to say that it leaves.
+        // A killed process has no socket, but its node still tries to send a leave message.
         let is_open = self.hosts[node.index()]
             .udp_sockets
             .contains_key(&from.port());
@@ -364,8 +364,8 @@ impl SimNet {
         Ok(addr)
     }
 
-    /// Sends the first segment of a connection. Returns how long it and its answer take, or `None` if
-    /// one of them is lost.
+    /// Sends the SYN of a connection. Returns the delays of the SYN and of its response, or `None`
+    /// if one of them is lost.
     pub(super) fn send_syn(
         &mut self,
         node: NodeId,

@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(1);
 #[derive(Debug, Default)]
 pub(super) struct TestbedProcesses {
     running: Mutex<BTreeMap<NodeId, TestbedProcess>>,
-    /// Tells the test's own runtime that a process goes on again.
+    /// Notifies the test's own runtime that a process can run again.
     runnable: Notify,
 }
 
@@ -34,7 +34,7 @@ struct TestbedProcess {
     is_paused: bool,
 }
 
-/// Creates a runtime whose clock stands still while a task can run.
+/// Creates a runtime whose clock advances only when no task can run.
 pub(super) fn runtime() -> Runtime {
     Builder::new_current_thread()
         .enable_time()
@@ -76,14 +76,14 @@ impl TestbedProcesses {
 
     pub(super) fn crash(&self, node: NodeId) {
         let process = self.lock().remove(&node).expect(NO_PROCESS);
-        // If a process kills itself, it ends after its turn.
+        // If a process kills itself, it ends after its step.
         if let Some(runtime) = process.runtime {
             runtime.shutdown_background();
         }
     }
 
-    /// Ends all processes. Otherwise their programs and the testbed could keep each other alive for
-    /// ever.
+    /// Ends all processes. Otherwise their programs and the testbed could keep each other alive
+    /// forever.
     pub(super) fn shutdown(&self) {
         let running = std::mem::take(&mut *self.lock());
         drop(running);

@@ -1,4 +1,5 @@
-//! [`SimRuntime`]: the sockets and clocks that a node gets from a simulated host instead of the system.
+//! [`SimRuntime`]: the sockets and clocks that a node gets from a simulated host instead of the
+//! system.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -24,11 +25,10 @@ use phalanx_node::runtime::traits::{
 };
 use phalanx_time::Timestamp;
 
-/// The most datagrams that wait to be read. The buffer that Linux gives a socket has room for about
-/// as many.
+/// The most datagrams that wait to be read. The default socket buffer of Linux holds about as many.
 const DATAGRAMS_MAX: usize = 256;
 
-/// The wires, which all hosts share.
+/// The network that all hosts share.
 #[derive(Clone)]
 pub(super) struct SharedNet(Arc<Mutex<SimNet>>);
 
@@ -65,7 +65,7 @@ impl NodeRuntime for SimRuntime {
         Some(&SeededRandom)
     }
 
-    /// Does the work at once, because threads would end in an order that cannot be repeated.
+    /// Does the work immediately, because threads would end in an order that cannot be repeated.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }

@@ -1,4 +1,4 @@
-//! Every fault at once. The only promise is that the same seed gives the same run.
+//! Every fault at once. The test checks only that the same seed gives the same run.
 
 use super::*;
 use crate::{

@@ -43,7 +43,7 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
         }
     }
     let each = |count| count / u32::from(NODES);
-    // A contact point is dialled unless this node has already reached the member at that address.
+    // A contact point is dialed unless this node has already validated the member at that address.
     assert!(each(handshakes) <= 24, "{handshakes} handshakes");
     assert!(each(sent[&PacketKind::Keys]) <= 50, "{sent:?}");
 }

@@ -7,8 +7,8 @@ use crate::{FaultEffect, FaultRule, LinkSet, LossModel, NodeSet};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;
 
-/// Returns a cluster at rest. Its age depends on the seed, so that the test does not always begin
-/// at the same point of a probe round.
+/// Returns an idle cluster. Its age depends on the seed, so that the test does not always begin at
+/// the same point of a probe round.
 fn idle_cluster(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let (mut network, nodes) = formed(count, NetworkOptions::default(), seed);
     let phase = Duration::from_millis(seed * 370);

@@ -1,9 +1,10 @@
-//! [`Interference`]: faults between the core of a node and the virtual network, for tests only.
+//! [`Interference`]: faults between the state machine of a node and the virtual network, for tests
+//! only.
 //!
 //! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
 //! with a fault that it must notice. An interference causes this fault from outside. It sees the
-//! inputs and outputs of the core, and can drop, change, add or repeat them. The core itself is the
-//! one that is shipped.
+//! inputs and outputs of the state machine, and can drop, change, add or repeat them. The state
+//! machine itself is the one that is shipped.
 //!
 //! [`Network::interfere`] activates a list of interferences for all nodes. Each sees the result of
 //! the one before. The functions below are those that several tests need.
@@ -33,21 +34,23 @@ const UNREACHABLE_ADDR: SocketAddr =
 /// One way to interfere.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Interference {
-    /// Breaks the core from inside. This is for faults that no change from outside can cause.
+    /// Breaks the state machine from inside. This is for faults that no change from outside can
+    /// cause.
     Core(phalanx_gossip::fault_injection::FaultSwitch),
     /// Sees each input before the node receives it. `None` drops it.
     Input(fn(&mut World, NodeId, NodeInput) -> Option<NodeInput>),
-    /// Sees each output of the core before the network carries it out. `None` drops it.
+    /// Sees each output of the state machine before the network executes it. `None` drops it.
     Output(fn(&mut World, NodeId, Output) -> Option<Output>),
-    /// Gives a node neither inputs nor time as soon as this function returns true for its core.
+    /// Gives a node neither inputs nor time as soon as this function returns true for its state
+    /// machine.
     FreezeWhen(fn(&Membership) -> bool),
 }
 
-/// The active interferences, and their memory.
+/// The active interferences, and their state.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveInterference {
     list: Vec<Interference>,
-    /// The addresses that each run of a node has dialled.
+    /// The addresses that each run of a node has dialed.
     dialed: BTreeSet<(NodeId, u32, SocketAddr)>,
 }
 
@@ -77,7 +80,8 @@ impl World {
         Some(input)
     }
 
-    /// Returns the changed output of a node's core, or the next output if this one is dropped.
+    /// Returns the changed output of a node's state machine, or the next output if this one is
+    /// dropped.
     pub(crate) fn interfere_with_output(&mut self, node: NodeId, mut output: Output) -> Output {
         loop {
             if let Some(left) = self.change_output(node, output) {
@@ -111,9 +115,9 @@ impl World {
     }
 }
 
-// Faults in the inputs of a core.
+// Faults in the inputs of a state machine.
 
-/// Loses the answers to all probes by datagram.
+/// Drops all acks that arrive as datagrams.
 pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_ack = matches!(
         input,
@@ -125,9 +129,9 @@ pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<No
     (!is_ack).then_some(input)
 }
 
-// Faults in the outputs of a core.
+// Faults in the outputs of a state machine.
 
-/// Answers the probes and port checks of members that do not run. This works only without TLS.
+/// Forges acks and open ports for members that do not run. This works only without TLS.
 pub(crate) fn forge_acks_for_dead(
     world: &mut World,
     node: NodeId,
@@ -291,7 +295,7 @@ fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
     (message != GossipMessage::Gossip).then_some(bare)
 }
 
-/// Ends the process of a leaving node before it can tell that to another node.
+/// Drops everything that a leaving node sends.
 pub(crate) fn leave_silently(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     let core = world.membership(node)?;
     let is_leaving = core.local().record().lifecycle == Lifecycle::Left;

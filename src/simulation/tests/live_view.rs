@@ -25,7 +25,7 @@ fn are_views_complete(network: &Network) -> bool {
         .all(|len| len == nodes.len())
 }
 
-/// The newcomer's contact point tells the others about it. Only the newcomer has its metadata.
+/// The joiner's contact point tells the others about it. Only the joiner has its metadata.
 #[cfg(feature = "scenarios")]
 #[test]
 fn joiner_with_metadata_becomes_live_within_second() {
@@ -53,7 +53,7 @@ fn joiner_with_metadata_becomes_live_within_second() {
     }
 }
 
-/// Each node decides by itself which members are unstable. Therefore the view must not depend on
+/// Each node decides by itself which members are flapping. Therefore the view must not depend on
 /// that.
 #[test]
 fn live_views_converge_after_repeated_partitions() {

@@ -98,7 +98,7 @@ fn metadata_changes_are_reported_with_versions() {
     }
 }
 
-/// If the owner broadcasts the change, all members hear of it at the same moment from the owner
+/// If the owner broadcasts the change, all members learn of it at the same time from the owner
 /// itself.
 #[test]
 fn metadata_is_mostly_fetched_from_non_owners() {

@@ -1,4 +1,4 @@
-//! The cases in which a program asks for its standing, with real nodes.
+//! The quorum status of real nodes during restarts, partitions and pauses.
 
 use std::error::Error;
 use std::ops::RangeInclusive;
@@ -16,7 +16,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The longest time until a node knows that it is cut off, plus one tick of the simulated clock.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_millis(4_510);
-/// The time after which all voters must answer all nodes again.
+/// The time after which all nodes must reach all voters again.
 const RECOVERY_TIMEOUT: Duration = secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,7 +37,7 @@ impl VoterCluster {
     }
 }
 
-/// Waits until all voters answer each of these nodes.
+/// Waits until each of these nodes reaches all voters.
 async fn wait_for_all_voters(nodes: &[&Node]) -> Result<()> {
     let has_all = |node: &&Node| {
         let count = AdminHandle::new(node).quorum_count();
@@ -51,7 +51,7 @@ async fn wait_for_all_voters(nodes: &[&Node]) -> Result<()> {
     Ok(timeout(RECOVERY_TIMEOUT, recovered).await?)
 }
 
-/// Checks again and again for this time that these nodes have the expected standing.
+/// Asserts that these nodes keep the expected quorum status for this time.
 async fn assert_quorum_stays(nodes: &[&Node], expected: QuorumStatus, lasts: Duration) {
     let began = Instant::now();
     while began.elapsed() < lasts {

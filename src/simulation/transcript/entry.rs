@@ -1,4 +1,5 @@
-//! [`TranscriptEntry`]: one event of a run, as a value, so that reports and expectations need not parse text.
+//! [`TranscriptEntry`]: one event of a run, as a value, so that reports and expectations need not
+//! parse text.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,8 +19,8 @@ use phalanx_time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TranscriptEntry {
-    /// A node changed the state of a member in its view. This is recorded with [`TranscriptDetail::Views`]
-    /// and more.
+    /// A node changed the state of a member in its view. This is recorded with
+    /// [`TranscriptDetail::Views`] and more.
     Change(StateChange),
     /// A node reported an event that changes no view.
     Event {
@@ -108,11 +109,11 @@ pub enum ChangeCause {
     Joined,
     /// It has left.
     Left,
-    /// It did not answer the observer's own probe.
+    /// It did not ack the observer's own probe.
     ProbeFailed,
-    /// It answered a suspicion with a higher incarnation.
+    /// It refuted a suspicion with a higher incarnation.
     Refuted,
-    /// A later generation took its place.
+    /// A later generation replaced it.
     Replaced,
     /// The observer's own suspicion has expired.
     SuspicionExpired,
@@ -159,11 +160,11 @@ pub struct SentPacket {
     pub kind: PacketKind,
     /// The length of its payload, in bytes.
     pub len: usize,
-    /// The fate of the packet.
+    /// Whether and when the packet arrives.
     pub outcome: PacketOutcome,
 }
 
-/// The fate of a packet.
+/// Whether and when a packet arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PacketOutcome {
     /// It arrives after this time.

@@ -1,8 +1,8 @@
 //! [`Transcript`]: the events of a run, in order, and the trace hash. Equal runs have the same
 //! hash.
 //!
-//! Each [`TranscriptEntry`] is a value, and [`Transcript`] prints them as text. [`TranscriptDetail`] decides which
-//! entries are recorded.
+//! Each [`TranscriptEntry`] is a value, and [`Transcript`] prints them as text.
+//! [`TranscriptDetail`] decides which entries are recorded.
 //!
 //! The trace hash covers every entry, even if it is not recorded. It also covers the time,
 //! recipient, kind and length of every packet that reached a node. It does not cover payloads,
@@ -192,7 +192,7 @@ impl Transcript {
         self.hash.get()
     }
 
-    /// Returns the names of all nodes, in the order of adding.
+    /// Returns the names of all nodes, in the order in which they were added.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
         self.names.iter().map(MemberId::as_str)
     }

@@ -31,7 +31,7 @@ const AUDIT_INTERVAL_EVENTS: u64 = 1_024;
 /// The invariants after whose violation a run would never end.
 const ALWAYS_FATAL: [Invariant; 2] = [Invariant::NoAmplification, Invariant::NoSpuriousWakeups];
 
-/// The data that the judge needs to see. They are lent for one call.
+/// The parts of the world that the checker borrows for one call.
 #[derive(Debug)]
 pub(crate) struct CheckContext<'a> {
     pub(crate) now: Timestamp,
@@ -43,12 +43,12 @@ pub(crate) struct CheckContext<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct InvariantChecker {
     views: ObservedViews,
-    /// The memory of the checks, by node.
+    /// The state of the checks, by node.
     histories: Vec<NodeHistory>,
     /// The highest generation and incarnation that each node has given itself. The map is never
     /// iterated.
     issued: HashMap<NodeId, (Generation, Incarnation)>,
-    /// The addresses to which the current node has sent datagrams in this turn.
+    /// The addresses to which the current node has sent datagrams in this step.
     recipients: Vec<SocketAddr>,
     /// The number of bytes that this node may still send, if it has received a datagram that it
     /// refuses.
@@ -58,7 +58,7 @@ pub(crate) struct InvariantChecker {
     /// True if this node has received a command, or an input from outside the network.
     pub(crate) is_handling_command: bool,
     violation: Option<InvariantViolation>,
-    /// True if the run goes on after a violation, because the test looks at something else.
+    /// True if the run continues after a violation, because the test checks something else.
     is_unchecked: bool,
     audits: u64,
     event_count: u64,
@@ -72,7 +72,7 @@ impl InvariantChecker {
         *self.history_mut(node) = NodeHistory::default();
     }
 
-    /// Ends the turn of a node.
+    /// Ends the step of a node.
     pub(crate) const fn end_turn(&mut self) {
         self.reply_budget = None;
         self.sender = None;
@@ -103,7 +103,7 @@ impl InvariantChecker {
         self.history_mut(node).refused.insert(host);
     }
 
-    /// Lets the run go on after a violation.
+    /// Continues the run after a violation.
     #[cfg(test)]
     pub(crate) const fn set_unchecked(&mut self) {
         self.is_unchecked = true;
@@ -202,7 +202,7 @@ impl InvariantChecker {
         false
     }
 
-    /// Records a change of an unstable member, which the application does not learn.
+    /// Records a change of a flapping member, whose event is suppressed for the application.
     pub(crate) fn handle_suppressed_event(
         &mut self,
         context: &mut CheckContext<'_>,
@@ -214,8 +214,8 @@ impl InvariantChecker {
         self.history_mut(node).flapping = flapping;
     }
 
-    /// Returns whether this event only reports an earlier death of an unstable member to the
-    /// application. After that, the member is not unstable any more for the application.
+    /// Returns whether this event only reports an earlier death of a flapping member. After that,
+    /// the application no longer sees the member as flapping.
     fn is_delayed_death_event(
         &mut self,
         context: &CheckContext<'_>,
@@ -359,7 +359,7 @@ impl InvariantChecker {
         self.record_result(context, node, checked);
     }
 
-    /// Checks a node at the end of its turn, after it has reported all its events.
+    /// Checks a node at the end of its step, after it has reported all its events.
     pub(crate) fn check_step(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
         let recipients = self.recipients.drain(..);
         let hosts = context.hosts;
@@ -376,7 +376,7 @@ impl InvariantChecker {
             step_checks::new_probe_target(process, history).and_then(|id| hosts.find(id.as_str()));
         let params = &hosts[node].options().params;
         let pause = params.probe_timeout;
-        // A member that did not answer a roll call is probed out of turn.
+        // A member that missed a probe burst is probed out of order.
         let is_burst_target =
             |probed: &NodeId| history.pings.count_spaced(*probed, now, pause) >= FINAL_CHECK_PINGS;
         let in_turn = probed.filter(|probed| !is_burst_target(probed));
@@ -482,7 +482,7 @@ impl InvariantChecker {
 }
 
 impl InvariantChecker {
-    /// Returns whether the run goes on after a violation.
+    /// Returns whether the run continues after a violation.
     #[cfg(test)]
     pub(crate) const fn is_unchecked(&self) -> bool {
         self.is_unchecked
@@ -497,8 +497,7 @@ impl InvariantChecker {
         &self.views
     }
 
-    /// Returns how many bytes the current node may still send in answer to a datagram that it
-    /// refuses.
+    /// Returns how many bytes the current node may still send in reply to a refused datagram.
     #[cfg(test)]
     pub(crate) const fn reply_budget(&self) -> Option<usize> {
         self.reply_budget

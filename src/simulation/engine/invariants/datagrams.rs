@@ -35,8 +35,8 @@ pub(super) fn recipient_is_other_node(
     })
 }
 
-/// Checks that a node answers a refused datagram with no more bytes than it received. `budget` is the
-/// number of bytes that it may still send.
+/// Checks that a node replies to a refused datagram with no more bytes than it received. `budget`
+/// is the number of bytes that it may still send.
 pub(super) fn no_amplification(budget: &mut usize, len: usize) -> Result<(), InvariantFailure> {
     Invariant::NoAmplification.require(len <= *budget, || {
         let expected = format!("at most {budget} bytes more in reply to a refused datagram");
@@ -69,7 +69,7 @@ pub(super) fn datagrams_go_to_members_only(
     from: NodeId,
     mut recipients: impl Iterator<Item = SocketAddr>,
 ) -> Result<(), InvariantFailure> {
-    // An address belongs to a member if any node that is or was reached there is a member.
+    // An address belongs to a member if any node that has or had it is a member.
     let is_member = |node: NodeId| views.state(from, node).is_some();
     let is_non_member = |to: &SocketAddr| !hosts.nodes_ever_at(*to).any(is_member);
     match recipients.find(is_non_member) {

@@ -1,4 +1,4 @@
-//! [`NodeHistory`]: the memory that the checks have of one run of a node.
+//! [`NodeHistory`]: the state that the checks keep for one process.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,14 +8,14 @@ use crate::model::nodes::NodeId;
 use phalanx_gossip::member::{Generation, Incarnation};
 use phalanx_time::Timestamp;
 
-/// The memory that the checks have of one run of a node, from one turn of the node to the next.
+/// The state that the checks keep for one process between its steps.
 #[derive(Debug, Default)]
 pub(super) struct NodeHistory {
-    /// Three of its counters at the end of its last turn. All of them would take too much memory.
+    /// Three of its counters at the end of its last step. All of them would take too much memory.
     pub(super) contested: u64,
     pub(super) probes_failed: u64,
     pub(super) probes_started: u64,
-    /// The generation and incarnation at the end of its last turn.
+    /// The generation and incarnation at the end of its last step.
     pub(super) local_version: Option<(Generation, Incarnation)>,
     /// The time at which it started its last probe, by its own clock, and its local health then.
     pub(super) last_probe: Option<(Timestamp, u32)>,
@@ -29,7 +29,7 @@ pub(super) struct NodeHistory {
     pub(super) udp_changed: BTreeMap<NodeId, Timestamp>,
     /// The members whose tombstones it has dropped since they were last members.
     pub(super) forgotten: BTreeSet<NodeId>,
-    /// The members that it has reported to its application as unstable.
+    /// The members that it has reported to its application as flapping.
     pub(super) flapping: BTreeSet<NodeId>,
     /// The time of its last wakeup, and the number of wakeups at that time.
     wakeups: (Timestamp, u32),
@@ -54,8 +54,8 @@ impl NodeHistory {
         self.wakeups.1
     }
 
-    /// Records the state of the node at the end of its turn. A node that cannot send is late with
-    /// all questions that it must ask before it declares a member dead.
+    /// Records the state of the node at the end of a step. A node that cannot send counts as late,
+    /// because its final check of a suspect is delayed.
     pub(super) fn end_step(&mut self, process: &SimProcess, has_probed: bool, now: Timestamp) {
         let membership = &process.membership;
         let swim = membership.swim();
@@ -74,7 +74,7 @@ impl NodeHistory {
     }
 }
 
-/// The number of pings in a final check, and to each member in a roll call.
+/// The number of pings in a final check, and to each member in a probe burst.
 pub(super) const FINAL_CHECK_PINGS: u32 = 3;
 /// The number of probe timeouts for which a ping is remembered.
 const PING_HISTORY_TIMEOUTS: u32 = 2 * FINAL_CHECK_PINGS;
@@ -92,8 +92,8 @@ impl RecentPings {
         self.0.push_back((now, to));
     }
 
-    /// Counts the pings to a member, backwards from now. Only pings that are at least `spacing` apart
-    /// count.
+    /// Counts the pings to a member, backwards from now. Only pings that are at least `spacing`
+    /// apart count.
     pub(super) fn count_spaced(&self, to: NodeId, now: Timestamp, spacing: Duration) -> u32 {
         let mut count = 0;
         let mut next = now;
@@ -111,8 +111,7 @@ impl RecentPings {
 pub(super) struct ProbeOrderTracker {
     /// The number of probes that were started.
     count: u32,
-    /// For each node, the number of the probe at which it was last probed, or at which the observer
-    /// had first reached it.
+    /// For each node, the number of its last probe, or the probe count when it was first validated.
     last: Vec<Option<u32>>,
     /// The member that was probed last, and how often in a row.
     streak: Option<(NodeId, u32)>,
@@ -121,11 +120,11 @@ pub(super) struct ProbeOrderTracker {
 }
 
 /// The most probes of one member in a row. A member is probed at the end of a round, at the
-/// beginning of the next, and out of turn each time a connection to it was lost.
+/// beginning of the next, and out of order each time a connection to it was lost.
 const STREAK_MAX: u32 = 8;
 
 impl ProbeOrderTracker {
-    /// Stops the count for a member, because it is not live or not reached.
+    /// Stops tracking a member, because it is not live or not validated.
     pub(super) fn untrack(&mut self, member: NodeId) {
         *self.last(member) = None;
     }
@@ -145,9 +144,9 @@ impl ProbeOrderTracker {
         (streak > STREAK_MAX).then_some(streak)
     }
 
-    /// Returns how many probes have gone to other members since this member's turn, if that is more
-    /// than two rounds plus some probes out of turn. Starts the count if the member was not reached
-    /// before. `group_size` returns the number of members that share its turn, itself included.
+    /// Returns how many probes have gone to other members since this member's last one, if that is
+    /// more than two rounds plus some priority probes. Starts tracking a member that was not
+    /// validated before. `group_size` returns the size of its key group.
     pub(super) fn waited_too_long(
         &mut self,
         member: NodeId,

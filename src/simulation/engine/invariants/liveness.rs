@@ -37,8 +37,8 @@ pub(crate) fn compatible_groups(hosts: &HostTable) -> Vec<Vec<NodeId>> {
     groups
 }
 
-/// Checks whether the network has recovered. Returns the first broken promise, and the node that
-/// broke it.
+/// Checks whether the network has recovered. Returns the first violated invariant, and the node
+/// that violates it.
 pub(crate) fn check(
     hosts: &HostTable,
     views: &ObservedViews,

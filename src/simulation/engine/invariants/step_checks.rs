@@ -1,4 +1,4 @@
-//! Checks of a node's wakeups, and at the end of each turn of a node, after it has reported all its
+//! Checks of a node's wakeups, and at the end of each step of a node, after it has reported all its
 //! events.
 
 use super::history::NodeHistory;
@@ -12,8 +12,7 @@ use phalanx_time::Timestamp;
 /// The most wakeups of a node in one microsecond.
 const WAKEUPS_MAX: u32 = 1_000;
 
-/// Returns the member whose probe has begun in this turn, unless the node has never reached that
-/// member.
+/// Returns the target of a probe that has started in this step, if the target is validated.
 pub(super) fn new_probe_target<'a>(
     process: &'a SimProcess,
     history: &NodeHistory,
@@ -47,9 +46,8 @@ pub(super) fn members_are_probed_round_robin(
     }
 }
 
-/// Checks that a node does not ask to be woken in the past, because every later call would then be
-/// late. A process that was paused is late without a fault of the core. It is woken after it has
-/// processed the messages that waited.
+/// Checks that a node does not request a wakeup in the past, because every later call would then be
+/// late. A paused process is exempt, because it is woken only after it has processed its backlog.
 pub(super) fn wakeup_is_not_in_past(
     process: &SimProcess,
     now: Timestamp,
@@ -64,8 +62,7 @@ pub(super) fn wakeup_is_not_in_past(
     }
 }
 
-/// Checks that a core does not ask to be woken at once over and over, because that would keep a
-/// processor busy for nothing.
+/// Checks that a state machine does not request immediate wakeups in a busy loop.
 pub(super) fn no_spurious_wakeups(
     history: &mut NodeHistory,
     now: Timestamp,
@@ -77,7 +74,7 @@ pub(super) fn no_spurious_wakeups(
     })
 }
 
-/// Checks that the generation and incarnation of a running node never fall.
+/// Checks that the generation and incarnation of a running node never decrease.
 pub(super) fn local_version_never_decreases(
     process: &SimProcess,
     history: &NodeHistory,
@@ -93,8 +90,8 @@ pub(super) fn local_version_never_decreases(
     }
 }
 
-/// Checks that a node that has received an accusation has outranked it by the end of the turn, if
-/// its own version did not outrank it before.
+/// Checks that a node that has received an accusation has refuted it by the end of the step, unless
+/// its own version already superseded it.
 pub(super) fn accusations_are_refuted_immediately(
     process: &SimProcess,
     history: &NodeHistory,
@@ -128,7 +125,7 @@ pub(super) fn retransmits_are_bounded(
 }
 
 /// Checks that the score of local health stays within its bounds, and that it multiplies the time
-/// between probes in turn by the score plus one.
+/// between round-robin probes by the score plus one.
 pub(super) fn local_health_scales_probe_interval(
     process: &SimProcess,
     history: &NodeHistory,

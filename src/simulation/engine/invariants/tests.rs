@@ -1,8 +1,7 @@
 //! Tests that every invariant fails for a known cause, and that none fails without a cause.
 //!
-//! Most causes are faults between the cores and the network, which
-//! [`interference`](crate::tests::fault_injection) describes. Four invariants look at the inside of a
-//! core. Their tests need the switches of the feature `sabotage`.
+//! Most causes are bugs that [`fault_injection`](crate::tests::fault_injection) injects between the
+//! state machines and the network. The others need a `FaultSwitch` inside the state machine.
 
 use std::time::Duration;
 
@@ -257,7 +256,7 @@ fn invariants_hold_without_injected_bugs() {
     }
 }
 
-/// Each fault, the story in which it shows, and the invariant that must fail first.
+/// Each injected bug, the workload that exposes it, and the invariant that must fail first.
 const FAULTS: &[(Interference, Workload, Invariant)] = {
     use Interference::{FreezeWhen, Input, Output};
     &[
@@ -409,7 +408,7 @@ const FAULTS: &[(Interference, Workload, Invariant)] = {
     ]
 };
 
-/// The faults that only a core itself can have.
+/// The faults that only a state machine itself can have.
 const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = &[
     (
         FaultSwitch::RefutationDropped,
@@ -466,7 +465,7 @@ fn every_invariant_has_mutation_test() {
     }
 }
 
-// Faults in the inputs of a core.
+// Faults in the inputs of a state machine.
 
 fn revert_to_earlier_generation(
     world: &mut World,
@@ -517,7 +516,7 @@ fn wake_too_early(world: &mut World, node: NodeId, input: NodeInput) -> Option<N
     Some(input)
 }
 
-// Faults in the outputs of a core.
+// Faults in the outputs of a state machine.
 
 fn amplify_replies(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
     if let (Some(budget), Some(sender)) = (world.checker.reply_budget(), world.checker.sender) {
@@ -680,7 +679,7 @@ fn send_datagrams_to_self(world: &mut World, node: NodeId, output: Output) -> Op
     })
 }
 
-// The conditions under which a core gets neither inputs nor time.
+// The conditions under which a state machine gets neither inputs nor time.
 
 fn has_tombstone(core: &Membership) -> bool {
     core.members().any(|member| !member.state().is_live())
@@ -698,7 +697,7 @@ fn is_unhealthy(core: &Membership) -> bool {
     core.swim().prober().awareness() > 0
 }
 
-/// Returns whether a core sees this number of members as alive, itself included.
+/// Returns whether a state machine sees this number of members as alive, itself included.
 fn has_live_members(core: &Membership, members: usize) -> bool {
     core.swim().view().live_len() == members
 }

@@ -28,15 +28,15 @@ pub(super) struct AuditContext<'a> {
     pub(super) history: &'a mut NodeHistory,
 }
 
-/// Checks the view of a node. Returns the first broken promise.
+/// Checks the view of a node. Returns the first violated invariant.
 pub(super) fn check(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
     events_match_view(audit)?;
     tombstones_expire(audit)?;
     members_are_probed_round_robin(audit)
 }
 
-/// Checks that the events of a node add up to its view. While a member is unstable, the application
-/// learns only that it is unstable.
+/// Checks that the events of a node reproduce its view. While a member is flapping, the application
+/// learns only that it is flapping.
 fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
     let AuditContext { node, views, .. } = *audit;
     let invariant = Invariant::EventsMatchView;
@@ -100,8 +100,8 @@ fn tombstones_expire(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
     }
 }
 
-/// Checks that no member waits for its probe for longer than two rounds, after the node has reached
-/// it once. Members that share one voice take turns.
+/// Checks that no validated member waits for its probe for longer than two rounds. The members of a
+/// key group share one probe per round.
 fn members_are_probed_round_robin(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
     let hosts = audit.hosts;
     let turns = &mut audit.history.probe_order;

@@ -13,7 +13,7 @@ use phalanx_gossip::member::{
 use phalanx_gossip::swim::Member;
 use phalanx_time::Timestamp;
 
-/// A change of one view, before the judge records it.
+/// A change of one view, before the checker records it.
 #[derive(Debug)]
 pub(super) struct ViewChange<'a> {
     pub(super) observer: NodeId,
@@ -32,11 +32,11 @@ pub(super) struct ViewChange<'a> {
     pub(super) hosts: &'a HostTable,
     /// The observer's process.
     pub(super) process: &'a SimProcess,
-    /// The memory of the checks for the observer.
+    /// The state of the checks for the observer.
     pub(super) history: &'a NodeHistory,
 }
 
-/// Checks a change. Returns the broken promises.
+/// Checks a change. Returns the violated invariants.
 pub(super) fn check(change: &ViewChange<'_>) -> Vec<InvariantFailure> {
     let checks = [
         node_never_targets_itself(change),
@@ -134,7 +134,7 @@ fn require_newer_version(
     })
 }
 
-/// Checks that a suspicion follows a probe that failed in the same turn, or the report of another
+/// Checks that a suspicion follows a probe that failed in the same step, or the report of another
 /// member. A death follows a suspicion, or the report of another member. Both concern a member that
 /// the observer sees as live.
 fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
@@ -151,7 +151,7 @@ fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), Invaria
                 "a failed probe or a refused connection",
             )
         }
-        // A member that the node has never reached is declared dead without a suspicion.
+        // An unvalidated member is declared dead without a suspicion.
         ChangeCause::SuspicionExpired => {
             let is_suspect = state == Some(MemberState::Suspect);
             (is_suspect || !is_validated(change), "a suspicion")
@@ -211,7 +211,7 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
     })
 }
 
-/// Returns whether the observer has ever reached the subject at its address.
+/// Returns whether the observer has validated the address of the subject.
 fn is_validated(change: &ViewChange<'_>) -> bool {
     let swim = change.process.membership.swim();
     let member = swim.member(change.record.id.as_str());

@@ -99,7 +99,7 @@ impl TcpStack {
         }
     }
 
-    /// Verifies the dialer's certificate, if the listener has asked for one.
+    /// Verifies the dialer's certificate, if the listener has requested one.
     fn handle_finished(&mut self, net: &mut NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
         let (dialer, listener) = self.connections.nodes(end)?;
         let result = if net.hosts[listener].requests_client_certificate() {

@@ -1,4 +1,4 @@
-//! [`TcpStack`]: connections, which carry bytes in order, late but never with a gap.
+//! [`TcpStack`]: a model of TCP connections, which deliver bytes reliably and in order.
 //!
 //! ```text
 //! dialer                            listener
@@ -9,16 +9,16 @@
 //!   | 4  Finished -------------------> |   TLS: the listener's end is open
 //! ```
 //!
-//! A lost segment is sent again. Therefore it arrives later, and so do all segments behind it.
-//! While a path is cut, segments wait. They go on when the cut is lifted.
+//! A lost segment is retransmitted, which delays it and all segments behind it. While a path is
+//! cut, segments wait until the rule is removed.
 //!
-//! If the segments to an end are not acknowledged within a time limit, the sending end is
-//! *forgotten*. Its node learns that the connection is lost, and sends nothing more on it. The same
+//! If the segments to an end are not acknowledged within the timeout, the sending end is
+//! *abandoned*. Its node learns that the connection is lost, and sends nothing more on it. The same
 //! happens when a host vanishes. The other end is then half open until it sends something. It is
-//! then reset, if a host can answer.
+//! then reset, if the host is reachable.
 //!
-//! This part owns all [`TcpConnections`]. It sends segments through the [`NetContext`], and returns a
-//! [`TcpEvent`] if the process at an end must learn something.
+//! This part owns all [`TcpConnections`]. It sends segments through the [`NetContext`], and returns
+//! a [`TcpEvent`] if the process at an end must learn something.
 
 mod handshake;
 
@@ -51,9 +51,9 @@ const FINISHED: u8 = 4;
 
 /// The event that a process receives after a reset.
 const LOST: LinkChange = LinkChange::Closed(RefusalCode::Unreachable);
-/// The pause before a lost segment is sent again. It doubles each time (RFC 6298 §5.5).
+/// The timeout before a lost segment is retransmitted. It doubles each time (RFC 6298 §5.5).
 pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
-/// The same pause for the first segments of a handshake (RFC 6298 §2.1).
+/// The same timeout for the first segments of a handshake (RFC 6298 §2.1).
 pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// TCP on all hosts.
@@ -66,10 +66,10 @@ pub(crate) struct TcpStack {
     stream_timeout: Duration,
 }
 
-/// The moment at which waiting segments go on.
+/// The time at which stalled segments are retransmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResumeMode {
-    /// They go on when the timer of the sender fires next. Its pause has grown in the meantime.
+    /// At the sender's next retransmission timeout, which has backed off in the meantime.
     AfterBackoff,
     Immediately,
 }
@@ -140,7 +140,7 @@ impl TcpStack {
         }
     }
 
-    /// Forgets the connections of a host that has vanished. The other ends do not learn that.
+    /// Abandons the connections of a host that has vanished. The other ends are not notified.
     pub(crate) fn abandon_all(&mut self, node: NodeId) {
         for end in self.connections.end_process(node) {
             self.connections.abandon(end);
@@ -159,8 +159,8 @@ impl TcpStack {
 impl TcpStack {
     /// Handles a segment that reaches a host. Returns the input for the process there.
     ///
-    /// The kernel answers a SYN even for a paused process, and resets a connection whose end is
-    /// forgotten. The process handles everything else. A host that has vanished answers nothing.
+    /// The kernel accepts a SYN even for a paused process, and resets a connection whose end is
+    /// abandoned. The process handles everything else. A host that has vanished does not respond.
     pub(crate) fn arrive(
         &mut self,
         net: &mut NetContext<'_>,
@@ -187,7 +187,7 @@ impl TcpStack {
         None
     }
 
-    /// Returns both ends of each connection of a node, in the order of dialling.
+    /// Returns both ends of each connection of a node, in dial order.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
         self.connections
             .ends_of(node)
@@ -235,15 +235,14 @@ impl TcpStack {
         lost
     }
 
-    /// Forgets an end that has waited too long for an acknowledgement. Returns the event for its
-    /// process.
+    /// Abandons an end whose segments have timed out. Returns the event for its process.
     pub(crate) fn time_out(&mut self, end: EndpointId) -> Option<TcpEvent> {
         let lost = self.termination_event(end, LOST);
         self.connections.abandon(end);
         lost
     }
 
-    /// Handles the time limit of a dial. Returns the input for the dialer, if it still waits.
+    /// Handles the timeout of a dial. Returns the input for the dialer, if it still waits.
     pub(crate) fn connect_timeout(
         &mut self,
         connection: TcpConnectionId,
@@ -256,8 +255,7 @@ impl TcpStack {
     }
 
     /// Makes the sender to an end give up if nothing was acknowledged since this time. Returns the
-    /// input for the sender. A dialer does not give up here, because it has a time limit of its
-    /// own.
+    /// input for the sender. A dialer does not give up here, because it has a timeout of its own.
     pub(crate) fn stream_timeout(
         &mut self,
         net: &mut NetContext<'_>,
@@ -280,9 +278,9 @@ impl TcpStack {
         Some((node, NodeInput::TimedOut(to.other())))
     }
 
-    /// Continues the connections whose path is open again. With [`ResumeMode::Immediately`], waiting
-    /// segments are sent at once. Otherwise they wait for the sender's next timer, at most as long
-    /// as they have already waited.
+    /// Continues the connections whose path is open again. With [`ResumeMode::Immediately`],
+    /// waiting segments are sent immediately. Otherwise they wait for the sender's next timer, at
+    /// most as long as they have already waited.
     pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: ResumeMode) {
         for to in self.connections.unacknowledged() {
             if let Some((from, recipient)) = self.connections.nodes(to)
@@ -294,7 +292,7 @@ impl TcpStack {
     }
 }
 
-// Segments on their way.
+// Segments in flight.
 impl TcpStack {
     /// Sends a segment to this end.
     pub(crate) fn send(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
@@ -415,8 +413,8 @@ impl TcpStack {
         }
     }
 
-    /// Returns the event for the process whose end has ended, unless its core already knows that.
-    /// Removes the name of the end.
+    /// Returns the event for the process whose end has ended, unless its state machine already
+    /// knows that. Removes the link id of the end.
     fn termination_event(&mut self, end: EndpointId, change: LinkChange) -> Option<TcpEvent> {
         let phase = self.connections.end(end)?.state;
         let link = self.connections.remove_link_id(end)?;

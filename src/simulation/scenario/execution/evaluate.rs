@@ -1,4 +1,4 @@
-//! [`ExpectationEvaluator`]: judges the expectations of a scenario.
+//! [`ExpectationEvaluator`]: evaluates the expectations of a scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use phalanx_protocol::membership::QuorumStatus;
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
-    /// The first broken promise, or `None` if the run passed.
+    /// The first failed invariant or expectation, or `None` if the run passed.
     pub failure: Option<ScenarioFailure>,
     /// A hash of all events. Equal runs have equal hashes.
     pub trace_hash: u64,
@@ -30,10 +30,10 @@ pub struct RunOutcome {
 /// The node that breaks an expectation, and an explanation.
 type Counterexample = (Option<NodeId>, String);
 
-/// The expectations that came true so far, and everything that is needed to judge the others.
+/// Tracks the satisfied expectations, and the state that is needed to evaluate the others.
 pub(crate) struct ExpectationEvaluator<'c> {
     case: &'c ScenarioCase,
-    /// One flag for each entry of `eventually`, true if it came true.
+    /// One flag for each entry of `eventually`, true if it is satisfied.
     satisfied: Vec<bool>,
     /// The time at which a fault first affected each node.
     first_affected: BTreeMap<NodeId, Duration>,
@@ -41,8 +41,8 @@ pub(crate) struct ExpectationEvaluator<'c> {
     effective_entries: BTreeSet<usize>,
     /// The last refusal of each node and code.
     refusals: BTreeMap<(NodeId, &'static str), Duration>,
-    /// The traffic of the nodes when a promise about traffic began, and that time. It is empty
-    /// after the judgement.
+    /// The start time of each traffic limit, and the traffic of the nodes then. The list is empty
+    /// after the evaluation.
     sent: BTreeMap<usize, (Duration, Vec<(NodeId, TrafficCount)>)>,
     /// The sets of the expectations. Each is drawn once.
     selections: BTreeMap<String, Vec<NodeId>>,
@@ -68,7 +68,7 @@ impl<'c> ExpectationEvaluator<'c> {
         }
     }
 
-    /// Notes the nodes that a step affects.
+    /// Records the nodes that a step affects.
     pub(crate) fn before_step(&mut self, step: &PlanStep) {
         if let Some(entry) = step.entry {
             for node in &self.case.plan.spans[entry].nodes {
@@ -77,7 +77,7 @@ impl<'c> ExpectationEvaluator<'c> {
         }
     }
 
-    /// Notes whether a step had an effect, which shows in the trace hash.
+    /// Records whether a step had an effect, which shows in the trace hash.
     pub(crate) fn after_step(&mut self, step: &PlanStep, changed_trace: bool) {
         let has_effect = match &step.action {
             // The effect of these shows later.
@@ -98,7 +98,7 @@ impl<'c> ExpectationEvaluator<'c> {
             .extend(step.entry.filter(|_| has_effect));
     }
 
-    /// Judges all expectations now.
+    /// Evaluates all expectations now.
     pub(crate) fn evaluate(
         &mut self,
         now: Duration,
@@ -138,7 +138,7 @@ impl<'c> ExpectationEvaluator<'c> {
         Ok(())
     }
 
-    /// Returns the time in which a promise counts.
+    /// Returns the time window in which an expectation applies.
     fn window(&self, expectation: &AlwaysExpectation) -> (Duration, Duration) {
         let when = |moment: &TimeRef| self.case.plan.time_of(moment);
         let from = expectation.when.from.as_ref().map_or(Duration::ZERO, when);
@@ -174,7 +174,7 @@ impl<'c> ExpectationEvaluator<'c> {
         }
     }
 
-    /// Notes the traffic when a promise begins, and judges it when it ends.
+    /// Records the traffic when a window starts, and checks the limit when it ends.
     fn check_traffic(&mut self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
         let duration = self.case.scenario.duration.0;
         for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
@@ -248,7 +248,7 @@ impl<'c> ExpectationEvaluator<'c> {
 
     /// Looks for parts of the scenario without effect in this run. These are entries of the
     /// timeline that changed nothing, unless the seed draws their nodes, and expectations that were
-    /// never judged. Such parts are mistakes.
+    /// never evaluated. Such parts are mistakes.
     pub(crate) fn check_ineffective_parts(&self) -> Result<(), ScenarioFailure> {
         let ScenarioCase { scenario, plan, .. } = self.case;
         let expect = &scenario.expect;
@@ -291,8 +291,8 @@ impl<'c> ExpectationEvaluator<'c> {
         Ok(())
     }
 
-    /// Returns the reason why a claim is not true now. If no running node can tell, that is the
-    /// reason. Refusals count from `since` on.
+    /// Returns why a predicate is false now. It is also false if no running node can observe it.
+    /// Refusals count from `since` on.
     fn counterexample(
         &self,
         predicate: &StatePredicate,
@@ -366,7 +366,7 @@ impl<'c> ExpectationEvaluator<'c> {
         }
     }
 
-    /// Returns the first objection to a running node and a member that it sees.
+    /// Returns the first counterexample among the running nodes and the members that they see.
     fn find_counterexample(
         &self,
         who: &NodeSelector,

@@ -1,4 +1,4 @@
-//! The acts that begin a fault, and those that undo it.
+//! Expands a fault into the actions that start it and those that undo it.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::{
     NodeSet,
 };
 
-/// Acts, each with its delay.
+/// Actions, each with its delay.
 pub(crate) type DelayedActions = Vec<(Duration, FaultAction)>;
 
-/// Returns the acts that begin a fault. `sets` has the nodes of each set in the fault. Rules of the
-/// network get numbers from `rule` on.
+/// Returns the actions that begin a fault. `sets` has the nodes of each set in the fault. Rules of
+/// the network get numbers from `rule` on.
 pub(crate) fn expand_fault(
     fault: &FaultSpec,
     sets: &[Vec<NodeId>],
@@ -156,7 +156,7 @@ fn one_way(from: NodeSet, to: NodeSet) -> LinkSet {
     LinkSet::OneWay { from, to }
 }
 
-/// Returns the act that undoes another one.
+/// Returns the action that undoes another one.
 pub(crate) fn undo_action(action: &FaultAction) -> Option<FaultAction> {
     Some(match action {
         FaultAction::Block(nodes) => FaultAction::Unblock(nodes.clone()),

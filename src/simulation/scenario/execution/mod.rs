@@ -1,5 +1,5 @@
-//! Expands a scenario into a plan, runs it and evaluates its expectations. A failing scenario can be
-//! shrunk to a smaller one.
+//! Expands a scenario into a plan, runs it and evaluates its expectations. A failing scenario can
+//! be shrunk to a smaller one.
 
 pub(super) mod evaluate;
 mod expand;

@@ -35,17 +35,17 @@ pub struct PlanStep {
     pub at: Duration,
     /// The entry of the timeline that it is part of, or `None` for the start of a node.
     pub entry: Option<usize>,
-    /// The act.
+    /// The action.
     pub action: FaultAction,
 }
 
-/// An act that changes nodes or the network between them.
+/// An action that changes nodes or the network between them.
 #[derive(Clone, Debug)]
 pub enum FaultAction {
     /// Make processes block before they send and after they receive.
     Block(Vec<NodeId>),
-    /// Give nodes new certificates. If the last value is true, running processes load them at once.
-    /// Otherwise, they use them from their next start.
+    /// Give nodes new certificates. If the last value is true, running processes load them
+    /// immediately. Otherwise, they use them from their next start.
     SetCertificate(Vec<NodeId>, CertificateSpec, bool),
     /// Change clocks.
     Clock(Vec<NodeId>, ClockSelection, ClockChange),
@@ -61,7 +61,7 @@ pub enum FaultAction {
     Leave(Vec<NodeId>),
     /// Stop applying the rule with this number.
     RemoveRule(usize),
-    /// Make processes stand still.
+    /// Pause processes.
     Pause(Vec<NodeId>),
     /// Kill the first node, if it runs, and start it at the address of the second.
     Readdress(NodeId, NodeId),
@@ -69,7 +69,7 @@ pub enum FaultAction {
     Reset(Vec<NodeId>),
     /// Close all connections of nodes at both ends.
     RestartProxy(Vec<NodeId>),
-    /// Let processes go on that stood still.
+    /// Resume paused processes.
     Resume(Vec<NodeId>),
     /// Set a value in the metadata of nodes, or remove it.
     SetMetadata(Vec<NodeId>, String, Option<String>),
@@ -79,7 +79,7 @@ pub enum FaultAction {
     Slow(Vec<NodeId>, u32),
     /// Start stopped processes.
     Start(Vec<NodeId>),
-    /// Let processes go on that blocked.
+    /// Unblock processes.
     Unblock(Vec<NodeId>),
     /// Make hosts disappear with their processes.
     Vanish(Vec<NodeId>),
@@ -203,7 +203,7 @@ impl RunPlan {
         }
     }
 
-    /// Returns the time of a moment. The end of an entry that never ends is [`Duration::MAX`].
+    /// Resolves a time reference. The end of an entry that never ends is [`Duration::MAX`].
     pub(crate) fn time_of(&self, moment: &TimeRef) -> Duration {
         let edge = match &moment.edge {
             None => Some(Duration::ZERO),
@@ -252,10 +252,10 @@ fn split_entry(
     }
 }
 
-/// The most nodes that a band names.
+/// The most nodes that a fault span names.
 const NAMES_MAX: usize = 8;
 
-/// Describes a fault for the page of a run.
+/// Describes a fault for the report of a run.
 fn fault_span(
     entry: usize,
     fault: &FaultSpec,

@@ -1,5 +1,5 @@
-//! [`Runner`]: the interface that carries out a [`Plan`](crate::scenario::Plan). [`run`] uses it, and judges
-//! the result.
+//! [`Runner`]: the interface that executes a [`RunPlan`](crate::scenario::RunPlan). [`run`] uses
+//! it, and evaluates the result.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumStatus;
 
-/// Carries out a plan. Times are since the start of the run.
+/// Executes a plan. Times are since the start of the run.
 pub trait Runner {
-    /// Carries out an act now.
+    /// Applies an action now.
     fn apply(&mut self, action: &FaultAction);
 
-    /// Lets time pass.
+    /// Advances time.
     ///
     /// # Errors
     ///
-    /// A promise that was broken in this time.
+    /// An invariant was violated in this time.
     fn run_to(&mut self, at: Duration) -> Result<(), ScenarioFailure>;
 
     /// Ends every fault at the end of a run, and checks that the cluster recovers and stays
@@ -42,13 +42,13 @@ pub trait Runner {
     /// Returns the state of a member in the view of a running node.
     fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState>;
 
-    /// Returns whether a running node marks another node as unstable. If a runner does not know
+    /// Returns whether a running node marks another node as flapping. If a runner does not know
     /// that, this is never called.
     fn is_flapping(&self, _observer: NodeId, _subject: NodeId) -> bool {
         false
     }
 
-    /// Returns whether the view of a running node has the present generation of another one.
+    /// Returns whether the view of a running node has the current generation of another one.
     fn knows_current_generation(&self, observer: NodeId, subject: NodeId) -> bool;
 
     /// Returns the gossip keys of a running node with TLS.
@@ -93,14 +93,14 @@ pub enum Observation {
     Refusal(Duration, NodeId, RefusalCode),
 }
 
-/// Returns the interval in virtual time at which expectations are judged. Results of `within` are
-/// no more exact than that. The work grows with the square of the number of nodes, so the interval
-/// is longer for large clusters.
+/// Returns the interval in virtual time at which expectations are evaluated. Results of `within`
+/// are no more exact than that. The work grows with the square of the number of nodes, so the
+/// interval is longer for large clusters.
 const fn check_interval(nodes: usize) -> Duration {
     Duration::from_millis(if nodes <= 200 { 100 } else { 500 })
 }
 
-/// Runs a case to its end, or to the first broken promise.
+/// Runs a case to its end, or to the first failure.
 pub fn run(case: &ScenarioCase, runner: &mut dyn Runner) -> RunOutcome {
     let mut evaluator = ExpectationEvaluator::new(case);
     let failure = execute_plan(case, runner, &mut evaluator).err();

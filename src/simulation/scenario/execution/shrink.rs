@@ -1,8 +1,8 @@
 //! [`shrink`]: looks for a smaller scenario that fails in the same way.
 //!
 //! This is the delta debugging of Zeller and Hildebrandt (IEEE TSE 28(2), 2002). The search first
-//! drops all expectations but the broken one. Then it drops entries of the timeline, nodes, and
-//! changes of links. It keeps a smaller scenario if the same seed still breaks the same promise.
+//! drops all expectations but the failed one. Then it drops entries of the timeline, nodes, and
+//! changes of links. It keeps a smaller scenario if the same seed still causes the same failure.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -134,7 +134,7 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     scenario
 }
 
-/// Removes all expectations but the broken one. Returns its new name.
+/// Removes all expectations but the failed one. Returns its new name.
 fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
     let index = |list: &str| {
         let rest = rule.strip_prefix(&format!("expect.{list}["))?;

@@ -1,4 +1,4 @@
-//! [`SimRunner`]: carries out a plan on the virtual network.
+//! [`SimRunner`]: executes a plan on the virtual network.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use phalanx_protocol::membership::{Member, Membership, MembershipOptions, Quorum
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// Carries out a plan on the virtual network.
+/// Executes a plan on the virtual network.
 #[derive(Debug)]
 pub struct SimRunner {
     network: Network,
@@ -220,8 +220,8 @@ impl SimRunner {
 }
 
 impl SimRunner {
-    /// Gives new certificates to nodes with TLS. Running processes load them at once if `in_place`
-    /// is true.
+    /// Gives new certificates to nodes with TLS. Running processes load them immediately if
+    /// `in_place` is true.
     fn set_certificates(&mut self, nodes: &[NodeId], spec: &CertificateSpec, in_place: bool) {
         for node in nodes.iter().copied() {
             if !self.network.world.hosts[node].is_tls() {

@@ -56,8 +56,8 @@ pub struct CertificateChange {
     /// The new certificates.
     #[serde(default)]
     pub certificate: CertificateSpec,
-    /// True if a running process loads them at once, as when its files change. Otherwise, it uses
-    /// them from its next start.
+    /// True if a running process loads them immediately, as when its files change. Otherwise, it
+    /// uses them from its next start.
     #[serde(default)]
     pub in_place: bool,
     /// The time between one node and the next.

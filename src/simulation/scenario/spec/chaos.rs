@@ -1,5 +1,5 @@
-//! [`ChaosSpec`]: random faults. The seed draws them as entries of the timeline, so a person could have
-//! written the same faults.
+//! [`ChaosSpec`]: random faults. The seed draws them as entries of the timeline, so a person could
+//! have written the same faults.
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use phalanx_protocol::membership::QuorumStatus;
 pub struct Expectations {
     /// Conditions that hold all the time.
     pub always: Vec<AlwaysExpectation>,
-    /// Conditions that become true within a time.
+    /// Conditions that beare satisfied within a time.
     pub eventually: Vec<EventuallyExpectation>,
     /// Conditions that hold from some time after the last fault to the end of the run.
     pub finally: Vec<FinallyExpectation>,
@@ -47,13 +47,13 @@ pub struct TimeWindow {
     pub until: Option<TimeRef>,
 }
 
-/// The time until which a condition must become true.
+/// The time until which a condition must beare satisfied.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TimeLimit {
     /// The longest time until the condition is true.
     pub within: DurationSpec,
-    /// The moment from which `within` counts (default: the start of the run).
+    /// The time from which `within` counts (default: the start of the run).
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub of: Option<TimeRef>,
 }
@@ -88,7 +88,7 @@ pub enum StatePredicate {
     Quorum(ExpectedQuorum),
     /// The processes of these nodes do not run.
     Stopped(NodeSelector),
-    /// All others mark these members as unstable.
+    /// All others mark these members as flapping.
     Flapping(NodeSelector),
     /// The views of all running nodes are right.
     Views(ExpectedViews),
@@ -147,14 +147,14 @@ pub struct ExpectedState {
     pub by: Option<NodeSelector>,
 }
 
-/// The standing of nodes.
+/// The quorum status of nodes.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedQuorum {
     /// The nodes.
     pub who: NodeSelector,
-    /// `majority`, `minority`, or `unsure` if they had no time to ask the voters.
+    /// `majority`, `minority`, or `unknown` if they had no time to query the voters.
     #[serde(rename = "as")]
     #[cfg_attr(test, schemars(with = "String"))]
     pub status: QuorumStatus,
@@ -232,7 +232,7 @@ impl Expectations {
                 .any(|predicate| matches!(predicate, StatePredicate::Views(ExpectedViews::Truth)))
     }
 
-    /// Returns every moment in the expectations, with the line of its expectation.
+    /// Returns every time reference in the expectations, with the line of its expectation.
     pub(crate) fn time_refs_mut(&mut self) -> Vec<(u64, &mut TimeRef)> {
         let always = self.always.iter_mut().flat_map(|expectation| {
             [&mut expectation.when.from, &mut expectation.when.until]

@@ -17,7 +17,7 @@ use crate::{ClockChange, ClockSelection, ForgeryKind, IpProtocol, NodeId};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum FaultSpec {
-    /// Processes block before each send and after each receive, but their timers go on. The
+    /// Processes block before each send and after each receive, but their timers keep running. The
     /// experiments of Lifeguard use this anomaly.
     Block(NodeSelector),
     /// Nodes get new certificates, and trust other CAs.
@@ -50,14 +50,14 @@ pub enum FaultSpec {
     /// Two nodes reach each other only if one of these sets has both. A node in two sets is a
     /// bridge, and a node in no set is alone.
     Partition(Vec<NodeSelector>),
-    /// Processes stand still, as after SIGSTOP. Messages wait, and no timer fires. Afterwards, the
-    /// processes go on.
+    /// Processes are paused, as by SIGSTOP. Messages wait, and no timer fires. Afterwards, the
+    /// processes resume.
     Pause(NodeSelector),
     /// A process is killed and started at the address of another node. Nobody reaches the other
     /// node any more.
     Readdress(ReaddressSpec),
-    /// A firewall rejects everything between `a` and `b`. New connections fail at once, and nothing
-    /// passes.
+    /// A firewall rejects everything between `a` and `b`. New connections fail immediately, and
+    /// nothing passes.
     Reject(CutSpec),
     /// All connections of these nodes are reset at both ends, as by a firewall that loses its
     /// state.
@@ -74,8 +74,8 @@ pub enum FaultSpec {
     Slow(SlowdownSpec),
     /// Nodes start that are not running.
     Start(LateStartSpec),
-    /// Hosts disappear with their processes, and nothing tells the others. Afterwards, they start
-    /// again.
+    /// Hosts disappear with their processes, without closing their connections. Afterwards, they
+    /// start again.
     Vanish(NodeSelector),
 }
 
@@ -127,7 +127,7 @@ pub struct ClockFault {
     pub which: Option<ClockSelection>,
     /// The time by which they jump ahead.
     pub ahead: Option<DurationSpec>,
-    /// The time by which they jump back. A monotonic clock stands still instead.
+    /// The time by which they jump back. A monotonic clock never goes back.
     pub back: Option<DurationSpec>,
     /// The rate by which they are too fast, or too slow if it is negative.
     pub drift: Option<Ppm>,

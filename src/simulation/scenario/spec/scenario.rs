@@ -41,7 +41,7 @@ pub struct Scenario {
     pub expect: Expectations,
 }
 
-/// The processor time of a run in a release build.
+/// The CPU time of a run in a release build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

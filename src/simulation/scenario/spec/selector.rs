@@ -1,5 +1,5 @@
-//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`NodeTable`] has the nodes of
-//! a scenario.
+//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`NodeTable`] has the
+//! nodes of a scenario.
 
 use std::fmt;
 use std::ops::Index;

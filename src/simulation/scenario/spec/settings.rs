@@ -70,8 +70,8 @@ fn node(value: &Json, at: FilePosition) -> YamlNode {
 }
 
 impl NodeSpec {
-    /// Returns the settings of a node. Those in `overrides` override those of the scenario. With TLS,
-    /// they name files that nobody opens.
+    /// Returns the settings of a node. Those in `overrides` override those of the scenario. With
+    /// TLS, they name files that nobody opens.
     pub(crate) fn settings(
         &self,
         overrides: Option<&ConfigOverrides>,

@@ -113,7 +113,7 @@ fn check_selectors(
     Ok(())
 }
 
-/// Looks for moments that refer to missing entries. An entry may refer to earlier ones, and an
+/// Looks for time references to missing entries. An entry may refer to earlier ones, and an
 /// expectation to all.
 fn check_time_refs(scenario: &Scenario) -> Result<(), CheckError> {
     let mut ids: Vec<&str> = Vec::new();

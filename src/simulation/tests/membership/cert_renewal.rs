@@ -189,7 +189,7 @@ fn joiner_tracks_untrusted_members() {
         before,
         "it is asked for once"
     );
-    // The newcomer sees the member die like the others do.
+    // The joiner sees the member die like the others do.
     network.crash(nodes[2]);
     network.run_for(secs(40)).unwrap();
     assert!(

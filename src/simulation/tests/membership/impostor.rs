@@ -48,7 +48,7 @@ impl ImpostorFixture {
         self.network.membership(node).unwrap()
     }
 
-    /// Gives a member the impostor's introduction, as if the member had met the impostor.
+    /// Gives a member the impostor's identity, as if the member had met the impostor.
     fn verify_impostor_identity(&mut self, member: NodeId) -> SignedIdentity {
         self.network.run_for(Duration::from_millis(100)).unwrap();
         let identity = signed_identity_of(self.membership(self.impostor))

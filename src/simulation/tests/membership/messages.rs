@@ -1,5 +1,5 @@
-//! Connections for messages. The tests check with which members they are made, and when the core
-//! ends them.
+//! Connections for messages. The tests check with which members they are made, and when the state
+//! machine ends them.
 
 use std::time::Duration;
 
@@ -72,8 +72,7 @@ fn connect_rejects_non_members_and_excess_links() {
 
 type EndMembership = fn(&mut Network, NodeId);
 
-/// Returns the reason why there are no connections with a member. Programs that wait for its answer
-/// receive this reason.
+/// Returns why there are no connections with a member. Pending requests fail with this code.
 fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCode {
     network
         .membership(node)

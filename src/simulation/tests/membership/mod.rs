@@ -1,4 +1,4 @@
-//! Tests with several nodes, some of which lie.
+//! Tests of clusters with several nodes, some of which are byzantine.
 
 mod byzantine;
 mod cert_expiry;

@@ -1,4 +1,5 @@
-//! Members that share certificates. Each certificate key has one voice, except a node's own key.
+//! Members that share certificates. Each certificate key forms one key group, except a node's own
+//! key.
 
 use std::time::Duration;
 

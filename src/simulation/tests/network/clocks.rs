@@ -3,7 +3,7 @@
 use crate::tests::*;
 use crate::{ClockChange, ClockSelection};
 
-/// A node whose clock stands still answers others, but does nothing by itself.
+/// A node whose clock is frozen acks pings, but starts no probes.
 #[test]
 fn probe_timers_follow_monotonic_clock() {
     let probes = |change| {

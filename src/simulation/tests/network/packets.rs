@@ -1,4 +1,4 @@
-//! The fate of datagrams.
+//! Loss, duplication and delay of datagrams.
 
 use crate::model::fabric::{Packet, PacketDelivery};
 use crate::tests::*;

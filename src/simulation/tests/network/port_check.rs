@@ -1,4 +1,4 @@
-//! The answers of hosts to a connection that only shows whether a process listens.
+//! How hosts respond to a connection that only tests whether a process listens.
 
 use crate::engine::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
 use crate::tests::*;
@@ -7,10 +7,10 @@ use phalanx_gossip::swim::PortState;
 
 const SLOW: Latency = Latency::constant(Duration::from_millis(600));
 
-/// Prepares the network for the check, in which the first node asks about the second one.
+/// Prepares the network for the check, in which the first node checks the port of the second.
 type PrepareNetwork = fn(&mut Network, [NodeId; 2]);
 
-/// Checks the port of `to`. Returns the answer, and the time that it took in milliseconds.
+/// Checks the port of `to`. Returns the result, and the time that it took in milliseconds.
 fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
     let now = network.now();
     let addr = network.world.hosts[to].addr();
@@ -92,7 +92,7 @@ fn port_check_reports_open_refused_or_silent() {
         set(&mut network, nodes);
         assert_eq!(check(&mut network, nodes), expected, "{name}");
     }
-    // A lost packet is sent again after a second, which is too late.
+    // A lost packet is retransmitted after a second, which is too late.
     let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
     network.add_rule(FaultRule::everywhere(
         None,

@@ -8,8 +8,8 @@ use crate::{Bandwidth, FaultEffect, FaultRule, LinkSet, LossModel, Probability};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_protocol::admission::LinkId;
 
-/// Opens a connection that the cores do not know, so that they do not close it. Returns the end of
-/// `dialer`.
+/// Opens a connection that the state machines do not know, so that they do not close it. Returns
+/// the end of `dialer`.
 fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> EndpointId {
     let link = LinkId::dialed(1_000_000);
     let connections = network.world.tcp.connections_mut();
@@ -150,8 +150,8 @@ fn tcp_segments_arrive_after_partition_heals() {
         network.run_for(secs(2)).unwrap();
         assert_eq!(open(&mut network, end), [true, true]);
         network.remove_rule(rule);
-        // The segment is late at most by the time that it has waited. It arrives at once if it was
-        // only held.
+        // The segment is late at most by the time that it has waited. It arrives immediately if it
+        // was only held.
         let arrived = arrivals(&mut network);
         let last = arrived.last().unwrap();
         assert_eq!(last.1, 77, "{effect}");

@@ -1,6 +1,6 @@
-//! A hostile member lies in order to delay the detection of a death. Each attack goes on before,
-//! during and after the death of a member. The others must notice the death about as soon as
-//! without the attack.
+//! A byzantine member tries to delay the detection of a death. Each attack runs before, during and
+//! after the death of a member. The others must detect the death about as soon as without the
+//! attack.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
 use phalanx_gossip::wire::update::AccusationKind;
 use phalanx_protocol::membership::*;
 
-/// The number of the hostile member in every cluster.
+/// The number of the attacker in every cluster.
 const ATTACKER: usize = 1;
 /// The time between two rounds of an attack.
 const ROUND: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ struct DetectionAttack {
     name: &'static str,
     /// One round of the attack. It receives the member that will die.
     round: fn(&mut ByzantineNode<'_>, &MemberId),
-    /// The changes to its answers when other members ask it something.
+    /// The changes to its responses to other members.
     interference: &'static [Interference],
     /// True if its connections are lost once a second.
     resets: bool,
@@ -135,7 +135,7 @@ fn ignore_ping_reqs(_: &mut World, node: NodeId, input: NodeInput) -> Option<Nod
     (!(is_attacker(node) && is_request)).then_some(input)
 }
 
-/// Claims to have an answer as soon as a member asks for an indirect probe.
+/// Forges an ack as soon as a member requests an indirect probe.
 fn forge_indirect_acks(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     if let NodeInput::Datagram { payload, .. } = &input
         && is_attacker(node)
@@ -158,7 +158,7 @@ fn forge_indirect_acks(world: &mut World, node: NodeId, input: NodeInput) -> Opt
     Some(input)
 }
 
-/// Returns the member that asks for a probe, and the number of the probe.
+/// Returns the sender of a ping-req, and the sequence number of its probe.
 fn parse_ping_req(payload: &[u8]) -> Option<(MemberId, u64)> {
     let datagram = datagram::parse(payload).ok()?;
     let requester = MemberId::new(datagram.header.sender).ok()?;
@@ -219,7 +219,7 @@ fn detection_time(
     Duration::from_secs(60)
 }
 
-/// This test prints the median for every attack.
+/// This test prints the median forevery attack.
 #[test]
 fn byzantine_member_barely_delays_silent_host_detection() {
     let measure = |attack: &DetectionAttack, count, continues| {

@@ -1,5 +1,5 @@
-//! Lies about gossip keys. They neither separate the other members nor prevent a rotation, and no
-//! member can tag a datagram in another member's name.
+//! Attacks on gossip keys. They neither partition the other members nor prevent a rotation, and no
+//! member can authenticate a datagram in another member's name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn id(node: NodeId) -> MemberId {
     plain_options(u32::try_from(node.index()).unwrap()).local.id
 }
 
-/// A cluster whose last member is hostile and has a connection with each other member.
+/// A cluster whose last member is byzantine and has a connection with each other member.
 struct KeyAttack {
     network: Network,
     honest: Vec<NodeId>,
@@ -62,8 +62,8 @@ impl KeyAttack {
         self.network.run_for(secs(seconds)).unwrap();
     }
 
-    /// Shows one member a key that no other member has. Its epoch is as far ahead as the member
-    /// accepts. The liar says that it uses another key.
+    /// Advertises to one member a key that no other member has. Its epoch is as far ahead as the
+    /// member accepts. The attacker reports that it uses another key.
     fn advertise_junk_key(&mut self, victim: NodeId) {
         self.junk += 1;
         let mut secret = [7; 32];
@@ -79,7 +79,7 @@ impl KeyAttack {
         );
     }
 
-    /// An operator rotates the keys, while the liar repeats this lie ten times a second. Returns
+    /// An operator rotates the keys, while the attacker repeats `step` ten times a second. Returns
     /// how long it takes until all honest members use a new key.
     fn rotate(&mut self, mut step: impl FnMut(&mut Self)) -> Duration {
         let before: Vec<_> = self
@@ -179,7 +179,7 @@ fn per_member_junk_keys_do_not_block_rotation() {
             "figure {count} members: {dropped} datagrams unread during the attack, rotated after it in {took:?}"
         );
         assert!(took < secs(70), "{count}: {took:?}");
-        // If a member lacks the key of a datagram, it asks for the key at once.
+        // If a member lacks the key of a datagram, it requests the key immediately.
         let missed = attack.dropped_datagrams() - before;
         assert!(missed < u64::from(count), "{count}: {missed} unread");
         attack.assert_no_suspicions();
@@ -220,8 +220,8 @@ fn sybils_do_not_block_key_rotation() {
                 };
                 let payloads = attack.network.command(attack.attacker, speak).unwrap();
                 for payload in payloads {
-                    // Members that were given up are not heard, nor are members that the rules
-                    // refuse.
+                    // Datagrams of evicted members are dropped, and so are those of members that
+                    // the identity rules refuse.
                     let result = attack.network.inject(victim, addr, &payload).unwrap();
                     accepted += u32::from(result.is_ok());
                 }
@@ -233,7 +233,7 @@ fn sybils_do_not_block_key_rotation() {
     }
 }
 
-/// The liar admits a newcomer, and gives it a key of the last epoch that no other member has.
+/// The attacker admits a joiner, and gives it a key of the last epoch that no other member has.
 #[test]
 fn joiner_via_attacker_converges_on_cluster_key() {
     for epoch in [1, 1 << 16, u64::MAX] {
@@ -328,7 +328,7 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
             "byte {at}"
         );
     }
-    // The liar has the gossip key, and claims to be the other member.
+    // The attacker has the gossip key, and claims to be the other member.
     let name = lie.len() - parse(&lie).unwrap().body.len() - 16 - 3;
     let mut forged = lie;
     assert_eq!(forged[name], b'2');

@@ -1,5 +1,5 @@
-//! Attacks by outsiders and by lying members on the core that also runs in production. A liar is an
-//! admitted member. It has the gossip keys, and signs with its own key.
+//! Attacks by outsiders and byzantine members on the production state machine. A byzantine member
+//! is admitted. It has the gossip keys, and signs with its own key.
 
 mod detection;
 mod gossip_keys;
@@ -31,7 +31,7 @@ use phalanx_protocol::membership::*;
 
 const SEED: u64 = 11;
 
-/// Four members. One is the owner of the attacked id, one lies, and two are its victims.
+/// Four members: the owner of the attacked id, the attacker, and two victims.
 struct ByzantineFixture {
     network: Network,
     owner: NodeId,
@@ -68,7 +68,7 @@ impl ByzantineFixture {
             .clone()
     }
 
-    /// Sends these updates from the liar to both victims.
+    /// Sends these updates from the attacker to both victims.
     fn send_updates(&mut self, updates: &[Vec<u8>]) {
         let mut body = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut body);
@@ -87,7 +87,7 @@ impl ByzantineFixture {
         }
     }
 
-    /// Returns a record with the liar's signature.
+    /// Returns a record with the attacker's signature.
     fn sign(&mut self, record: &MemberRecord) -> Vec<u8> {
         let statement = record_statement(&plain_options(0).cluster, &record_body(record));
         let sign =
@@ -96,8 +96,8 @@ impl ByzantineFixture {
         encode_record(record, &signature)
     }
 
-    /// Sends a victim a sync page with this record from the liar. Returns `None` if that ends the
-    /// sync.
+    /// Sends a victim a sync page with this record from the attacker. Returns `None` if that ends
+    /// the sync.
     fn send_sync_entry(
         &mut self,
         record: &[u8],
@@ -133,7 +133,7 @@ fn accusation(of: &Member, ahead: u32, kind: AccusationKind) -> Vec<u8> {
     })
 }
 
-/// A change that a liar makes to another member's record.
+/// A change that an attacker makes to another member's record.
 type RecordTampering = fn(&mut MemberRecord);
 
 const TAMPERINGS: [(&str, RecordTampering); 7] = [
@@ -153,9 +153,9 @@ const TAMPERINGS: [(&str, RecordTampering); 7] = [
     }),
 ];
 
-/// Returns a lie about the owner in every form that a liar can give it. One is unsigned, and one
-/// has the owner's last signature. The others have the liar's signature, and name the owner's
-/// introduction, the liar's own, or none.
+/// Returns a tampered record of the owner in every form that the attacker can produce. One is
+/// unsigned, and one has the owner's last signature. The others have the attacker's signature, and
+/// name the owner's identity, the attacker's own, or none.
 fn forgeries(fixture: &mut ByzantineFixture, tamper: RecordTampering) -> [Vec<u8>; 5] {
     let known = fixture.owner_seen_by(fixture.victims[0]);
     let mut record = known.record().clone();
@@ -200,7 +200,7 @@ fn forged_record_in_gossip_is_rejected() {
     }
 }
 
-/// The same lie fails in a sync or a join, because a page with a forged record ends the exchange.
+/// The same forgery fails in a sync or a join, because a page with a forged record aborts the sync.
 #[test]
 fn forged_record_in_sync_page_is_rejected() {
     let mut fixture = ByzantineFixture::new();
@@ -223,7 +223,7 @@ fn forged_record_in_sync_page_is_rejected() {
     }
 }
 
-/// The liar sends metadata in the owner's name, without a request. The victim closes the
+/// The attacker sends metadata in the owner's name, without a request. The victim closes the
 /// connection, and ignores the metadata.
 #[test]
 fn unsolicited_metadata_closes_connection() {
@@ -310,9 +310,9 @@ fn attacker_cannot_inflate_victim_incarnation() {
     }
 }
 
-/// In a larger cluster, three of ten datagrams are lost, and the liar accuses one member after the
-/// other for five minutes. Each record still has only its owner's data, and all members are alive
-/// as soon as the liar stops.
+/// In a larger cluster, three of ten datagrams are lost, and the attacker accuses one member after
+/// the other for five minutes. Each record still has only its owner's data, and all members are
+/// alive as soon as the attacker stops.
 #[test]
 fn lossy_cluster_recovers_from_false_accusations() {
     let (mut network, nodes) = formed(10, SEED);
@@ -355,8 +355,8 @@ fn lossy_cluster_recovers_from_false_accusations() {
     assert!(back.unwrap().is_some(), "seed {SEED}");
 }
 
-/// Returns an introduction for the owner's id with the liar's certificate, as valid as the liar can
-/// make it, and a matching record.
+/// Returns an identity for the owner's id with the attacker's certificate, as valid as the attacker
+/// can make it, and a matching record.
 fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Vec<u8>) {
     let known = fixture.owner_seen_by(fixture.victims[0]).record().clone();
     let generation = known.generation.get().checked_add_signed(later).unwrap();
@@ -393,7 +393,7 @@ fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Ve
 /// The way in which a generation ends.
 type StopNode = fn(&mut Network, NodeId);
 
-/// Gives the victims the introduction, as if they had fetched it.
+/// Gives the victims the identity, as if they had fetched it.
 fn verify_at_victims(fixture: &mut ByzantineFixture, identity: &SignedIdentity) {
     for victim in fixture.victims {
         let identity = identity.clone();

@@ -1,5 +1,5 @@
-//! A member with a valid certificate invents other members, names addresses of third parties, and
-//! makes nodes forget live members.
+//! A member with a valid certificate creates sybil members, advertises addresses of third parties,
+//! and makes nodes forget live members.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,10 +25,10 @@ use phalanx_trust::TlsContext;
 
 /// The number of honest members.
 const HONEST: u32 = 6;
-/// The number of members that the hostile one invents.
+/// The number of sybils that the attacker creates.
 const SYBILS: u32 = 300;
 
-/// A cluster whose last member invents others.
+/// A cluster whose last member creates sybils.
 struct SybilAttack {
     network: Network,
     honest: Vec<NodeId>,
@@ -52,7 +52,7 @@ impl SybilAttack {
         }
     }
 
-    /// Invents members at these addresses, and tells all members about them.
+    /// Creates sybils at these addresses, and announces them to all members.
     fn create_sybils(&mut self, count: u32, addr: impl Fn(u32) -> SocketAddr) {
         for number in 0..count {
             // Some ids come before all real ids, and some come after them.
@@ -84,7 +84,7 @@ impl SybilAttack {
         self.network.command(self.attacker, announce).unwrap();
     }
 
-    /// Goes on with the attack for some time.
+    /// Continues the attack for some time.
     fn continue_for(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.network.run_for(secs(1)).unwrap();
@@ -107,7 +107,7 @@ impl SybilAttack {
         known.unwrap().unwrap_or(secs(120))
     }
 
-    /// Returns how long it takes until all honest members and a newcomer see each other.
+    /// Returns how long it takes until all honest members and a joiner see each other.
     fn join(&mut self, number: u32) -> Duration {
         let authority = TestCa::new(1);
         let trust = |number| authority.trust(number, 0);
@@ -165,11 +165,11 @@ fn sybils_do_not_delay_silent_host_detection() {
 }
 
 thread_local! {
-    /// The liar, and the sybils for which it answers, by their numbers.
+    /// The attacker, and the sybils for which it answers, by their numbers.
     static ACKING_SYBILS: RefCell<Option<(NodeId, Vec<SybilMember>)>> = const { RefCell::new(None) };
 }
 
-/// Answers every ping to an invented member, whatever its address.
+/// Acks every ping to a sybil, whatever its address.
 const ACK_AS_SYBILS: Interference = Interference::Output(|world: &mut World, prober, output| {
     if let Output::Transmit { to, payload } = &output
         && let Some(payload) = sybil_ack(world, payload)
@@ -280,7 +280,7 @@ thread_local! {
     static SENT: RefCell<BTreeMap<(NodeId, SocketAddr), SentTraffic>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts the outputs of each node's core, by address.
+/// Counts the outputs of each node's state machine, by address.
 const COUNT_TRAFFIC: Interference = Interference::Output(|_: &mut World, node, output| {
     let sent = match &output {
         Output::Transmit { to, payload } => Some((*to, payload.len(), 1, 0)),
@@ -298,7 +298,7 @@ const COUNT_TRAFFIC: Interference = Interference::Output(|_: &mut World, node, o
     Some(output)
 });
 
-/// Asserts that only the hostile node has sent more than a few packets to a third party that never
+/// Asserts that only the attacker has sent more than a few packets to a third party that never
 /// answered.
 fn assert_not_flooded(attacker: NodeId, third_party: SocketAddr) {
     SENT.with_borrow(|all| {
@@ -357,7 +357,7 @@ fn sybil_addresses_cannot_flood_third_party() {
         }
     }
     assert_not_flooded(sybil_attack.attacker, third_party);
-    // Among the members with the hostile member's certificate, only that member itself was reached.
+    // Among the members with the attacker's certificate, only the attacker itself is validated.
     let count_max = HONEST as usize + 1 + UNVALIDATED_PER_KEY_MAX + 2;
     for node in &sybil_attack.honest {
         let count = sybil_attack
@@ -377,7 +377,8 @@ fn hundred_members_can_share_one_certificate() {
     cluster(100, 4, |_| trust.clone(), |_| {});
 }
 
-/// The liar tells the victims that the owner is dead and forgotten. Then it claims the owner's id.
+/// The attacker tells the victims that the owner is dead and forgotten. Then it claims the owner's
+/// id.
 #[test]
 fn forged_forget_cannot_steal_live_member_id() {
     let mut fixture = ByzantineFixture::new();
