@@ -92,14 +92,11 @@ pub(super) async fn serve(
                 tasks.spawn(accept(listener, router, tls.clone(), Arc::clone(&context)));
             }
             if let Some((source, current)) = token {
-                let triggers = (
-                    POLL_INTERVAL,
-                    AdminHandle::new(&context.node).reload_signal(),
-                );
+                let reload = AdminHandle::new(&context.node).reload_signal();
                 tasks.spawn(async move {
                     let set_token = |token| authorizer.set_token(token);
                     source
-                        .watch((TOKEN_DESCRIPTION, current), triggers, set_token)
+                        .watch(TOKEN_DESCRIPTION, current, POLL_INTERVAL, reload, set_token)
                         .await;
                     Ok(())
                 });

@@ -230,7 +230,8 @@ impl<'a> AdminHandle<'a> {
                     from: own.clone(),
                     fault: signed_identity::check_chain_with_candidate(
                         &candidate,
-                        (&member.id, &member.advertised),
+                        &member.id,
+                        &member.advertised,
                         &member.chain,
                         now,
                     ),

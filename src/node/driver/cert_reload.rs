@@ -99,7 +99,7 @@ impl CertReloader {
             let without_overlap = request.without_overlap;
             let options = request
                 .options
-                .map_or_else(|| self.options.clone(), |given| *given);
+                .map_or_else(|| self.options.clone(), |options| *options);
             let hash = self.hash_files(&options).await;
             let Some(result) = self.load(&options, without_overlap).await else {
                 return;
@@ -149,7 +149,7 @@ impl CertReloader {
             }
             let members = shared.verified_identities();
             let replace = |rotation: &mut CertRotation| {
-                rotation.replace(files.clone(), &members, (now, overlap))
+                rotation.replace(files.clone(), &members, now, overlap)
             };
             let mut next = shared
                 .rotation()

@@ -501,7 +501,7 @@ impl Driver {
             shared.live.update_from(&core, &output);
             match output {
                 Output::Wait(wakeup) => {
-                    shared.update_quorum(&core);
+                    shared.quorum.update_from(&core, self.clock.now());
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);
                 }
                 output => self.handle_output(&core, output),

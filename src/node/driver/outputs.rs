@@ -55,11 +55,11 @@ impl Driver {
                 let advertised = core.local().record().addr;
                 self.log
                     .warn_if_loopback_advertised(self.clock.now(), addr, advertised);
-                let target = (addr, self.host_names(addr));
+                let hosts = self.host_names(addr);
                 let config = self.dial_config.clone();
                 let results = self.result_sender.clone();
                 let spans = self.dial_spans(core, link, addr);
-                let task = tasks::dial(link, target, transport, config, results);
+                let task = tasks::dial(link, addr, hosts, transport, config, results);
                 let task = self.tasks.spawn(task.instrument(spans.innermost().clone()));
                 self.dials.insert(link, PendingDial { addr, task, spans });
             }

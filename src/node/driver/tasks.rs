@@ -208,7 +208,8 @@ pub(crate) struct DialConfig {
 /// Dials once. `hosts` are the names that resolve to the address.
 pub(crate) async fn dial(
     link: LinkId,
-    (addr, hosts): (SocketAddr, Vec<String>),
+    addr: SocketAddr,
+    hosts: Vec<String>,
     transport: TransportChoice,
     config: DialConfig,
     results: mpsc::Sender<TaskResult>,
@@ -323,7 +324,7 @@ pub(crate) async fn verify_chain(
             advertised,
             chain,
         } = request;
-        signed_identity::check_chain(&tls, (&id, &advertised), &chain, now)
+        signed_identity::check_chain(&tls, &id, &advertised, &chain, now)
     };
     let failed = || {
         let detail = "the node that was asked could not check it";

@@ -189,16 +189,18 @@ impl HandlerQueue {
     /// Begins to handle a message. Returns `None` if its caller has gone.
     fn begin(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
-        Some(self.handle(request, call.begin()?))
+        let (payload, responder) = call.begin()?;
+        Some(self.handle(request, payload, responder))
     }
 
     /// Like `begin`, but in a separate task, where it may take time.
     async fn begin_async(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
-        Some(self.handle(request, call.begin_long().await?))
+        let (payload, responder) = call.begin_long().await?;
+        Some(self.handle(request, payload, responder))
     }
 
-    fn handle(&self, request: Request, (payload, responder): (Bytes, Responder)) -> RunningCall {
+    fn handle(&self, request: Request, payload: Bytes, responder: Responder) -> RunningCall {
         let request = Request { payload, ..request };
         RunningCall {
             future: (self.handler)(request),

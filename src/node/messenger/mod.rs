@@ -392,8 +392,8 @@ impl MessagingState {
     ) {
         debug_assert!(subject.starts_with(RESERVED_SUBJECTS), "{subject}");
         let handler = Box::new(move |request: Request| {
-            let respond = respond(request.sender(), request.payload());
-            Box::pin(std::future::ready(Ok(respond.into()))) as handler_queue::HandlerFuture
+            let reply = respond(request.sender(), request.payload());
+            Box::pin(std::future::ready(Ok(reply.into()))) as handler_queue::HandlerFuture
         });
         self.registry.handle(subject, handler).forever();
     }
@@ -484,7 +484,7 @@ impl MessagingState {
     }
 
     /// Lets open work finish. After that, or after `timeout`, the pool asks the driver to leave,
-    /// with [`NodeTask::Leave`].
+    /// with [`PoolNodeTask::Leave`].
     pub(super) fn leave(&self, timeout: Duration) {
         self.leaving.send_replace(true);
         self.pool.feed(|pool, now| pool.leave(now + timeout));

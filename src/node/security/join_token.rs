@@ -100,8 +100,10 @@ impl TokenSource {
     #[doc(hidden)]
     pub async fn watch(
         self,
-        (name, current): (&'static str, JoinToken),
-        (interval, signal): (Duration, Arc<Notify>),
+        name: &'static str,
+        current: JoinToken,
+        interval: Duration,
+        signal: Arc<Notify>,
         apply: impl Fn(JoinToken),
     ) {
         let mut last = Ok(current);

@@ -121,7 +121,8 @@ impl CertRotation {
         &mut self,
         files: TlsContext,
         members: &[Arc<VerifiedIdentity>],
-        (now, overlap): (Timestamp, Duration),
+        now: Timestamp,
+        overlap: Duration,
     ) {
         let is_new = !files.has_same_certificates(&self.files);
         let previous = std::mem::replace(&mut self.files, files);
@@ -198,7 +199,7 @@ impl CertRotation {
             }
             let check = |tls: &TlsContext| {
                 let chain = &member.signed().chain;
-                signed_identity::check_chain(tls, (&claims.id, &claims.advertised), chain, now)
+                signed_identity::check_chain(tls, &claims.id, &claims.advertised, chain, now)
             };
             if check(&self.files).is_none() {
                 review.covered += 1;

@@ -86,8 +86,14 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, St
         .map(|token| token.load("the join token"))
         .transpose()?;
     let seed = Seed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
-    let host = (&*config.bind_host, config.bind_port);
-    let bind = resolve(&*runtime, ConfigField::Bind, host, None).await?;
+    let bind = resolve(
+        &*runtime,
+        ConfigField::Bind,
+        &config.bind_host,
+        config.bind_port,
+        None,
+    )
+    .await?;
     let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
     let bound = listener.local_addr().map_err(|source| BindError {
         protocol: "TCP",
@@ -194,7 +200,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
     });
     let mut background = JoinSet::new();
     if let Some((source, current)) = token {
-        let when = (reload_interval, Arc::clone(&shared.reload_signal));
+        let signal = Arc::clone(&shared.reload_signal);
         let node = Arc::clone(&shared);
         let apply = move |token| {
             // The next joins need the token. The driver has nothing to do.
@@ -202,7 +208,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
             node.core()
                 .handle_environment_change(node.clock.now(), changed);
         };
-        background.spawn(source.watch(("the join token", current), when, apply));
+        background.spawn(source.watch("the join token", current, reload_interval, signal, apply));
     }
     let (sender, commands) = mpsc::channel(COMMANDS_MAX);
     let driver = Driver::new(DriverSetup {
@@ -302,7 +308,8 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
 async fn resolve(
     runtime: &dyn NodeRuntime,
     field: ConfigField,
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     same_family_as: Option<IpAddr>,
 ) -> Result<SocketAddr, StartError> {
     let resolved = advertise::resolve_one(runtime, host, port, same_family_as).await;
@@ -323,7 +330,7 @@ async fn advertised(
         Some(host) => {
             let field = ConfigField::AdvertisedHost;
             let same_family_as = Some(bound.ip());
-            let addr = resolve(runtime, field, (host, port), same_family_as).await?;
+            let addr = resolve(runtime, field, host, port, same_family_as).await?;
             let ip = addr.ip();
             let bound = bound.ip();
             if bound.is_ipv4() != ip.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {

@@ -2,4 +2,5 @@
 
 pub(crate) mod command;
 pub(crate) mod connections;
+pub(crate) mod quorum;
 pub(crate) mod shared;

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, broadcast, mpsc, watch};
 
 use super::command::ReloadRequest;
 use super::connections::ConnectionTable;
-use crate::api::quorum::QuorumPublisher;
+use super::quorum::QuorumPublisher;
 use crate::error::StopReason;
 use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;

@@ -58,7 +58,7 @@ impl ClusterCa {
 pub(super) struct TappedCluster {
     pub(super) ca: ClusterCa,
     pub(super) nodes: Vec<Node>,
-    pub(super) taps: Vec<Arc<CapturingProxy>>,
+    pub(super) proxies: Vec<Arc<CapturingProxy>>,
     /// The certificates, by node. A restarted node keeps its certificate.
     tls_contexts: Vec<TlsContext>,
     options: TappedClusterOptions,
@@ -95,12 +95,12 @@ impl TappedCluster {
             tls_contexts: (0..SIZE).map(|index| ca.issue(&name(index))).collect(),
             ca,
             nodes: Vec::new(),
-            taps: Vec::new(),
+            proxies: Vec::new(),
             options,
         };
         for host in 10..10 + SIZE {
             cluster
-                .taps
+                .proxies
                 .push(CapturingProxy::open(u8::try_from(host).unwrap()).await);
         }
         for index in 0..SIZE {
@@ -116,7 +116,7 @@ impl TappedCluster {
     }
 
     async fn start(&self, index: usize) -> Node {
-        let tap = &self.taps[index];
+        let proxy = &self.proxies[index];
         // The limits are long, because these tests do not check failure detection on a busy
         // machine.
         let params = SwimConfig {
@@ -128,9 +128,9 @@ impl TappedCluster {
         };
         let builder = Node::builder()
             .member_id(index.to_string())
-            .bind(tap.node_addr.to_string())
-            .advertise(tap.addr.to_string())
-            .contact_point(self.taps[0].addr)
+            .bind(proxy.node_addr.to_string())
+            .advertise(proxy.addr.to_string())
+            .contact_point(self.proxies[0].addr)
             .trust(self.tls_contexts[index].clone())
             .udp(self.options.udp)
             .membership(params);
@@ -199,7 +199,7 @@ impl TappedCluster {
 
     /// Returns the address at which this node listens, behind its proxy.
     pub(super) fn node_addr(&self, index: usize) -> SocketAddr {
-        self.taps[index].node_addr
+        self.proxies[index].node_addr
     }
 
     pub(super) async fn stop(self) {

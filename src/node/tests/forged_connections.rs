@@ -76,7 +76,8 @@ impl FrameForger {
     pub(super) async fn send(
         &self,
         mode: DialMode,
-        (name, to): (&str, SocketAddr),
+        name: &str,
+        to: SocketAddr,
         from: Ipv4Addr,
         bytes: &[u8],
     ) {

@@ -165,12 +165,12 @@ struct TrafficInjector<'a> {
 
 impl<'a> TrafficInjector<'a> {
     async fn new(cluster: &'a TappedCluster) -> Self {
-        let taps = &cluster.taps;
-        let datagrams = taps.iter().flat_map(|tap| tap.datagrams()).collect();
+        let proxies = &cluster.proxies;
+        let datagrams = proxies.iter().flat_map(|proxy| proxy.datagrams()).collect();
         let members = cluster.nodes[0].members().to_vec();
         let mut forger = DatagramForger::new(SEED, datagrams, members);
         let mut sockets = Vec::new();
-        let ports = taps.iter().map(|tap| tap.addr.port());
+        let ports = proxies.iter().map(|proxy| proxy.addr.port());
         for port in ports.chain([0; 16]) {
             let from = SocketAddr::from((loopback(&mut forger), port));
             sockets.push(UdpSocket::bind(from).await.unwrap());
@@ -178,7 +178,7 @@ impl<'a> TrafficInjector<'a> {
         Self {
             cluster,
             frame_forger: FrameForger::new(&cluster.ca),
-            captured: taps.iter().flat_map(|tap| tap.streams()).collect(),
+            captured: proxies.iter().flat_map(|proxy| proxy.streams()).collect(),
             forger,
             sockets,
             tries: BTreeMap::new(),
@@ -220,8 +220,8 @@ impl<'a> TrafficInjector<'a> {
         match self.sockets.get(draw) {
             Some(socket) => drop(socket.send_to(&payload, to).await.unwrap()),
             None => {
-                let tap = &self.cluster.taps[draw - self.sockets.len()];
-                tap.send(to, &payload).await;
+                let proxy = &self.cluster.proxies[draw - self.sockets.len()];
+                proxy.send(to, &payload).await;
             }
         }
         *self.tries.entry(forgery).or_default() += 1;
@@ -256,7 +256,7 @@ impl<'a> TrafficInjector<'a> {
         let from = loopback(&mut self.forger);
         let name = name(victim);
         let to = self.cluster.node_addr(victim);
-        self.frame_forger.send(mode, (&name, to), from, bytes).await;
+        self.frame_forger.send(mode, &name, to, from, bytes).await;
         self.connections += 1;
     }
 

@@ -43,15 +43,15 @@ impl CapturingProxy {
             }
         };
         let addr = tcp.local_addr().unwrap();
-        let tap = Arc::new(Self {
+        let proxy = Arc::new(Self {
             addr,
             node_addr: (Ipv4Addr::new(127, 0, host, 2), addr.port()).into(),
             udp,
             captured: Mutex::default(),
         });
-        tokio::spawn(Arc::clone(&tap).forward_datagrams());
-        tokio::spawn(Arc::clone(&tap).forward_streams(tcp));
-        tap
+        tokio::spawn(Arc::clone(&proxy).forward_datagrams());
+        tokio::spawn(Arc::clone(&proxy).forward_streams(tcp));
+        proxy
     }
 
     /// Sends a datagram from the address at which others know the node.

@@ -161,7 +161,7 @@ pub fn open<Id: Copy>(
     };
     (
         handle,
-        run(reader, writer, shared, detach_requested, (id, events)),
+        run(reader, writer, shared, detach_requested, id, events),
     )
 }
 
@@ -178,7 +178,8 @@ async fn run<Id: Copy>(
     mut writer: FrameWriter,
     shared: Arc<LinkShared>,
     detach_requested: oneshot::Receiver<oneshot::Sender<DetachedStream>>,
-    (id, events): (Id, mpsc::Sender<(Id, LinkEvent)>),
+    id: Id,
+    events: mpsc::Sender<(Id, LinkEvent)>,
 ) {
     let mut reader = BufReader::new(reader);
     let ended = {

@@ -58,7 +58,8 @@ pub fn verify(
 #[must_use]
 pub fn check_chain(
     tls: &TlsContext,
-    (id, advertised): (&MemberId, &str),
+    id: &MemberId,
+    advertised: &str,
     chain: &[Vec<u8>],
     now: Timestamp,
 ) -> Option<PeerCheckFailure> {
@@ -77,7 +78,8 @@ pub fn check_chain(
 #[must_use]
 pub fn check_chain_with_candidate(
     candidate: &CandidateChain,
-    (id, advertised): (&MemberId, &str),
+    id: &MemberId,
+    advertised: &str,
     chain: &[Vec<u8>],
     now: Timestamp,
 ) -> Option<PeerCheckFailure> {

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::udp::GossipSocket;
-use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream as Stream, NodeRuntime};
+use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream, NodeRuntime};
 
 /// The maximum number of accepted connections whose peers are not authenticated yet. A further one
 /// evicts another.
@@ -121,7 +121,7 @@ pub struct ClusterListener {
 #[derive(Debug)]
 pub struct AcceptedTcp {
     /// The connection.
-    pub stream: Stream,
+    pub stream: BoxedTcpStream,
     /// The address of the client.
     pub peer: SocketAddr,
     /// Its handshake permit.

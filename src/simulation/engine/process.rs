@@ -117,7 +117,7 @@ impl SimProcess {
     ) {
         let members: Vec<_> = self.membership.certificates().all().cloned().collect();
         let rotation = self.cert_rotation();
-        rotation.replace(files, &members, date);
+        rotation.replace(files, &members, date.0, date.1);
         let offer = rotation.offer(date.0, DEFAULT_RELOAD_INTERVAL);
         self.membership.reload_tls(now);
         self.membership.offer_certificate(now, offer);

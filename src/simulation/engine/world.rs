@@ -478,9 +478,14 @@ impl World {
     fn verify_chain(&mut self, node: NodeId, id: ChainId, request: &ChainToVerify) {
         let host = &self.hosts[node];
         let now = self.now();
-        let member = (&request.id, request.advertised.as_str());
         let date = host.wall_clock(now);
-        let fault = signed_identity::check_chain(host.trust(), member, &request.chain, date);
+        let fault = signed_identity::check_chain(
+            host.trust(),
+            &request.id,
+            &request.advertised,
+            &request.chain,
+            date,
+        );
         self.respond_after_crypto_delay(node, DriverResponse::ChainVerified(id, fault));
     }
 

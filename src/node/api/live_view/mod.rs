@@ -264,9 +264,9 @@ async fn confirm(
 /// Registers the handler that tells other members whether their update has reached this node.
 pub(crate) fn serve_barrier_requests(shared: &Arc<NodeState>) {
     let weak = Arc::downgrade(shared);
-    let reply = move |from: &MemberId, request: &[u8]| match weak.upgrade() {
+    let respond = move |from: &MemberId, request: &[u8]| match weak.upgrade() {
         Some(shared) => PropagationBarrier::reply(&shared.core(), from, request),
         None => Vec::new(),
     };
-    shared.messaging.handle_reserved(BARRIER_SUBJECT, reply);
+    shared.messaging.handle_reserved(BARRIER_SUBJECT, respond);
 }

@@ -56,22 +56,23 @@ impl QuicConnection {
                         streams.insert(id, stream);
                         let allowed = 2 * streams.len() + STREAMS_SPARE;
                         connection.set_max_concurrent_bi_streams((allowed as u32).into());
-                        match is_opener(side, id.number()) {
-                            true => opening.push_back((id, frames)),
-                            false => arriving.push_back((id, frames)),
+                        if is_opener(side, id.number()) {
+                            opening.push_back((id, frames));
+                        } else {
+                            arriving.push_back((id, frames));
                         }
                     } else if let Some(stream) = streams.get(&id) {
                         let _ = stream.send(frame);
                     }
                 }
                 Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
-                Ok(halves) = connection.open_bi(), if !opening.is_empty() => {
+                Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
                     let (id, frames) = opening.pop_front().expect("one is opening");
-                    tasks.spawn(CarriedStream::new(id, halves, &sink).run(frames, true));
+                    tasks.spawn(CarriedStream::new(id, send, recv, &sink).run(frames, true));
                 }
-                Ok(halves) = connection.accept_bi(), if !arriving.is_empty() => {
+                Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
                     let (id, frames) = arriving.pop_front().expect("one is arriving");
-                    tasks.spawn(CarriedStream::new(id, halves, &sink).run(frames, false));
+                    tasks.spawn(CarriedStream::new(id, send, recv, &sink).run(frames, false));
                 }
                 else => std::future::pending().await,
             }
@@ -97,7 +98,7 @@ struct CarriedStream {
 }
 
 impl CarriedStream {
-    fn new(id: StreamId, (send, recv): (SendStream, RecvStream), sink: &FrameSink) -> Self {
+    fn new(id: StreamId, send: SendStream, recv: RecvStream, sink: &FrameSink) -> Self {
         Self {
             id,
             send,

@@ -133,7 +133,8 @@ pub fn established_code(error: &io::Error) -> Option<RefusalCode> {
 #[must_use]
 pub fn refusal_code(
     trust: &TlsContext,
-    (error, presented): (&VerifyError, &[CertificateDer<'_>]),
+    error: &VerifyError,
+    presented: &[CertificateDer<'_>],
     role: PeerRole,
     now: Timestamp,
 ) -> RefusalCode {
@@ -184,7 +185,8 @@ async fn finish<S: AsyncStream + 'static>(
             };
             let code = refusal_code(
                 trust,
-                (&error, presented.unwrap_or_default()),
+                &error,
+                presented.unwrap_or_default(),
                 role,
                 trust.now(),
             );

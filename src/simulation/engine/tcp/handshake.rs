@@ -133,7 +133,7 @@ impl TcpStack {
         let result = verifier.trust().verify_peer(presented, role, now);
         result
             .map(|_| ())
-            .map_err(|error| refusal_code(verifier.trust(), (&error, presented), role, now))
+            .map_err(|error| refusal_code(verifier.trust(), &error, presented, role, now))
     }
 
     pub(super) fn send_refusal(

@@ -235,7 +235,7 @@ async fn stream_is_bidirectional_with_half_close() {
 
 #[tokio::test]
 async fn session_reads_buffered_bytes() {
-    let (near, mut far) = tokio::io::duplex(1024);
+    let (near, _far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),
         Side::Listener,
@@ -248,6 +248,19 @@ async fn session_reads_buffered_bytes() {
         closed.reason.cause,
         CloseCause::Violation(ProtocolViolationError::Malformed(_))
     ));
+}
+
+#[tokio::test]
+async fn session_sends_preamble_first() {
+    let (near, mut far) = tokio::io::duplex(1024);
+    let near = end(
+        Box::new(near),
+        Side::Listener,
+        SessionOptions::default(),
+        vec![0xff; 12],
+        b"ready",
+    );
+    near.task.await.unwrap();
     let mut received = Vec::new();
     far.read_to_end(&mut received).await.unwrap();
     assert!(received.starts_with(b"ready"));

@@ -1,0 +1,92 @@
+//! [`QuorumPublisher`]: publishes the quorum status to handles, and logs its changes.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::watch;
+
+use phalanx_protocol::membership::{Membership, QuorumStatus};
+use phalanx_time::Timestamp;
+
+/// Publishes the latest quorum status to all handles of a node.
+#[derive(Debug, Default)]
+pub(crate) struct QuorumPublisher {
+    latest: watch::Sender<QuorumStatus>,
+    /// Set after the log has reported that there are no voters.
+    warned: OnceLock<()>,
+    /// True from the time at which the quorum is gained until it is lost.
+    has_majority: AtomicBool,
+}
+
+impl QuorumPublisher {
+    /// Notifies all readers, because the node has stopped.
+    pub(crate) fn stop(&self) {
+        self.latest.send_replace(QuorumStatus::Minority);
+    }
+
+    /// Returns whether this status should be logged. A node that never had quorum is still waiting
+    /// for the others to start, which needs no warning.
+    fn should_log(&self, status: QuorumStatus) -> bool {
+        match status {
+            QuorumStatus::Majority => !self.has_majority.swap(true, Ordering::Relaxed),
+            QuorumStatus::Minority => self.has_majority.swap(false, Ordering::Relaxed),
+            _ => false,
+        }
+    }
+
+    /// Logs once that no voters are configured.
+    pub(crate) fn warn_without_voters(&self) {
+        self.warned.get_or_init(|| {
+                tracing::warn!(
+                    "this node cannot know whether it is with the majority, because it has no voters. Set clusterSize, or call NodeBuilder::voters"
+                );
+            });
+    }
+
+    /// Returns a receiver for the latest status and each later one.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<QuorumStatus> {
+        self.latest.subscribe()
+    }
+
+    /// Notifies all readers if the quorum status has changed.
+    pub(crate) fn update_from(&self, core: &Membership, now: Timestamp) {
+        let voters = core.quorum();
+        let status = voters.status(now);
+        self.latest
+            .send_if_modified(|latest| std::mem::replace(latest, status) != status);
+        if !self.should_log(status) {
+            return;
+        }
+        if let Some(count) = voters.count(now) {
+            match status {
+                QuorumStatus::Minority => tracing::warn!("this node is {count}"),
+                _ => tracing::info!("this node is {count}"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::QuorumStatus::{Majority, Minority, Unsure};
+    use super::*;
+
+    #[test]
+    fn quorum_is_logged_when_gained_or_lost() {
+        let publisher = QuorumPublisher::default();
+        for (status, expected) in [
+            (Unsure, false),
+            // The others have not started yet.
+            (Minority, false),
+            (Majority, true),
+            (Unsure, false),
+            (Majority, false),
+            (Unsure, false),
+            (Minority, true),
+            (Minority, false),
+            (Majority, true),
+        ] {
+            assert_eq!(publisher.should_log(status), expected, "{status}");
+        }
+    }
+}
