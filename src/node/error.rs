@@ -342,7 +342,7 @@ impl fmt::Display for StopReason {
         else {
             return f.write_str(match self {
                 Self::Left { .. } => "it has left the cluster",
-                _ => "it stopped without a goodbye",
+                _ => "it stopped without leaving the cluster",
             });
         };
         match (addr, by_us) {
@@ -372,7 +372,7 @@ pub(super) fn unknown_issuer_detail(authority: &str) -> String {
 
 /// The error of a wait on a node that has stopped.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the node has ended: {0}")]
+#[error("the node has stopped: {0}")]
 pub struct NodeStopped(pub StopReason);
 
 /// The reason why certificates were not loaded again. The node keeps its old ones.
@@ -396,7 +396,7 @@ pub enum ReloadError {
     #[error("this node has no certificate files")]
     NoFiles,
     /// The node has stopped.
-    #[error("the node has ended")]
+    #[error("the node has stopped")]
     NotRunning,
 }
 

@@ -33,14 +33,14 @@ groups:
           summary: "{{ $value }} members of {{ $labels.job }} are dead"
           description: "They do not answer, and they have not left."
           action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
-      - alert: PhalanxMemberUnstable
+      - alert: PhalanxMemberFlapping
         expr: >-
-          max by (job) (phalanx_members_unstable) > 0
+          max by (job) (phalanx_members_flapping) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} are unstable"
+          summary: "{{ $value }} members of {{ $labels.job }} are flapping"
           description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it answers."
           action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
       - alert: PhalanxMembersMissing
@@ -55,7 +55,7 @@ groups:
           action: "Run phalanx members on each node. Start the brokers that do not run. If a broker runs alone, check whether its contact points resolve and lead to the others. If the cluster should be smaller, lower clusterSize on all nodes."
       - alert: PhalanxClustersApart
         expr: >-
-          count by (job) (count by (job, lineage) (phalanx_cluster_info)) > 1
+          count by (job) (count by (job, origin) (phalanx_cluster_info)) > 1
         for: 5m
         labels:
           severity: critical
@@ -75,13 +75,13 @@ groups:
           action: "Compare phalanx members on several nodes. Allow TCP and UDP on the cluster port between all nodes. Both sides then find each other again."
       - alert: PhalanxNodeCutOff
         expr: >-
-          phalanx_standing == 0
+          phalanx_quorum == 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} is cut off from the majority"
-          description: "For a minute, no majority of the voters has answered this node. Programs that need the majority have stopped there."
+          description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
           action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
       - alert: PhalanxMemberUntrusted
         expr: >-
@@ -110,7 +110,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.instance }} get no answer"
+          summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.instance }} get no ack"
           description: "The members answered neither directly, nor through other members, nor over TCP."
           action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
       - alert: PhalanxFalseAlarms
@@ -120,7 +120,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has suspected members that were alive"
-          description: "More than three suspicions were refuted within half an hour, because answers were late or lost."
+          description: "More than three suspicions were refuted within half an hour, because acks were late or lost."
           action: "Look for packet loss and overloaded processors. If the network is always slow, raise probeTimeout and failureTimeout on all nodes."
       - alert: PhalanxNodeStarved
         expr: >-
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a node or was refused: {{ $labels.code }}"
           description: "This has happened in the last ten minutes."
-          action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or a stranger tried to connect."
+          action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or an unknown peer tried to connect."
       - alert: PhalanxCertificateExpires
         expr: >-
           phalanx_certificate_expiry_seconds{certificate="own"} - time() < 14 * 86400
@@ -162,7 +162,7 @@ groups:
           action: "The dashboard lists all certificates by date. Issue a new one and replace the node's file. The node uses it without a restart."
       - alert: PhalanxForgeries
         expr: >-
-          sum by (job, instance) (increase(phalanx_records_checked_total{verdict="forged"}[15m])) > 0 or sum by (job, instance) (increase(phalanx_datagrams_dropped_total{reason=~"bad_tag|replayed"}[15m])) > 100
+          sum by (job, instance) (increase(phalanx_records_checked_total{result="forged"}[15m])) > 0 or sum by (job, instance) (increase(phalanx_datagrams_dropped_total{reason=~"bad_tag|replayed"}[15m])) > 100
         labels:
           severity: critical
         annotations:

@@ -62,23 +62,23 @@ tests:
               summary: "2 members of phalanx are dead"
               description: "They do not answer, and they have not left."
               action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
-  - name: PhalanxMemberUnstable
+  - name: PhalanxMemberFlapping
     interval: 1m
     input_series:
-      - series: 'phalanx_members_unstable{job="phalanx", instance="a:9600"}'
+      - series: 'phalanx_members_flapping{job="phalanx", instance="a:9600"}'
         values: '0 0 0 1x20'
     alert_rule_test:
-      - alertname: PhalanxMemberUnstable
+      - alertname: PhalanxMemberFlapping
         eval_time: 2m
         exp_alerts: []
-      - alertname: PhalanxMemberUnstable
+      - alertname: PhalanxMemberFlapping
         eval_time: 6m
         exp_alerts:
           - exp_labels:
               severity: warning
               job: "phalanx"
             exp_annotations:
-              summary: "1 members of phalanx are unstable"
+              summary: "1 members of phalanx are flapping"
               description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it answers."
               action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
   - name: PhalanxMembersMissing
@@ -111,11 +111,11 @@ tests:
   - name: PhalanxClustersApart
     interval: 1m
     input_series:
-      - series: 'phalanx_cluster_info{job="phalanx", instance="a:9600", lineage="3f9c02a1"}'
+      - series: 'phalanx_cluster_info{job="phalanx", instance="a:9600", origin="3f9c02a1"}'
         values: '1x30'
-      - series: 'phalanx_cluster_info{job="phalanx", instance="b:9600", lineage="3f9c02a1"}'
+      - series: 'phalanx_cluster_info{job="phalanx", instance="b:9600", origin="3f9c02a1"}'
         values: '1x3 _x30'
-      - series: 'phalanx_cluster_info{job="phalanx", instance="b:9600", lineage="b07d11e8"}'
+      - series: 'phalanx_cluster_info{job="phalanx", instance="b:9600", origin="b07d11e8"}'
         values: '_x4 1x30'
     alert_rule_test:
       - alertname: PhalanxClustersApart
@@ -214,7 +214,7 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "10% of the probes of a:9600 get no answer"
+              summary: "10% of the probes of a:9600 get no ack"
               description: "The members answered neither directly, nor through other members, nor over TCP."
               action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
   - name: PhalanxFalseAlarms
@@ -235,7 +235,7 @@ tests:
               instance: "a:9600"
             exp_annotations:
               summary: "a:9600 has suspected members that were alive"
-              description: "More than three suspicions were refuted within half an hour, because answers were late or lost."
+              description: "More than three suspicions were refuted within half an hour, because acks were late or lost."
               action: "Look for packet loss and overloaded processors. If the network is always slow, raise probeTimeout and failureTimeout on all nodes."
   - name: PhalanxNodeStarved
     interval: 1m
@@ -279,7 +279,7 @@ tests:
             exp_annotations:
               summary: "a:9600 refused a node or was refused: SecurityMismatch"
               description: "This has happened in the last ten minutes."
-              action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or a stranger tried to connect."
+              action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or an unknown peer tried to connect."
   - name: PhalanxCertificateExpires
     interval: 1m
     input_series:
@@ -325,7 +325,7 @@ tests:
   - name: PhalanxForgeries
     interval: 1m
     input_series:
-      - series: 'phalanx_records_checked_total{job="phalanx", instance="a:9600", verdict="forged"}'
+      - series: 'phalanx_records_checked_total{job="phalanx", instance="a:9600", result="forged"}'
         values: '0x20 1x20'
     alert_rule_test:
       - alertname: PhalanxForgeries
@@ -365,9 +365,9 @@ tests:
   - name: PhalanxNodeCutOff
     interval: 30s
     input_series:
-      - series: 'phalanx_standing{job="phalanx", instance="a:9600"}'
+      - series: 'phalanx_quorum{job="phalanx", instance="a:9600"}'
         values: '-1x2 1x5 0x10'
-      - series: 'phalanx_standing{job="phalanx", instance="b:9600"}'
+      - series: 'phalanx_quorum{job="phalanx", instance="b:9600"}'
         values: '1x20'
     alert_rule_test:
       - alertname: PhalanxNodeCutOff
@@ -382,5 +382,5 @@ tests:
               instance: "a:9600"
             exp_annotations:
               summary: "a:9600 is cut off from the majority"
-              description: "For a minute, no majority of the voters has answered this node. Programs that need the majority have stopped there."
+              description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
               action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."

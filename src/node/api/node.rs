@@ -297,7 +297,6 @@ impl Node {
     /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
     /// instead.
     #[doc(alias = "shutdown")]
-    #[doc(alias = "goodbye")]
     pub async fn leave(&self, timeout: Duration) -> StopReason {
         let _ = self.commands.send(DriverCommand::Leave(timeout)).await;
         self.stopped().await

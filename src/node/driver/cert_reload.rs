@@ -166,11 +166,7 @@ impl CertReloader {
                 None => log_presented(rotation.current(), false),
                 Some(_) => {
                     let (anchors, previous) = anchor_counts(rotation.current());
-                    tracing::info!(
-                        anchors,
-                        former = previous,
-                        "the node trusts new certificates"
-                    );
+                    tracing::info!(anchors, previous, "the node trusts new certificates");
                 }
             }
             Ok(())
@@ -234,7 +230,7 @@ pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
     let subject = tls.subject();
     let until = UtcDateTime(tls.not_after());
     let (anchors, previous) = anchor_counts(tls);
-    tracing::info!(is_renewed, %subject, %until, anchors, former = previous, "the certificate files are loaded");
+    tracing::info!(is_renewed, %subject, %until, anchors, previous, "the certificate files are loaded");
 }
 
 /// Returns the number of trusted certificates, and the number of them that are no longer in the

@@ -60,7 +60,7 @@ impl DryRunTracker {
             Ok(secured) => {
                 attempt.session = secured.session;
                 attempt.certificate.clone_from(&secured.peer);
-                failure.step = "prove";
+                failure.step = "authenticate";
             }
             Err(error) => {
                 if error.code != RefusalCode::Unreachable {
@@ -84,12 +84,12 @@ impl DryRunTracker {
         let (mut attempt, mut failure) =
             dialed.unwrap_or_else(|| (DryRunAttempt::new(Some(join.addr)), DryRunFailure::new()));
         let is_lost = matches!(join.outcome, JoinOutcome::Unreachable { .. });
-        if failure.step == "prove" && !is_lost {
+        if failure.step == "authenticate" && !is_lost {
             failure.by_us = refusal.by_us;
             failure.detail = refusal.detail;
         }
         if let Some(peer) = join.peer {
-            failure.step = "judge";
+            failure.step = "validate";
             attempt.member = Some(peer.id);
             attempt.origin = peer.origin;
         }
@@ -116,7 +116,7 @@ impl DryRunTracker {
                 (None, None)
             }
             JoinOutcome::Joined | JoinOutcome::Retry { .. } => {
-                unreachable!("no rehearsal ends in this way")
+                unreachable!("no dry run ends in this way")
             }
         };
         let mut evidence = clock;

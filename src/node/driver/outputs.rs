@@ -42,7 +42,7 @@ impl Driver {
                 }
             }
             Output::VerifyChain { id, chain } => {
-                let tls = self.shared.tls().expect("only a TLS node judges");
+                let tls = self.shared.tls().expect("only a TLS node verifies chains");
                 let results = self.result_sender.clone();
                 self.tasks
                     .spawn(tasks::verify_chain(self.runtime(), tls, id, chain, results));

@@ -278,7 +278,7 @@ pub(crate) async fn sign(
                 return;
             }
             Some(Err(error)) => {
-                tracing::error!(error = %ErrorChain(&error), "cannot sign the introduction; trying again");
+                tracing::error!(error = %ErrorChain(&error), "cannot sign the identity; trying again");
                 sleep(SIGN_RETRY_DELAY).await;
             }
             // The panic has already reported itself.
@@ -327,7 +327,7 @@ pub(crate) async fn verify_chain(
         signed_identity::check_chain(&tls, &id, &advertised, &chain, now)
     };
     let failed = || {
-        let detail = "the node that was asked could not check it";
+        let detail = "the node could not verify the chain";
         Some(PeerCheckFailure::new(
             RefusalCode::CertificateRejected,
             detail,

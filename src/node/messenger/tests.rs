@@ -228,7 +228,7 @@ async fn stateful_stream_handler_reports_errors() {
     assert_eq!(text, "hello");
     for (subject, text) in [
         ("echo", "no number: invalid digit found in string"),
-        ("silent", "the handler gave no answer"),
+        ("silent", "the handler sent no reply"),
     ] {
         let refused = timeout(TEST_TIMEOUT, messenger.open_stream(&to, subject)).await;
         let message = text.to_owned();

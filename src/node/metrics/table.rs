@@ -34,8 +34,8 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     },
     MetricDefinition {
         name: "phalanx_cluster_info",
-        labels: &["lineage"],
-        help: "1, with the identity of the cluster, if this node has met another member. Nodes with different values are in different clusters.",
+        labels: &["origin"],
+        help: "1, with the origin of the cluster, if this node has met another member. Nodes with different values are in different clusters.",
         read: MetricKind::Gauge(|reading, put| {
             if let Some(lineage) = reading.origin {
                 put(&[&lineage.to_string()], 1.0);
@@ -43,9 +43,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         }),
     },
     MetricDefinition {
-        name: "phalanx_standing",
+        name: "phalanx_quorum",
         labels: &[],
-        help: "1 if the node is with the majority of the voters, 0 if it is not, and -1 if it cannot know.",
+        help: "1 if the node has quorum, 0 if it has not, and -1 if that is unknown.",
         read: MetricKind::Gauge(|reading, put| {
             let standing = reading
                 .quorum
@@ -59,9 +59,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         }),
     },
     MetricDefinition {
-        name: "phalanx_voters_answering",
+        name: "phalanx_voters_responding",
         labels: &[],
-        help: "Voters that answer this node, including itself if it is one.",
+        help: "Voters that respond to this node, including itself if it is one.",
         read: MetricKind::Gauge(|reading, put| {
             put(
                 &[],
@@ -70,9 +70,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         }),
     },
     MetricDefinition {
-        name: "phalanx_members_unstable",
+        name: "phalanx_members_flapping",
         labels: &[],
-        help: "Unstable members. `phalanx_members` also counts them, by their present state.",
+        help: "Flapping members. `phalanx_members` also counts them, by their current state.",
         read: MetricKind::Gauge(|reading, put| {
             let unstable = reading.members.iter().filter(|member| member.is_flapping());
             put(&[], unstable.count() as f64);
@@ -101,7 +101,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     MetricDefinition {
         name: "phalanx_probe_failures_total",
         labels: &[],
-        help: "Probes without any answer, not even through other members or over TCP.",
+        help: "Probes without any ack, not even through other members or over TCP.",
         read: MetricKind::Counter(|reading, put| {
             put(&[], reading.stats.membership.swim.probes_failed as f64)
         }),
@@ -147,7 +147,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     MetricDefinition {
         name: "phalanx_late_wakes_total",
         labels: &[],
-        help: "Times that the process stood still for more than a quarter of the probe interval.",
+        help: "Times that the process was paused for more than a quarter of the probe interval.",
         read: MetricKind::Counter(|reading, put| put(&[], reading.stats.late_wakes as f64)),
     },
     MetricDefinition {
@@ -198,12 +198,12 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     },
     MetricDefinition {
         name: "phalanx_updates_received_total",
-        labels: &["news"],
+        labels: &["new"],
         help: "Updates received by gossip, by whether they were new.",
         read: MetricKind::Counter(updates),
     },
     MetricDefinition {
-        name: "phalanx_push_pulls_total",
+        name: "phalanx_syncs_total",
         labels: &["outcome"],
         help: "Syncs that have ended.",
         read: MetricKind::Counter(|reading, put| {
@@ -215,7 +215,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     MetricDefinition {
         name: "phalanx_connections",
         labels: &[],
-        help: "Proven connections to other members.",
+        help: "Authenticated connections to other members.",
         read: MetricKind::Gauge(|reading, put| put(&[], reading.stats.membership.links as f64)),
     },
     MetricDefinition {
@@ -248,7 +248,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     },
     MetricDefinition {
         name: "phalanx_records_checked_total",
-        labels: &["verdict"],
+        labels: &["result"],
         help: "Signatures of new records that were checked. TLS only.",
         read: MetricKind::Counter(records),
     },
@@ -269,7 +269,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         }),
     },
     MetricDefinition {
-        name: "phalanx_trust_former_anchors",
+        name: "phalanx_trust_previous_anchors",
         labels: &[],
         help: "Certificates that are still trusted, but no longer in the node's files. TLS only.",
         read: MetricKind::Gauge(|reading, put| {
@@ -326,7 +326,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     MetricDefinition {
         name: "phalanx_queue_depth",
         labels: &["queue"],
-        help: "Waiting updates for gossip, records without an introduction, and commands for the node.",
+        help: "Waiting updates for gossip, records without a signed identity, and commands for the node.",
         read: MetricKind::Gauge(|reading, put| {
             put(&["updates"], reading.stats.membership.updates_queued as f64);
             put(
@@ -439,7 +439,7 @@ fn records(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
     let records = &snapshot.stats.membership.records;
     for (result, count) in [
-        ("crowded", records.sybil_limited),
+        ("sybil_limited", records.sybil_limited),
         ("forged", records.forged),
         ("other_key", records.other_key),
         ("parked", records.deferred),

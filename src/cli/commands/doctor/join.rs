@@ -247,7 +247,7 @@ fn describe_step(step: &str) -> &str {
         "resolve" => "to find an address",
         "connect" => "to connect",
         "secure" => "in the TLS handshake",
-        "prove" => "in the introduction",
+        "authenticate" => "in the introduction",
         "dial back" => "when the other node connects back",
         _ => "to join",
     }

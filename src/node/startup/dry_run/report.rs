@@ -75,9 +75,9 @@ pub struct DryRunAttempt {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DryRunFailure {
-    /// The step that fails: `resolve`, `connect`, `secure` (both ends verify certificates), `prove`
-    /// (both ends prove who they are), `judge` (the contact point validates the join) or `dial
-    /// back` (it connects to the advertised address).
+    /// The step that fails: `resolve`, `connect`, `secure` (the TLS handshake), `authenticate`
+    /// (both ends prove their identity), `validate` (the contact point checks the join) or
+    /// `dial back` (it connects to the advertised address).
     pub step: &'static str,
     /// The code.
     pub code: RefusalCode,

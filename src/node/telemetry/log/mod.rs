@@ -140,7 +140,7 @@ impl NodeLog {
     pub(crate) fn woken_late(&mut self, now: Timestamp) {
         if self.allow(now, "woken late", RefusalCode::Unspecified) {
             tracing::info!(
-                "the process stood still, so the node reads the waiting messages before it judges others"
+                "the process was paused, so the node reads the waiting messages before it suspects others"
             );
         }
     }
@@ -150,11 +150,11 @@ impl NodeLog {
         if let Some(error) = self.pending_error.take()
             && self.allow(
                 now,
-                "an introduction was refused",
+                "a signed identity was refused",
                 RefusalCode::CertificateRejected,
             )
         {
-            tracing::warn!(error, "an introduction was refused");
+            tracing::warn!(error, "a signed identity was refused");
         }
     }
 

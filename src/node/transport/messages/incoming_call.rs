@@ -268,7 +268,7 @@ impl CallSlot {
 impl Drop for CallSlot {
     fn drop(&mut self) {
         if !self.is_finished {
-            let text = "the handler gave no answer".to_owned();
+            let text = "the handler sent no reply".to_owned();
             self.finish(Err(RemoteFailure::HandlerFailed(text)));
         }
     }

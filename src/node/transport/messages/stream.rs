@@ -91,7 +91,7 @@ impl OfferedStream {
 impl Drop for OfferedStream {
     fn drop(&mut self) {
         if !self.is_answered {
-            let text = "the handler gave no answer".to_owned();
+            let text = "the handler sent no reply".to_owned();
             self.reject(RemoteFailure::HandlerFailed(text));
         }
     }

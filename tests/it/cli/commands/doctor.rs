@@ -94,9 +94,9 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
 
 /// The fault, the variable that causes it, the code of the refusal, the step of the join, and the side that refuses.
 const ROWS: &str = "
-an id of the contact | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse | prove | theirs
-an id of a member that is not asked | ZEEBE_BROKER_CLUSTER_NODEID=1 | MemberIdInUse | judge | theirs
-another cluster | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=other | ClusterNameMismatch | prove | theirs
+an id of the contact | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse | authenticate | theirs
+an id of a member that is not asked | ZEEBE_BROKER_CLUSTER_NODEID=1 | MemberIdInUse | validate | theirs
+another cluster | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=other | ClusterNameMismatch | authenticate | theirs
 nobody there | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=127.0.0.1:NOBODY | Unreachable | connect | ours
 no such name | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=nowhere.invalid:1 | Unreachable | resolve | ours
 nobody where it says it is | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed | dial back | theirs";
@@ -114,7 +114,7 @@ fn doctor_predicts_join_refusals() {
     let mut rows = vec![
         (
             with(&BrokerSecurity::Plain),
-            ["plaintext", "SecurityMismatch", "prove", "theirs"],
+            ["plaintext", "SecurityMismatch", "authenticate", "theirs"],
         ),
         (
             with(&files(untrusted)),

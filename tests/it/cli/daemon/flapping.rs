@@ -63,7 +63,7 @@ fn assert_counted_as_alive(fixture: &BrokerFixture) {
     let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     for line in [
         r#"phalanx_members{state="alive"} 3"#,
-        "phalanx_members_unstable 1",
+        "phalanx_members_flapping 1",
         r#"phalanx_live_members{role="broker"} 3"#,
     ] {
         assert!(

@@ -167,7 +167,7 @@ async fn calls_return_distinct_errors_in_both_directions() {
             Err(MessageError::HandlerFailed { message })
         };
         assert_eq!(request("fail").await, failed("no luck"));
-        assert_eq!(request("drop").await, failed("the handler gave no answer"));
+        assert_eq!(request("drop").await, failed("the handler sent no reply"));
         assert_eq!(
             request("").await,
             Err(MessageError::InvalidSubject { len: 0 })
