@@ -12,13 +12,13 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_build_info",
         labels: &["version"],
         help: "1, with the version of the program.",
-        read: MetricKind::Gauge(|_, put| put(&[env!("CARGO_PKG_VERSION")], 1.0)),
+        read: MetricKind::Gauge(|_, emit| emit(&[env!("CARGO_PKG_VERSION")], 1.0)),
     },
     MetricDefinition {
         name: "phalanx_ready",
         labels: &[],
         help: "1 when the node has joined its cluster, or found that it is alone.",
-        read: MetricKind::Gauge(|reading, put| put(&[], f64::from(u8::from(reading.is_ready)))),
+        read: MetricKind::Gauge(|snapshot, emit| emit(&[], f64::from(u8::from(snapshot.is_ready)))),
     },
     MetricDefinition {
         name: "phalanx_members",
@@ -36,9 +36,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_cluster_info",
         labels: &["origin"],
         help: "1, with the origin of the cluster, if this node has met another member. Nodes with different values are in different clusters.",
-        read: MetricKind::Gauge(|reading, put| {
-            if let Some(lineage) = reading.origin {
-                put(&[&lineage.to_string()], 1.0);
+        read: MetricKind::Gauge(|snapshot, emit| {
+            if let Some(origin) = snapshot.origin {
+                emit(&[&origin.to_string()], 1.0);
             }
         }),
     },
@@ -46,26 +46,26 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_quorum",
         labels: &[],
         help: "1 if the node has quorum, 0 if it has not, and -1 if that is unknown.",
-        read: MetricKind::Gauge(|reading, put| {
-            let standing = reading
+        read: MetricKind::Gauge(|snapshot, emit| {
+            let status = snapshot
                 .quorum
-                .map_or(QuorumStatus::Unsure, |tally| tally.status);
-            let value = match standing {
+                .map_or(QuorumStatus::Unsure, |count| count.status);
+            let value = match status {
                 QuorumStatus::Majority => 1.0,
                 QuorumStatus::Minority => 0.0,
                 _ => -1.0,
             };
-            put(&[], value);
+            emit(&[], value);
         }),
     },
     MetricDefinition {
         name: "phalanx_voters_responding",
         labels: &[],
         help: "Voters that respond to this node, including itself if it is one.",
-        read: MetricKind::Gauge(|reading, put| {
-            put(
+        read: MetricKind::Gauge(|snapshot, emit| {
+            emit(
                 &[],
-                reading.quorum.map_or(0.0, |tally| tally.responding as f64),
+                snapshot.quorum.map_or(0.0, |count| count.responding as f64),
             );
         }),
     },
@@ -73,16 +73,19 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_members_flapping",
         labels: &[],
         help: "Flapping members. `phalanx_members` also counts them, by their current state.",
-        read: MetricKind::Gauge(|reading, put| {
-            let unstable = reading.members.iter().filter(|member| member.is_flapping());
-            put(&[], unstable.count() as f64);
+        read: MetricKind::Gauge(|snapshot, emit| {
+            let flapping = snapshot
+                .members
+                .iter()
+                .filter(|member| member.is_flapping());
+            emit(&[], flapping.count() as f64);
         }),
     },
     MetricDefinition {
         name: "phalanx_members_untrusted",
         labels: &[],
         help: "Members that others see, but whose certificates this node does not trust.",
-        read: MetricKind::Gauge(|reading, put| put(&[], reading.untrusted as f64)),
+        read: MetricKind::Gauge(|snapshot, emit| emit(&[], snapshot.untrusted as f64)),
     },
     MetricDefinition {
         name: "phalanx_pairs_without_udp",
@@ -94,84 +97,86 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_probes_total",
         labels: &[],
         help: "Probes started.",
-        read: MetricKind::Counter(|reading, put| {
-            put(&[], reading.stats.membership.swim.probes_started as f64)
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.membership.swim.probes_started as f64)
         }),
     },
     MetricDefinition {
         name: "phalanx_probe_failures_total",
         labels: &[],
         help: "Probes without any ack, not even through other members or over TCP.",
-        read: MetricKind::Counter(|reading, put| {
-            put(&[], reading.stats.membership.swim.probes_failed as f64)
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.membership.swim.probes_failed as f64)
         }),
     },
     MetricDefinition {
         name: "phalanx_probe_round_trip_seconds",
         labels: &[],
         help: "Round trips of pings.",
-        read: MetricKind::Histogram(|reading| reading.stats.membership.swim.round_trips),
+        read: MetricKind::Histogram(|snapshot| snapshot.stats.membership.swim.round_trips),
     },
     MetricDefinition {
         name: "phalanx_suspicions_total",
         labels: &[],
         help: "Suspicions after probes of this node.",
-        read: MetricKind::Counter(|reading, put| {
-            put(&[], reading.stats.membership.swim.suspicions_raised as f64)
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.membership.swim.suspicions_raised as f64)
         }),
     },
     MetricDefinition {
         name: "phalanx_false_alarms_total",
         labels: &[],
         help: "Suspicions after probes of this node that were refuted.",
-        read: MetricKind::Counter(|reading, put| {
-            put(&[], reading.stats.membership.swim.false_alarms as f64)
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.membership.swim.false_alarms as f64)
         }),
     },
     MetricDefinition {
         name: "phalanx_refutations_total",
         labels: &[],
         help: "Suspicions about itself that this node has refuted.",
-        read: MetricKind::Counter(|reading, put| {
-            put(&[], reading.stats.membership.swim.refutations as f64)
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.membership.swim.refutations as f64)
         }),
     },
     MetricDefinition {
         name: "phalanx_local_health_score",
         labels: &[],
         help: "Slowness of this node itself, which extends its probes. 0 is healthy.",
-        read: MetricKind::Gauge(|reading, put| {
-            put(&[], f64::from(reading.stats.membership.awareness))
+        read: MetricKind::Gauge(|snapshot, emit| {
+            emit(&[], f64::from(snapshot.stats.membership.awareness))
         }),
     },
     MetricDefinition {
         name: "phalanx_late_wakes_total",
         labels: &[],
         help: "Times that the process was paused for more than a quarter of the probe interval.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.late_wakes as f64)),
+        read: MetricKind::Counter(|snapshot, emit| emit(&[], snapshot.stats.late_wakes as f64)),
     },
     MetricDefinition {
         name: "phalanx_datagrams_sent_total",
         labels: &["kind"],
         help: "Datagrams sent, by their first message.",
-        read: MetricKind::Counter(|reading, put| {
-            traffic(&reading.datagrams().sent_by_kind, put, |one| one.datagrams)
+        read: MetricKind::Counter(|snapshot, emit| {
+            traffic(&snapshot.datagrams().sent_by_kind, emit, |one| {
+                one.datagrams
+            })
         }),
     },
     MetricDefinition {
         name: "phalanx_datagrams_sent_bytes_total",
         labels: &["kind"],
         help: "Payloads of these datagrams, in bytes.",
-        read: MetricKind::Counter(|reading, put| {
-            traffic(&reading.datagrams().sent_by_kind, put, |one| one.bytes)
+        read: MetricKind::Counter(|snapshot, emit| {
+            traffic(&snapshot.datagrams().sent_by_kind, emit, |one| one.bytes)
         }),
     },
     MetricDefinition {
         name: "phalanx_datagrams_received_total",
         labels: &["kind"],
         help: "Datagrams received and accepted, by their first message.",
-        read: MetricKind::Counter(|reading, put| {
-            traffic(&reading.datagrams().received_by_kind, put, |one| {
+        read: MetricKind::Counter(|snapshot, emit| {
+            traffic(&snapshot.datagrams().received_by_kind, emit, |one| {
                 one.datagrams
             })
         }),
@@ -180,8 +185,10 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_datagrams_received_bytes_total",
         labels: &["kind"],
         help: "Payloads of these datagrams, in bytes.",
-        read: MetricKind::Counter(|reading, put| {
-            traffic(&reading.datagrams().received_by_kind, put, |one| one.bytes)
+        read: MetricKind::Counter(|snapshot, emit| {
+            traffic(&snapshot.datagrams().received_by_kind, emit, |one| {
+                one.bytes
+            })
         }),
     },
     MetricDefinition {
@@ -194,7 +201,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_datagram_errors_total",
         labels: &[],
         help: "Errors of the datagram socket.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.datagram_errors as f64)),
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.stats.datagram_errors as f64)
+        }),
     },
     MetricDefinition {
         name: "phalanx_updates_received_total",
@@ -206,29 +215,29 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_syncs_total",
         labels: &["outcome"],
         help: "Syncs that have ended.",
-        read: MetricKind::Counter(|reading, put| {
-            let exchanges = reading.stats.membership.syncs;
-            put(&["completed"], exchanges.completed as f64);
-            put(&["failed"], exchanges.failed as f64);
+        read: MetricKind::Counter(|snapshot, emit| {
+            let syncs = snapshot.stats.membership.syncs;
+            emit(&["completed"], syncs.completed as f64);
+            emit(&["failed"], syncs.failed as f64);
         }),
     },
     MetricDefinition {
         name: "phalanx_connections",
         labels: &[],
         help: "Authenticated connections to other members.",
-        read: MetricKind::Gauge(|reading, put| put(&[], reading.stats.membership.links as f64)),
+        read: MetricKind::Gauge(|snapshot, emit| emit(&[], snapshot.stats.membership.links as f64)),
     },
     MetricDefinition {
         name: "phalanx_connection_overflows_total",
         labels: &[],
         help: "Connections closed, because the other end did not read.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.overflows as f64)),
+        read: MetricKind::Counter(|snapshot, emit| emit(&[], snapshot.stats.overflows as f64)),
     },
     MetricDefinition {
         name: "phalanx_quic_fallbacks_total",
         labels: &[],
         help: "Message connections that use TCP although this node has QUIC.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.stats.quic_fallbacks as f64)),
+        read: MetricKind::Counter(|snapshot, emit| emit(&[], snapshot.stats.quic_fallbacks as f64)),
     },
     MetricDefinition {
         name: "phalanx_handshakes_total",
@@ -240,9 +249,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_refusals_total",
         labels: &["code"],
         help: "Refusals by this node or by others.",
-        read: MetricKind::Counter(|reading, put| {
-            for refusal in &reading.refusals {
-                put(&[refusal.code.as_str()], refusal.count as f64);
+        read: MetricKind::Counter(|snapshot, emit| {
+            for refusal in &snapshot.refusals {
+                emit(&[refusal.code.as_str()], refusal.count as f64);
             }
         }),
     },
@@ -262,9 +271,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_certificate_waiting",
         labels: &[],
         help: "1 while a new certificate waits until the other members trust it. TLS only.",
-        read: MetricKind::Gauge(|reading, put| {
-            if let Some(status) = &reading.certificates {
-                put(&[], f64::from(u8::from(status.next.is_some())));
+        read: MetricKind::Gauge(|snapshot, emit| {
+            if let Some(status) = &snapshot.certificates {
+                emit(&[], f64::from(u8::from(status.next.is_some())));
             }
         }),
     },
@@ -272,9 +281,9 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_trust_previous_anchors",
         labels: &[],
         help: "Certificates that are still trusted, but no longer in the node's files. TLS only.",
-        read: MetricKind::Gauge(|reading, put| {
-            if let Some(status) = &reading.certificates {
-                put(&[], status.previous_anchors.len() as f64);
+        read: MetricKind::Gauge(|snapshot, emit| {
+            if let Some(status) = &snapshot.certificates {
+                emit(&[], status.previous_anchors.len() as f64);
             }
         }),
     },
@@ -282,32 +291,34 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_messaging_connections",
         labels: &[],
         help: "Connections to other members for messages and byte streams.",
-        read: MetricKind::Gauge(|reading, put| put(&[], reading.messaging().connections as f64)),
+        read: MetricKind::Gauge(|snapshot, emit| {
+            emit(&[], snapshot.messaging().connections as f64)
+        }),
     },
     MetricDefinition {
         name: "phalanx_messaging_in_flight",
         labels: &["what"],
         help: "Open calls and byte streams of both ends, and callers that wait for a connection.",
-        read: MetricKind::Gauge(|reading, put| {
-            let messaging = reading.messaging();
-            put(&["calls"], messaging.calls as f64);
-            put(&["streams"], messaging.streams as f64);
-            put(&["waiting"], messaging.waiting as f64);
+        read: MetricKind::Gauge(|snapshot, emit| {
+            let messaging = snapshot.messaging();
+            emit(&["calls"], messaging.calls as f64);
+            emit(&["streams"], messaging.streams as f64);
+            emit(&["waiting"], messaging.waiting as f64);
         }),
     },
     MetricDefinition {
         name: "phalanx_messaging_call_seconds",
         labels: &[],
         help: "Duration of successful calls of this node.",
-        read: MetricKind::Histogram(|reading| reading.messaging().requests.succeeded),
+        read: MetricKind::Histogram(|snapshot| snapshot.messaging().requests.succeeded),
     },
     MetricDefinition {
         name: "phalanx_messaging_call_failures_total",
         labels: &["error"],
         help: "Failed calls of this node.",
-        read: MetricKind::Counter(|reading, put| {
-            for (error, count) in reading.messaging().requests.failed() {
-                put(&[error], count as f64);
+        read: MetricKind::Counter(|snapshot, emit| {
+            for (error, count) in snapshot.messaging().requests.failed() {
+                emit(&[error], count as f64);
             }
         }),
     },
@@ -315,25 +326,30 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         name: "phalanx_messaging_received_bytes_total",
         labels: &[],
         help: "Bytes received on these connections.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.messaging().bytes_in as f64)),
+        read: MetricKind::Counter(|snapshot, emit| emit(&[], snapshot.messaging().bytes_in as f64)),
     },
     MetricDefinition {
         name: "phalanx_messaging_sent_bytes_total",
         labels: &[],
         help: "Bytes sent on these connections.",
-        read: MetricKind::Counter(|reading, put| put(&[], reading.messaging().bytes_out as f64)),
+        read: MetricKind::Counter(|snapshot, emit| {
+            emit(&[], snapshot.messaging().bytes_out as f64)
+        }),
     },
     MetricDefinition {
         name: "phalanx_queue_depth",
         labels: &["queue"],
         help: "Waiting updates for gossip, records without a signed identity, and commands for the node.",
-        read: MetricKind::Gauge(|reading, put| {
-            put(&["updates"], reading.stats.membership.updates_queued as f64);
-            put(
-                &["records"],
-                reading.stats.membership.records.waiting as f64,
+        read: MetricKind::Gauge(|snapshot, emit| {
+            emit(
+                &["updates"],
+                snapshot.stats.membership.updates_queued as f64,
             );
-            put(&["commands"], reading.stats.commands_queued as f64);
+            emit(
+                &["records"],
+                snapshot.stats.membership.records.waiting as f64,
+            );
+            emit(&["commands"], snapshot.stats.commands_queued as f64);
         }),
     },
 ];

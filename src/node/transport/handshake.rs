@@ -99,7 +99,7 @@ pub struct DialTarget {
     /// The address.
     pub addr: SocketAddr,
     /// The host names that resolve to it. See
-    /// [`Trust::client_config`](phalanx_trust::Trust::client_config).
+    /// [`TlsContext::client_config`](phalanx_trust::TlsContext::client_config).
     pub hosts: Vec<String>,
     /// The address to dial from, or a wildcard.
     pub source: IpAddr,
