@@ -14,11 +14,11 @@
 //! | `pem` | PEM files, as `/certificates/check` takes them | certificates survive a round trip |
 //! | `unauthenticated` | every input that peers can cause at a node without TLS | each input has few effects |
 
-pub mod answers;
 pub mod certificates;
+pub mod event_stream;
 pub mod gossip;
 pub mod messages;
-pub mod strangers;
+pub mod unauthenticated;
 
 /// A fuzz target with its seed inputs.
 pub struct Target {
@@ -33,13 +33,17 @@ pub struct Target {
 
 /// All targets.
 pub const TARGETS: [Target; 7] = [
-    target("answers", answers::event_stream, answers::seeds),
+    target("event_stream", event_stream::parse, event_stream::seeds),
     target("certificates", certificates::chain, certificates::seeds),
     target("datagrams", gossip::datagram, gossip::datagram_seeds),
     target("frames", gossip::frame, gossip::frame_seeds),
     target("messages", messages::connection, messages::seeds),
     target("pem", certificates::pem, certificates::pem_seeds),
-    target("strangers", strangers::drive_node, strangers::seeds),
+    target(
+        "unauthenticated",
+        unauthenticated::drive_node,
+        unauthenticated::seeds,
+    ),
 ];
 
 const fn target(name: &'static str, run: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>>) -> Target {

@@ -55,7 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             count += 1;
         }
         println!(
-            "{}: {} inputs, {count} changed copies",
+            "{}: {} inputs, {count} mutated copies",
             target.name,
             inputs.len()
         );

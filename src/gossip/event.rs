@@ -16,7 +16,7 @@ macro_rules! events {
     ($(
         $(#[doc = $doc:literal])+
         $name:ident
-        $( ( $held:ty ) )?
+        $( ( $payload:ty ) )?
         $( { $( $(#[doc = $about:literal])+ $field:ident: $of:ty, )+ } )?,
     )+) => {
         /// A change that a node reports.
@@ -29,7 +29,7 @@ macro_rules! events {
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Event {
-            $( $(#[doc = $doc])+ $name $( ( $held ) )? $( { $( $(#[doc = $about])+ $field: $of, )+ } )?, )+
+            $( $(#[doc = $doc])+ $name $( ( $payload ) )? $( { $( $(#[doc = $about])+ $field: $of, )+ } )?, )+
         }
 
         impl Event {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs random bytes through all code that reads bytes from strangers. `fuzz/src/lib.rs` lists the
+# Runs random bytes through all code that reads untrusted input. `fuzz/src/lib.rs` lists the
 # targets.
 #
 #   tests/scripts/fuzz.sh SECONDS            all targets, each for this time

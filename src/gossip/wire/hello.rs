@@ -309,6 +309,11 @@ pub(super) mod tests {
         let bytes = sent.encode();
         assert_eq!(Hello::decode(&bytes).unwrap(), sent);
         assert!(bytes.ends_with(&[[1].as_slice(), &[10; 16]].concat()));
+    }
+
+    #[test]
+    fn hello_rejects_oversized_fields() {
+        let sent = hello();
         let too_many_keys = Hello {
             key_ids: vec![0; KEY_IDS_MAX + 1],
             ..sent.clone()

@@ -55,12 +55,12 @@ macro_rules! codes {
         }
     };
     (@ permanent) => { true };
-    (@ passing) => { false };
+    (@ transient) => { false };
 }
 
 codes! {
     /// This version does not know the reason.
-    Unspecified = 0 passing,
+    Unspecified = 0 transient,
     /// Only one side has TLS.
     SecurityMismatch = 1 permanent,
     /// There is no common version of the protocol.
@@ -73,14 +73,14 @@ codes! {
     MemberIdInUse = 5 permanent,
     /// The contact point did not find the joining node at its advertised address. A cause may
     /// explain it.
-    DialBackFailed = 6 passing,
+    DialBackFailed = 6 transient,
     /// The proof does not belong to this connection, because something between the two ends
     /// terminates TLS.
     ConnectionNotBound = 7 permanent,
     /// A certificate has expired.
     CertificateExpired = 8 permanent,
     /// A certificate is not valid yet.
-    CertificateNotYetValid = 9 passing,
+    CertificateNotYetValid = 9 transient,
     /// The certificate is not trusted, and neither is a CA above it.
     UnknownIssuer = 10 permanent,
     /// A certificate signature does not verify.
@@ -97,31 +97,31 @@ codes! {
     /// refused has the reason.
     CertificateRejected = 16 permanent,
     /// The TLS handshake failed for another reason.
-    HandshakeFailed = 17 passing,
+    HandshakeFailed = 17 transient,
     /// The other side did not answer during the handshake.
-    HandshakeTimeout = 18 passing,
+    HandshakeTimeout = 18 transient,
     /// Nothing answers at the address.
-    Unreachable = 19 passing,
+    Unreachable = 19 transient,
     /// The node has too much to do. Try again later.
-    Busy = 20 passing,
+    Busy = 20 transient,
     /// The sender is not a member (any more) and must join first.
-    JoinFirst = 21 passing,
+    JoinFirst = 21 transient,
     /// The node is leaving.
-    Leaving = 22 passing,
+    Leaving = 22 transient,
     /// The node connected to itself.
-    OwnAddress = 23 passing,
+    OwnAddress = 23 transient,
     /// The generation is the highest possible one.
     GenerationTooFar = 24 permanent,
     /// The bytes received break the protocol.
-    ProtocolViolation = 25 passing,
+    ProtocolViolation = 25 transient,
     /// No such join is pending.
-    NotPending = 26 passing,
+    NotPending = 26 transient,
     /// Another member answered than the expected one.
-    WrongMember = 27 passing,
+    WrongMember = 27 transient,
     /// The join raised its generation too often.
-    TooManyRetries = 28 passing,
+    TooManyRetries = 28 transient,
     /// Too many bytes wait to be sent on the connection.
-    Overflow = 29 passing,
+    Overflow = 29 transient,
     /// A certificate cannot be read.
     BadCertificate = 30 permanent,
     /// The other side has sent no certificate.
@@ -145,13 +145,13 @@ codes! {
     /// One side requires a post-quantum key exchange, and the other does not support it.
     PostQuantumRequired = 40 permanent,
     /// The connection was closed, because it was idle or another one replaced it.
-    ConnectionClosed = 41 passing,
+    ConnectionClosed = 41 transient,
     /// The member id belonged to another key until a moment ago. It becomes free soon.
-    IdNotFreeYet = 42 passing,
+    IdNotFreeYet = 42 transient,
     /// The key of a certificate, or of a CA above it, is revoked.
     CertificateRevoked = 43 permanent,
     /// The certificate is not trusted, but its owner will soon use one that is.
-    CertificateOutdated = 44 passing,
+    CertificateOutdated = 44 transient,
     /// Without TLS, the connection of a joining node does not come from its advertised host.
     AddressMismatch = 45 permanent,
 }

@@ -53,234 +53,233 @@ const CHAIN: Option<&str> = Some("phalanx certs inspect CHAIN.pem");
 
 /// Returns meaning, remedy and command. A new code does not compile without a row here.
 const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static str>) {
-    use RefusalCode as C;
     match code {
-        C::Unspecified => (
+        RefusalCode::Unspecified => (
             "this version does not know the reason",
             "run the same version on both nodes, or read the log of the node that refused",
             None,
         ),
-        C::SecurityMismatch => (
+        RefusalCode::SecurityMismatch => (
             "one of the two nodes has TLS on and the other has it off",
             "set security.enabled to the same on every node (ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED)",
             CONFIG,
         ),
-        C::ProtocolMismatch => (
+        RefusalCode::ProtocolMismatch => (
             "the two nodes have no common version of the protocol",
             "run versions that are closer to each other",
             None,
         ),
-        C::ClusterNameMismatch => (
+        RefusalCode::ClusterNameMismatch => (
             "the two nodes belong to clusters of different names",
             "set the same clusterName on every node, or the contact points of the right cluster",
             CONFIG,
         ),
-        C::ClusterIdMismatch => (
+        RefusalCode::ClusterIdMismatch => (
             "the two nodes are configured with different cluster ids",
             "set the same clusterId on every node, or the contact points of the right cluster",
             CONFIG,
         ),
-        C::MemberIdInUse => (
+        RefusalCode::MemberIdInUse => (
             "another node with this member id is alive at another address, or has another key",
             "give each node its own id (ZEEBE_BROKER_CLUSTER_NODEID, ZEEBE_GATEWAY_CLUSTER_MEMBERID), or stop the other node",
             None,
         ),
-        C::DialBackFailed => (
+        RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node at its advertised address",
             "set advertisedHost of the joining node to an address that the contact point can reach",
             CONFIG,
         ),
-        C::AddressMismatch => (
+        RefusalCode::AddressMismatch => (
             "the connection of the joining node does not come from its advertised host, because a proxy, a sidecar or NAT is in between",
             "set security.dialBack to off on every node (ZEEBE_BROKER_NETWORK_SECURITY_DIALBACK, ZEEBE_GATEWAY_CLUSTER_SECURITY_DIALBACK)",
             CONFIG,
         ),
-        C::ConnectionNotBound => (
+        RefusalCode::ConnectionNotBound => (
             "a proxy or a service mesh between the two nodes ends TLS",
             "let the nodes connect directly, or pass their TLS through",
             None,
         ),
-        C::CertificateExpired => (
+        RefusalCode::CertificateExpired => (
             "a certificate has expired by the clock of the node that refuses it",
             "renew the certificate that the log names. If it is still valid, correct the clock of that node",
             DATES,
         ),
-        C::CertificateNotYetValid => (
+        RefusalCode::CertificateNotYetValid => (
             "a certificate is not valid yet by the clock of the node that refuses it",
             "correct the clock of that node. The other node then tries again by itself",
             Some("phalanx doctor; date -u"),
         ),
-        C::UnknownIssuer => (
+        RefusalCode::UnknownIssuer => (
             "one of the two nodes does not trust the certificate of the other",
             "if you have just replaced the CA, install the new files on all nodes. Otherwise, list the CA in the certificateChainPath \
              file of both nodes. For a public CA, set systemRoots to true on both",
             CHAIN,
         ),
-        C::BadSignature => (
+        RefusalCode::BadSignature => (
             "the signature of a certificate is wrong, perhaps because two CAs have the same name but different keys",
             "if you have just replaced the CA, install the new files on all nodes. Otherwise, issue the certificates of all nodes \
              from one CA, and list this CA in their files",
             CHAIN,
         ),
-        C::WeakSignature => (
+        RefusalCode::WeakSignature => (
             "a certificate is signed with a weak or unsupported algorithm",
             "issue it again with SHA-256, and with RSA of 2048 bits or an elliptic curve",
             CHAIN,
         ),
-        C::WrongUsage => (
+        RefusalCode::WrongUsage => (
             "the key usage of a certificate does not allow nodes to use it",
             "issue it with the key usage digitalSignature, and with the extended key usages serverAuth and clientAuth or none",
             CHAIN,
         ),
-        C::NotACa => (
+        RefusalCode::NotACa => (
             "a certificate was signed by one that is not a CA",
             "let a CA sign it. A certificate does not become a CA because a chain file lists it",
             CHAIN,
         ),
-        C::NameMismatch => (
+        RefusalCode::NameMismatch => (
             "a certificate does not have the name that the other node expects",
             "if a public CA has issued it, list the names of all nodes in peerIdentity.dns. Otherwise, issue it with the host that \
              the other node connects to, or set advertisedHost to a name that it has",
             CHAIN,
         ),
-        C::CertificateRejected => (
+        RefusalCode::CertificateRejected => (
             "one of the two nodes does not accept the certificate of the other, for a reason without its own code",
             "read the log of the node that refused",
             None,
         ),
-        C::HandshakeFailed => (
+        RefusalCode::HandshakeFailed => (
             "the TLS handshake failed, or one end is not a node",
             "read the logs of both nodes. If the connection came from a port scan or a health check, ignore this",
             None,
         ),
-        C::HandshakeTimeout => (
+        RefusalCode::HandshakeTimeout => (
             "one end did not answer during the handshake",
             "check whether its process is stopped (`kill -CONT PID`) or overloaded, and check the network between the two",
             None,
         ),
-        C::Unreachable => (
+        RefusalCode::Unreachable => (
             "nothing answers at the address, or a firewall drops the packets",
             "start the node, or correct the address or the firewall. `nc -vz HOST PORT` tests the port",
             None,
         ),
-        C::Busy => (
+        RefusalCode::Busy => (
             "the node that was asked has too much to do",
             "the other node tries again by itself",
             None,
         ),
-        C::JoinFirst => (
+        RefusalCode::JoinFirst => (
             "one of the two nodes is no longer a member for the other",
             "the node joins again by itself. `phalanx members` shows the view of each node",
             None,
         ),
-        C::Leaving => (
+        RefusalCode::Leaving => (
             "the node that was asked is leaving",
             "ask another node",
             None,
         ),
-        C::OwnAddress => (
+        RefusalCode::OwnAddress => (
             "a node connected to itself",
             "ignore this. A node may be its own contact point",
             None,
         ),
-        C::GenerationTooFar => (
+        RefusalCode::GenerationTooFar => (
             "the joining node has the highest possible generation",
             "correct its clock, and start it again",
             CLOCK,
         ),
-        C::ProtocolViolation => (
+        RefusalCode::ProtocolViolation => (
             "the data does not follow the protocol, because the other end has another version or is not a node",
             "run the same version on both nodes. If the connection came from a port scan or a health check, ignore this",
             None,
         ),
-        C::NotPending => (
+        RefusalCode::NotPending => (
             "the join has already ended",
             "the node tries again by itself",
             None,
         ),
-        C::WrongMember => (
+        RefusalCode::WrongMember => (
             "another member answers at this address",
             "give each node its own address. `phalanx members` shows the addresses",
             None,
         ),
-        C::TooManyRetries => (
+        RefusalCode::TooManyRetries => (
             "the members always know a later generation of the joining node",
             "correct the clocks, and check that no other node has its member id",
             CLOCK,
         ),
-        C::Overflow => (
+        RefusalCode::Overflow => (
             "one end reads too slowly, or not at all",
             "check whether its process is stopped or overloaded, and check the network between the two",
             None,
         ),
-        C::BadCertificate => ("a certificate cannot be read", "issue it again", CHAIN),
-        C::CertificateRequired => (
+        RefusalCode::BadCertificate => ("a certificate cannot be read", "issue it again", CHAIN),
+        RefusalCode::CertificateRequired => (
             "a node connected without a certificate",
             "check the certificateChainPath file of that node",
             None,
         ),
-        C::NameConstraint => (
+        RefusalCode::NameConstraint => (
             "a CA may not issue certificates with the names of this one",
             "issue it with names that the constraints of the CA allow",
             CHAIN,
         ),
-        C::PathTooLong => (
+        RefusalCode::PathTooLong => (
             "there are more CAs above a certificate than one of them allows",
             "issue it from a CA that is closer to the root",
             CHAIN,
         ),
-        C::UnknownExtension => (
+        RefusalCode::UnknownExtension => (
             "a certificate has an unknown critical extension",
             "issue it without the extension, or make the extension non-critical. The log of the node that refused has its name",
             CHAIN,
         ),
-        C::WeakKey => (
+        RefusalCode::WeakKey => (
             "the key of a certificate is too weak, or cannot sign a handshake",
             "issue it for RSA of 2048 bits, P-256, P-384, P-521 or Ed25519",
             CHAIN,
         ),
-        C::ChainTooComplex => (
+        RefusalCode::ChainTooComplex => (
             "a node sends too many certificates, or there are too many paths through them",
             "leave only the certificates of its own path in its chain file",
             None,
         ),
-        C::IdentityMismatch => (
+        RefusalCode::IdentityMismatch => (
             "a certificate fits no rule of peerIdentity",
             "add a rule for it, or issue it with a name that fits a rule. The log of the node that refused has both",
             CHAIN,
         ),
-        C::TokenMismatch => (
+        RefusalCode::TokenMismatch => (
             "the two nodes have different join tokens",
             "set the same cluster.token or cluster.tokenFile on every node (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
             None,
         ),
-        C::TokenRequired => (
+        RefusalCode::TokenRequired => (
             "one of the two nodes has a join token and the other has none",
             "set the same cluster.token or cluster.tokenFile on every node, or on none (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
             None,
         ),
-        C::PostQuantumRequired => (
+        RefusalCode::PostQuantumRequired => (
             "one of the two nodes requires a post-quantum key exchange (requirePostQuantum), and the other does not support it",
             "let every node offer X25519MLKEM768, or set security.requirePostQuantum to false",
             None,
         ),
-        C::IdNotFreeYet => (
+        RefusalCode::IdNotFreeYet => (
             "the member id belonged to another key until a moment ago",
             "the node tries again by itself, and joins after twice the failureTimeout. To avoid the wait, keep the private key when the \
              node restarts, or set a rule of peerIdentity with {memberId}",
             None,
         ),
-        C::CertificateRevoked => (
+        RefusalCode::CertificateRevoked => (
             "the key of a certificate, or of a CA above it, is in the revocation file of one of the two nodes",
             "issue a certificate for a new key. A renewed certificate with the old key is refused too",
             CHAIN,
         ),
-        C::CertificateOutdated => (
+        RefusalCode::CertificateOutdated => (
             "a node still uses its old certificate, which the other one does not trust any more",
             "the node tries again by itself, and joins when all nodes use their new certificates",
             None,
         ),
-        C::ConnectionClosed => (
+        RefusalCode::ConnectionClosed => (
             "the connection was closed, because it was idle or another one replaced it",
             "ignore this",
             None,

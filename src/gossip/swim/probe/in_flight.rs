@@ -4,7 +4,7 @@
 //! ```text
 //! start          probe_timeout                 probe_interval           + one interval
 //!   |-- ping ------|-- ping-req, fallback --------|                         |
-//!   |              |                              verdict, unless the       verdict in any case
+//!   |              |                              result, unless the        result in any case
 //!   |                                             fallback is still open
 //!   |                                             and a process listens
 //! ```
@@ -100,9 +100,11 @@ impl Probe {
     pub(crate) fn new(
         now: Timestamp,
         seq: u64,
-        (target, target_id): (MemberIndex, MemberId),
+        target: MemberIndex,
+        target_id: MemberId,
         version: MemberVersion,
-        (timeout, interval): (Duration, Duration),
+        timeout: Duration,
+        interval: Duration,
     ) -> Self {
         Self {
             seq,
@@ -260,7 +262,8 @@ impl InFlightProbes {
         &mut self,
         now: Timestamp,
         seq: u64,
-        (relay_nonce, relays): (u64, Vec<MemberIndex>),
+        relay_nonce: u64,
+        relays: Vec<MemberIndex>,
     ) {
         if let Some(index) = self.position(seq) {
             let probe = &mut self.in_flight[index];
@@ -370,10 +373,19 @@ mod tests {
             incarnation: Incarnation::FIRST,
             state: MemberState::Alive,
         };
-        let times = (Duration::from_millis(100), Duration::from_secs(1));
-        let target = (TARGET, MemberId::new("1").unwrap());
+        let timeout = Duration::from_millis(100);
+        let interval = Duration::from_secs(1);
+        let id = MemberId::new("1").unwrap();
         let mut probes = InFlightProbes::default();
-        probes.start(Probe::new(Timestamp::ZERO, 7, target, version, times));
+        probes.start(Probe::new(
+            Timestamp::ZERO,
+            7,
+            TARGET,
+            id,
+            version,
+            timeout,
+            interval,
+        ));
         assert_eq!(probes.next_timeout(), Some(millis(100)));
         assert!(probes.step(millis(99)).is_none());
         let step = probes.step(millis(100));
@@ -384,14 +396,14 @@ mod tests {
                 target: TARGET
             })
         ));
-        probes.set_relays(millis(100), 7, (70, RELAYS.to_vec()));
+        probes.set_relays(millis(100), 7, 70, RELAYS.to_vec());
         probes
     }
 
     fn poll_outcome(probes: &mut InFlightProbes, now: Timestamp) -> Option<ProbeOutcome> {
         match probes.step(now)? {
             ProbeStep::Finished(probe) => Some(probe.outcome()),
-            ProbeStep::StartIndirect { .. } => panic!("asked twice"),
+            ProbeStep::StartIndirect { .. } => panic!("the indirect phase started twice"),
         }
     }
 
@@ -480,7 +492,7 @@ mod tests {
     #[test]
     fn late_ping_req_extends_probe_deadline() {
         let mut probes = indirect_probe();
-        probes.set_relays(millis(5_000), 7, (70, RELAYS.to_vec()));
+        probes.set_relays(millis(5_000), 7, 70, RELAYS.to_vec());
         probes.handle_fallback(7, FallbackOutcome::Failed);
         assert_eq!(probes.next_timeout(), Some(millis(5_900)));
     }

@@ -88,9 +88,9 @@ impl ProbeOrder {
             return;
         }
         if let Some(key) = self.keys.get(&index) {
-            let sharing = self.groups.entry(*key).or_default();
-            sharing.push_back(index);
-            if sharing.len() > 1 {
+            let group = self.groups.entry(*key).or_default();
+            group.push_back(index);
+            if group.len() > 1 {
                 self.slots[row] = WAITING;
                 return;
             }
@@ -111,13 +111,13 @@ impl ProbeOrder {
         if !self.is_listed(index) {
             return;
         }
-        self.priority.retain(|urgent| *urgent != index);
+        self.priority.retain(|other| *other != index);
         self.rotate_group(index);
         if let Some(key) = self.keys.get(&index)
-            && let Some(sharing) = self.groups.get_mut(key)
+            && let Some(group) = self.groups.get_mut(key)
         {
-            sharing.retain(|other| *other != index);
-            if sharing.is_empty() {
+            group.retain(|other| *other != index);
+            if group.is_empty() {
                 self.groups.remove(key);
             }
         }
@@ -205,12 +205,12 @@ impl ProbeOrder {
     fn rotate_group(&mut self, index: MemberIndex) {
         if let Some(slot) = self.slot(index)
             && let Some(key) = self.keys.get(&index)
-            && let Some(sharing) = self.groups.get_mut(key)
+            && let Some(group) = self.groups.get_mut(key)
         {
-            sharing.rotate_left(1);
+            group.rotate_left(1);
             self.slots[index.0 as usize] = WAITING;
-            self.round[slot] = sharing[0];
-            self.slots[sharing[0].0 as usize] = encode_slot(slot);
+            self.round[slot] = group[0];
+            self.slots[group[0].0 as usize] = encode_slot(slot);
         }
     }
 
@@ -234,7 +234,7 @@ impl ProbeOrder {
             let others = self
                 .groups
                 .values()
-                .flat_map(|sharing| sharing.iter().skip(1).copied());
+                .flat_map(|group| group.iter().skip(1).copied());
             sampled.extend(others.sample(rng, count - sampled.len()));
         }
         sampled

@@ -83,7 +83,8 @@ impl Swim {
     pub fn handle_link_lost(
         &mut self,
         now: Timestamp,
-        (member, generation): (&str, Generation),
+        member: &str,
+        generation: Generation,
         end: Option<LinkEnd>,
     ) {
         if let Some(index) = self.view.members.find(member) {

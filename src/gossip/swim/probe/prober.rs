@@ -280,7 +280,7 @@ impl ProbeHandler<'_> {
         let interval = awareness.scale(config.effective_probe_interval());
         self.prober.schedule(self.now + interval);
         if let Some(target) = self.order.next(&mut self.sender.context.rng) {
-            self.probe(target, (timeout, interval), false);
+            self.probe(target, timeout, interval, false);
             for member in std::iter::once(target).chain(self.order.opposite()) {
                 let to = self.sender.view.members.member(member).id().clone();
                 self.sender.context.push(SwimAction::Connect { to });
@@ -293,16 +293,23 @@ impl ProbeHandler<'_> {
     /// silence of the member is probably not this node's fault.
     pub(crate) fn probe_out_of_turn(&mut self, target: MemberIndex, follows_burst: bool) {
         let config = &self.sender.context.config;
-        let times = (config.probe_timeout, config.effective_probe_interval());
-        self.probe(target, times, follows_burst);
+        let timeout = config.probe_timeout;
+        let interval = config.effective_probe_interval();
+        self.probe(target, timeout, interval, follows_burst);
     }
 
-    fn probe(&mut self, target: MemberIndex, times: (Duration, Duration), follows_burst: bool) {
+    fn probe(
+        &mut self,
+        target: MemberIndex,
+        timeout: Duration,
+        interval: Duration,
+        follows_burst: bool,
+    ) {
         let seq = self.prober.next_seq();
         let member = self.sender.view.members.member(target);
         let id = member.id().clone();
         let version = member.version();
-        let mut probe = Probe::new(self.now, seq, (target, id), version, times);
+        let mut probe = Probe::new(self.now, seq, target, id, version, timeout, interval);
         probe.follows_burst = follows_burst;
         self.prober.probes.start(probe);
         self.sender.context.stats.probes_started += 1;
@@ -393,36 +400,43 @@ impl ProbeHandler<'_> {
     /// once.
     pub(crate) fn handle_ping_req(
         &mut self,
-        asker: MemberIndex,
+        requester: MemberIndex,
         generation: Generation,
         probe: u64,
         target: &str,
     ) {
         let view = self.sender.view;
         if target == view.local.id().as_str() {
-            self.sender.send_ack(asker, generation, probe, None);
+            self.sender.send_ack(requester, generation, probe, None);
             return;
         }
         let known = view.members.find(target);
         let Some(target) = known.filter(|index| view.members.version(*index).state.is_live())
         else {
             self.sender
-                .send(asker, &GossipMessage::Nack { probe, generation });
+                .send(requester, &GossipMessage::Nack { probe, generation });
             return;
         };
         let relay = RelayRequest {
-            requester: asker,
-            key_group: self.order.key_group(asker),
+            requester,
+            key_group: self.order.key_group(requester),
             generation,
             probe,
             target,
         };
         let seq = self.prober.next_seq();
         let config = &self.sender.context.config;
-        let times = (config.probe_timeout, config.effective_probe_interval());
-        if self.prober.relays.start(self.now, seq, relay, times) {
-            let requester = view.members.member(asker).id().as_str();
-            let origin = ProbeOrigin { requester, probe };
+        let timeout = config.probe_timeout;
+        let interval = config.effective_probe_interval();
+        if self
+            .prober
+            .relays
+            .start(self.now, seq, relay, timeout, interval)
+        {
+            let origin = ProbeOrigin {
+                requester: view.members.member(requester).id().as_str(),
+                probe,
+            };
             self.sender.ping_for(Some(origin), target, seq);
         } else {
             self.sender.context.stats.relays_refused += 1;
@@ -449,8 +463,7 @@ impl ProbeHandler<'_> {
         for relay in &relays {
             self.sender.send(*relay, &request);
         }
-        let relay_request = (nonce, relays);
-        self.prober.probes.set_relays(self.now, seq, relay_request);
+        self.prober.probes.set_relays(self.now, seq, nonce, relays);
         let context = &mut *self.sender.context;
         if context.blocked_timers.is_blocked() {
             self.prober.probes.pause(seq);

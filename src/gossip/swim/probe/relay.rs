@@ -58,7 +58,8 @@ impl RelayedProbes {
         now: Timestamp,
         seq: u64,
         relay: RelayRequest,
-        (timeout, interval): (Duration, Duration),
+        timeout: Duration,
+        interval: Duration,
     ) -> bool {
         let running = self.running.values();
         let in_group = running.filter(|running| running.relay.key_group == relay.key_group);
@@ -122,7 +123,8 @@ impl RelayedProbes {
 mod tests {
     use super::*;
 
-    const TIMES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+    const TIMEOUT: Duration = Duration::from_millis(100);
+    const INTERVAL: Duration = Duration::from_secs(1);
 
     fn relay(target: u32) -> RelayRequest {
         RelayRequest {
@@ -137,7 +139,7 @@ mod tests {
     #[test]
     fn relay_sends_nack_then_forwards_late_ack() {
         let mut relays = RelayedProbes::default();
-        assert!(relays.start(Timestamp::ZERO, 3, relay(2), TIMES));
+        assert!(relays.start(Timestamp::ZERO, 3, relay(2), TIMEOUT, INTERVAL));
         assert_eq!(relays.next_timeout(), Some(Timestamp::from_millis(80)));
         assert_eq!(relays.poll_nack(Timestamp::from_millis(79)), None);
         assert_eq!(relays.poll_nack(Timestamp::from_millis(80)), Some(relay(2)));
@@ -150,7 +152,7 @@ mod tests {
     #[test]
     fn relayed_probe_expires_after_interval() {
         let mut relays = RelayedProbes::default();
-        relays.start(Timestamp::ZERO, 3, relay(2), TIMES);
+        relays.start(Timestamp::ZERO, 3, relay(2), TIMEOUT, INTERVAL);
         assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), Some(relay(2)));
         assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), None);
         assert_eq!(relays.handle_ack(3, MemberIndex(2)), None);
@@ -167,10 +169,10 @@ mod tests {
         };
         for seq in 0..RELAYS_MAX {
             let requester = of((seq / RELAYS_PER_GROUP_MAX) as u32);
-            assert!(relays.start(Timestamp::ZERO, seq as u64, requester, TIMES));
+            assert!(relays.start(Timestamp::ZERO, seq as u64, requester, TIMEOUT, INTERVAL));
             let has_capacity = seq + 1 < RELAYS_PER_GROUP_MAX;
             assert_eq!(
-                relays.start(Timestamp::ZERO, u64::MAX, of(0), TIMES),
+                relays.start(Timestamp::ZERO, u64::MAX, of(0), TIMEOUT, INTERVAL),
                 has_capacity,
                 "{seq}"
             );
@@ -179,8 +181,8 @@ mod tests {
             relays.running.remove(&u64::MAX);
             relays.deadlines.retain(|(_, seq)| *seq != u64::MAX);
         }
-        assert!(!relays.start(Timestamp::ZERO, 9_999, of(9), TIMES));
+        assert!(!relays.start(Timestamp::ZERO, 9_999, of(9), TIMEOUT, INTERVAL));
         relays.forget(MemberIndex(1));
-        assert!(relays.start(Timestamp::ZERO, 9_999, of(9), TIMES));
+        assert!(relays.start(Timestamp::ZERO, 9_999, of(9), TIMEOUT, INTERVAL));
     }
 }

@@ -12,7 +12,7 @@
 //! about others. It checks accusations of them like any others.
 //!
 //! ```text
-//! heard of   P      T        2T            4T                        doubled each time
+//! learned    P      T        2T            4T                        doubled each time
 //!   |- ping ---|- ping -|- ping --|- ping -----|- probe ----------------|- probe ...
 //!                                                through relays, and over a connection
 //! ```
@@ -82,8 +82,8 @@ pub(crate) enum ValidationStep {
 impl UnvalidatedMembers {
     /// Starts to ping a member at this time, unless this node does so already at the same address.
     pub(crate) fn insert(&mut self, at: Timestamp, index: MemberIndex, addr: SocketAddr) {
-        let held = self.waiting.get(&index);
-        if held.is_some_and(|held| held.addr == addr) {
+        let existing = self.waiting.get(&index);
+        if existing.is_some_and(|existing| existing.addr == addr) {
             return;
         }
         self.remove(index);
@@ -264,8 +264,8 @@ impl ProbeHandler<'_> {
         }
         let nonce = self.prober.challenge_nonces.next();
         let challenge = AddressChallenge { nonce, sequence };
-        if let Some(number) = self.prober.unvalidated.nonce(index, challenge) {
-            self.sender.ping(index, number);
+        if let Some(nonce) = self.prober.unvalidated.nonce(index, challenge) {
+            self.sender.ping(index, nonce);
         }
     }
 }
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn ack_validates_only_the_pinged_address() {
         let mut unvalidated = waiting();
-        assert!(!unvalidated.validates(7, MEMBER), "nobody has asked");
+        assert!(!unvalidated.validates(7, MEMBER), "no ping was sent");
         assert_eq!(unvalidated.nonce(MEMBER, challenge(7)), Some(7));
         assert!(unvalidated.validates(7, MEMBER));
         assert!(!unvalidated.validates(8, MEMBER) && !unvalidated.validates(7, MemberIndex(2)));

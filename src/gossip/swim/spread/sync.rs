@@ -277,7 +277,7 @@ mod tests {
         syncs.record_view_hash(secs(5), 2);
         assert!(
             !syncs.is_needed(secs(5), PEER, 1, SPREAD),
-            "news is on its way"
+            "an update may still be spreading"
         );
         assert!(syncs.is_needed(secs(6), PEER, 1, SPREAD));
     }

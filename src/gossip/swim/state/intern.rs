@@ -86,9 +86,9 @@ impl RecordStore {
     ) -> Arc<StoredRecord> {
         let interner = &mut *self.lock();
         let hash = interner.hasher.hash_one(record.encoded);
-        let is_match = |held: &Arc<StoredRecord>| *held.encoded == *record.encoded;
-        if let Some(held) = interner.records.find(hash, is_match) {
-            return Arc::clone(held);
+        let is_match = |existing: &Arc<StoredRecord>| *existing.encoded == *record.encoded;
+        if let Some(existing) = interner.records.find(hash, is_match) {
+            return Arc::clone(existing);
         }
         let stored = Arc::new(StoredRecord::received(record, previous));
         interner.sweep();

@@ -109,7 +109,7 @@ impl MembershipView {
         let mut digest_has_local = false;
         let mut seen = HashSet::default();
         for entry in theirs.iter().filter(|entry| seen.insert(entry.id)) {
-            let held = if entry.id == local.id_hash() {
+            let ours = if entry.id == local.id_hash() {
                 digest_has_local = true;
                 local
             } else if let Some(known) = self.untrusted.version_of_hash(entry.id) {
@@ -124,7 +124,7 @@ impl MembershipView {
                 diff.want.push(entry.id);
                 continue;
             };
-            compare_entry(held, entry, &mut diff);
+            compare_entry(ours, entry, &mut diff);
         }
         diff.want.truncate(WANTED_MEMBERS_MAX);
         if !digest_has_local {

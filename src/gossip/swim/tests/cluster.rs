@@ -146,9 +146,8 @@ impl SwimCluster {
         for other in (0..self.nodes.len()).filter(|_| has_host) {
             let now = self.now;
             let name = name(node);
-            let peer = (name.as_str(), Generation::new(1));
             self.with(other, |swim| {
-                swim.handle_link_lost(now, peer, Some(LinkEnd::Closed));
+                swim.handle_link_lost(now, &name, Generation::new(1), Some(LinkEnd::Closed));
             });
         }
     }

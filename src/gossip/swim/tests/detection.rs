@@ -333,7 +333,7 @@ fn member_with_lost_connection_is_probed_next() {
         let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
         receive(&mut swim, start, &target, &ack(probe), &[]);
         for member in [name, "nobody"] {
-            swim.handle_link_lost(start, (member, Generation::new(1)), Some(LinkEnd::Lost));
+            swim.handle_link_lost(start, member, Generation::new(1), Some(LinkEnd::Lost));
         }
         swim.handle_timeout(start + SECOND);
         let actions = drain(&mut swim);
@@ -441,7 +441,7 @@ fn dead_sender_is_notified_and_can_refute() {
         receive(&mut swim, START, "a", &message, &[]);
         let mut actions = drain(&mut swim);
         if message == GossipMessage::Gossip {
-            assert_eq!(sends(&actions), [], "news is answered by the next tick");
+            assert_eq!(sends(&actions), [], "the next tick replies to gossip");
             actions = run_until(&mut swim, START + SwimConfig::lan().gossip_interval);
         }
         let mut replies = sends(&actions);

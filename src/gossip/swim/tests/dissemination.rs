@@ -4,9 +4,7 @@ use super::*;
 use crate::wire::datagram;
 
 fn records(n: usize) -> Vec<MemberRecord> {
-    (0..n)
-        .map(|number| record(&format!("m{number}"), 1, 0))
-        .collect()
+    (0..n).map(|i| record(&format!("m{i}"), 1, 0)).collect()
 }
 
 #[test]

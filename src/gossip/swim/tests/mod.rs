@@ -138,12 +138,8 @@ fn receive(
         .unwrap();
 }
 
-fn accusation(
-    name: &str,
-    (generation, incarnation): (u64, u32),
-    kind: AccusationKind,
-    by: &str,
-) -> Vec<u8> {
+fn accusation(name: &str, version: (u64, u32), kind: AccusationKind, by: &str) -> Vec<u8> {
+    let (generation, incarnation) = version;
     encode_accusation(&AccusationRef {
         id: name,
         generation: Generation::new(generation),

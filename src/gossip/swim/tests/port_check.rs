@@ -17,7 +17,7 @@ fn swim_with_four_peers() -> Swim {
 
 /// Ends a connection with `a`.
 fn lose_link(swim: &mut Swim, now: Timestamp, end: LinkEnd) {
-    swim.handle_link_lost(now, ("a", Generation::new(1)), Some(end));
+    swim.handle_link_lost(now, "a", Generation::new(1), Some(end));
 }
 
 /// Lets another member say that `a` is dead in this incarnation.
@@ -28,7 +28,7 @@ fn receive_death_accusation(swim: &mut Swim, now: Timestamp, incarnation: u32) {
 
 /// Answers the port check of `a`. Returns whether that proves its death.
 fn is_proven(swim: &mut Swim, now: Timestamp, state: PortState) -> bool {
-    let check = port_check(&drain(swim), "a").expect("the port is looked at");
+    let check = port_check(&drain(swim), "a").expect("the port is checked");
     swim.handle_port(now, check, state);
     let index = swim.view.members.find("a").unwrap();
     swim.view.suspicions.is_proven(index)
@@ -95,7 +95,7 @@ fn refused_port_proves_death_only_with_evidence() {
         ),
         (
             "of an earlier process",
-            |swim| swim.handle_link_lost(START, ("a", Generation::new(0)), Some(Closed)),
+            |swim| swim.handle_link_lost(START, "a", Generation::new(0), Some(Closed)),
             Refused,
             false,
         ),

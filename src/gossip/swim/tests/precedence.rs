@@ -140,6 +140,10 @@ fn self_accusation_is_ignored() {
         accusation("a", (1, 1), AccusationKind::Suspect, "a"),
     );
     assert_eq!(state(&swim, "a"), Some(MemberState::Alive));
+}
+
+#[test]
+fn echoed_accusation_does_not_confirm_suspicion() {
     let mut swim = swim_with_members(
         SwimConfig::lan(),
         &[record("a", 1, 1), record("b", 1, 0), record("c", 1, 0)],
@@ -185,7 +189,10 @@ fn tombstone_expires_after_ttl() {
     swim.handle_timeout(START + ttl);
     assert_eq!(state(&swim, "a"), None);
     assert!(drain(&mut swim).contains(&SwimAction::TombstoneExpired(id("a"))));
+}
 
+#[test]
+fn oldest_tombstone_is_evicted_above_limit() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
     let tombstones_max = 2 * 2 + TOMBSTONES_EXTRA_MAX;
     for n in 0..=tombstones_max {

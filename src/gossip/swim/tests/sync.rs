@@ -205,7 +205,7 @@ fn only_dead_sync_entry_confirms_suspicion() {
 #[test]
 fn remote_accusations_per_tick_are_bounded() {
     let members: Vec<_> = (0..=REMOTE_ACCUSATIONS_MAX)
-        .map(|number| record(&format!("m{number}"), 1, 0))
+        .map(|n| record(&format!("m{n}"), 1, 0))
         .collect();
     let mut a = named("a", &members);
     a.dissemination.clear();

@@ -467,8 +467,9 @@ impl Parts {
                 }
             }
             if let Some((generation, end)) = lost {
-                let member = (peer.as_str(), generation);
-                context.swim.handle_link_lost(context.now, member, end);
+                context
+                    .swim
+                    .handle_link_lost(context.now, peer.as_str(), generation, end);
             }
         }
     }

@@ -9,7 +9,7 @@ use parser::SseParser;
 
 /// Parses an event stream whole and in chunks, and compares the results. The first byte is the
 /// chunk length.
-pub fn event_stream(bytes: &[u8]) {
+pub fn parse(bytes: &[u8]) {
     let Some((chunk_len, stream)) = bytes.split_first() else {
         return;
     };

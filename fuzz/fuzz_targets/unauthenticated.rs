@@ -1,0 +1,2 @@
+#![no_main]
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| phalanx_fuzz::unauthenticated::drive_node(bytes));
