@@ -239,7 +239,7 @@ impl Swim {
     /// Handles a body. The header of its datagram, or an authenticated connection, names the
     /// sender.
     ///
-    /// It applies the updates before the message, so that the answer to the message contains their
+    /// It applies the updates before the message, so that the reply to the message contains their
     /// effects. For example, a member that learns of a suspicion refutes it in the ack. If an
     /// update is broken, the message still counts.
     ///

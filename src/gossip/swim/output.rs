@@ -22,7 +22,7 @@ pub enum SwimAction {
         /// The number of the check.
         check: u64,
         /// True if the only reason for this check is an accusation of death by another member. Then
-        /// you may answer [`PortState::Open`] if an authenticated connection with `to` is open,
+        /// you may report [`PortState::Open`] if an authenticated connection with `to` is open,
         /// because the host closes it when the process ends.
         is_remote_accusation: bool,
     },
@@ -122,7 +122,7 @@ pub enum PortState {
     /// The host refused the connection (`ECONNREFUSED`), so no process listens there. A connection
     /// that is reset later does not count as refused.
     Refused,
-    /// Any other result, such as no ack in time, or no route.
+    /// Any other result, such as a timeout, or no route.
     NoResponse,
 }
 
@@ -144,7 +144,7 @@ pub enum FallbackOutcome {
         /// The view hash of the member.
         view: u64,
     },
-    /// The member could not be reached, or did not answer.
+    /// The member could not be reached, or did not respond.
     Failed,
     /// The member is up, but refused the connection, because it does not know this node or has no
     /// capacity.

@@ -4,7 +4,7 @@
 //! |---|---|---|---|
 //! | 0 | 1 | version | [`DATAGRAM_VERSION`]; it is below 0x40 to differ from QUIC packets |
 //! | 1 | 1 | mode | 0 if there is no tag, 1 if there is one |
-//! | 2 | 8 | group | without a tag, the hash of the cluster name; with a tag, the id of its gossip key |
+//! | 2 | 8 | scope | without a tag, the hash of the cluster name; with a tag, the id of its gossip key |
 //! | 10 | 8 | newest | with a tag, the id of the sender's newest gossip key; otherwise 0 |
 //! | 18 | 8 | generation | the generation of the sender |
 //! | 26 | 8 | sequence | the number of the datagram, from 1 in each generation |

@@ -9,7 +9,7 @@
 //! | [`update`] | records and accusations, which borrow the received bytes |
 //! | [`frame`] | the messages of a connection, each with a length |
 //! | [`correlation_id`] | the id of a connection in the logs of both ends |
-//! | [`hello`] | the messages in which the two ends of a connection say who they are |
+//! | [`hello`] | the messages of the handshake |
 //! | [`refusal_help`] | the meaning of each refusal code for humans, and a remedy |
 //! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
 //! | [`hash`] | the hashes that all nodes must calculate in the same way |

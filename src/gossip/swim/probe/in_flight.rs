@@ -41,7 +41,7 @@ pub(crate) struct Probe {
     is_paused: bool,
     fallback: FallbackState,
     /// The check of the target's port, until it shows that a process listens there. While this is
-    /// set, the probe does not wait for the fallback after the end of the probe is due.
+    /// set, the probe does not wait for the fallback past `ends_at`.
     port_check: Option<u64>,
     /// True if it follows a probe burst.
     pub(crate) follows_burst: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Probe {
     /// The time from the ping-req until the end of the probe. It stays the same if the request is
     /// late. If it is `None`, the end of the probe is not delayed.
     indirect_timeout: Option<Duration>,
-    /// The time after the end of the probe for which the probe waits for the fallback.
+    /// The time after `ends_at` for which the probe waits for the fallback.
     interval: Duration,
 }
 

@@ -9,14 +9,14 @@
 //! one member is at most 2n − 1 periods. A new member gets a random slot among those that this
 //! round has not probed yet. If a member was probed, removed and added again, it waits for the next
 //! round. Otherwise, members that come and go could prevent the end of a round. For the same
-//! reason, two probes out of turn never follow each other. To insert, remove or bring forward a
+//! reason, two priority probes never follow each other. To insert, remove or prioritize a
 //! member takes constant time.
 //!
 //! Random members are chosen from the same list.
 //!
 //! # Key groups
 //!
-//! The holder of a certificate can create any number of Sybil members, and answer for them. For
+//! The holder of a certificate can create any number of Sybil members, and ack for them. For
 //! this reason, members whose certificates have the same key form one *key group*. They share one
 //! slot in the list. When one of them has been probed, the next one takes the slot. Members with
 //! the same key as this node each form their own group, because the holder of that key can act as
@@ -60,7 +60,7 @@ pub enum KeyGroup {
     Member(u32),
 }
 
-/// The validated live members, in the order in which it probes them.
+/// The validated live members, in the order in which this node probes them.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeOrder {
     round: Vec<MemberIndex>,

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! this node                          host of X
-//!   |<-- FIN of an authenticated connection ----|   no Bye frame came before
+//!   |<-- FIN ---------------------------|   of an authenticated connection, without Bye
 //!   |--- connect ---------------------->|
 //!   |<-- refused -----------------------|
 //! ```
@@ -24,7 +24,7 @@
 //!
 //! The end of a connection counts as evidence for `failure_timeout`, and the accusation by another
 //! member for one probe interval. The evidence is void when a process listens at the port, or when
-//! X answers a ping that was sent later. A newer record of X does not make it void, because another
+//! X acks a ping that was sent later. A newer record of X does not make it void, because another
 //! member may have delayed that record. In this case, this node checks the port again.
 
 use std::collections::BTreeMap;

@@ -1,13 +1,13 @@
-//! [`Prober`] finds out whether members answer, and how well this node itself works.
+//! [`Prober`] finds out whether members respond, and how well this node itself works.
 //! [`ProbeHandler`] executes its steps.
 //!
 //! A member does not respond to datagrams from nodes that it does not know. So a new member gets no
-//! ack from members that have not learned of it yet. Over a connection, such a member answers with
+//! ack from members that have not learned of it yet. Over a connection, such a member replies with
 //! a refusal. This shows that it is up, so the probe causes no accusation.
 //!
 //! # Private accusations
 //!
-//! A node with a bad network gets no answers, and would accuse all others. For this reason, an
+//! A node with a bad network gets no acks, and would accuse all others. For this reason, an
 //! accusation stays private if one of these is true, unless a relay got no ack from the target
 //! either:
 //!
@@ -257,7 +257,7 @@ pub(crate) enum ProbeResult {
     },
     /// The process of this member has ended.
     ProcessEnded(MemberIndex),
-    /// This member answers over a connection, but not by datagram.
+    /// This member responds over a connection, but not by datagram.
     UdpUnreachable(MemberIndex),
 }
 

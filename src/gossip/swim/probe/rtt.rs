@@ -24,8 +24,8 @@ pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_millis(2_500),
 ];
 
-/// A histogram of round trips since the start. It counts either probes that their targets responded
-/// by datagram, or requests.
+/// A histogram of round-trip times since the start. It counts either probes with a direct ack, or
+/// requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RttHistogram {
@@ -57,9 +57,9 @@ impl RttHistogram {
 pub struct PeerProbeStats {
     /// The number of probes that have ended.
     pub probes: u64,
-    /// The number of these that the member itself did not respond by datagram.
+    /// The number of these without a direct ack.
     pub lost: u64,
-    /// The round trip of the last probe that it responded by datagram.
+    /// The round trip of the last probe with a direct ack.
     pub round_trip: Option<Duration>,
 }
 

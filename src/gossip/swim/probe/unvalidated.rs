@@ -8,7 +8,7 @@
 //!
 //! The application sees the members that are not validated yet, and this node forwards updates
 //! about them. But they are not in the [`ProbeOrder`](super::order::ProbeOrder), so they get no
-//! gossip and no sync. If they do not answer, this node draws no conclusion about its own health or
+//! gossip and no sync. If they do not ack, this node draws no conclusion about its own health or
 //! about others. It checks accusations of them like any others.
 //!
 //! ```text

@@ -113,7 +113,7 @@ impl SyncScheduler {
         }
     }
 
-    /// Starts a sync with a member if the view hash in its answer requires one.
+    /// Starts a sync with a member if the view hash in its ack requires one.
     pub(crate) fn compare_hash(
         &mut self,
         now: Timestamp,

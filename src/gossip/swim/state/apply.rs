@@ -280,7 +280,7 @@ impl UpdateHandler<'_> {
         Some((index, change?))
     }
 
-    /// Accuses a live member that did not answer a probe of this node. The accusation is not public
+    /// Accuses a live member that did not ack a probe of this node. The accusation is not public
     /// if this node itself may be at fault.
     pub(crate) fn accuse(
         &mut self,

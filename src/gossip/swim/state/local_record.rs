@@ -1,7 +1,7 @@
-//! [`LocalRecord`] keeps this node's own record, and answers updates about this node. Only the
+//! [`LocalRecord`] keeps this node's own record, and handles updates about this node. Only the
 //! member itself raises its incarnation.
 //!
-//! | update about this node | answer |
+//! | update about this node | reaction |
 //! |---|---|
 //! | an accusation of the current version | a higher incarnation, in the same step |
 //! | an accusation of a later version of this generation | a higher incarnation; but none if records are signed, because then the version is forged |

@@ -109,7 +109,7 @@ impl Member {
         }
     }
 
-    /// Returns whether datagrams to it or from it get lost, although it answers over a connection.
+    /// Returns whether datagrams to it or from it get lost, although it responds over a connection.
     #[must_use]
     pub fn is_udp_unreachable(&self) -> bool {
         self.is_udp_unreachable

@@ -6,18 +6,16 @@
 //! ```text
 //!  A                                   B
 //!   |--- Sync{view hash} ------------->|    Same, if the hashes are equal
-//!   |<-- Digest[(id hash, version)] ---|    [`View::digest`]
-//!   |--- Want[..], Page[..] ---------->|    [`View::compare`]
-//!   |<-- Page[..] ---------------------|    [`View::pages_for`], and what [`Swim::merge`] returned
+//!   |<-- Digest[(id hash, version)] ---|    digest()
+//!   |--- Want[..], Page[..] ---------->|    compare()
+//!   |<-- Page[..] ---------------------|    pages_for(), and the results of Swim::merge()
 //! ```
 //!
-//! A node sends a tombstone only in answer to a record that the tombstone supersedes. The receiver
+//! A node sends a tombstone only in reply to a record that the tombstone supersedes. The receiver
 //! does not suspect the member because of it, but notifies the member of it, so that it can refute.
 //! After a partition, each side sees all members of the other side as dead. If tombstones counted
 //! as suspicions, a sync would cause a false event about each of these members. A member that is
-//! really dead is still found, because it does not answer its next probe.
-//!
-//! [`Swim::merge`]: crate::swim::Swim::merge
+//! really dead is still found, because it does not ack its next probe.
 
 use foldhash::HashSet;
 

@@ -9,7 +9,7 @@ use crate::wire::datagram;
 
 /// The latency from any member to any other.
 const LATENCY: Duration = Duration::from_millis(1);
-/// The time after which a dial without an ack fails.
+/// The time after which a dial without a response fails.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 enum NetworkEvent {

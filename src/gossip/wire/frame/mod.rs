@@ -2,7 +2,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `peer_check` | the results of a member's tests of other members |
+//! | `peer_check` | the results of a member's connectivity checks |
 //! | `payloads` | the entries of digests and pages, and gossip keys |
 //! | `tests` | an example of each frame |
 //!
