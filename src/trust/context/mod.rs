@@ -15,17 +15,19 @@ use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::CertInput;
 use crate::store::candidate_chain::CandidateChain;
 use crate::store::credentials::NodeCredentials;
+use crate::store::lint;
 use crate::store::options::{ClientAuth, Passphrase, TlsConfig, TlsPem};
 use crate::store::system_roots::{SystemRoots, SystemRootsSelector};
-use crate::store::warning::{self, TlsWarning};
+use crate::store::warning::TlsWarning;
 use crate::tls::config::{self, PeerVerifier, TlsTransport};
 use crate::tls::signed_identity::{self, IdentitySignature, SignError, VerifiedIdentitySignature};
+use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::{IdentityRules, PeerClaims};
 use crate::verify::path;
 use crate::verify::revocation::RevokedKeys;
 use crate::verify::signature_cache::SignatureCache;
-use crate::verify::truststore::{AnchorOrigin, Truststore};
+use crate::verify::truststore::Truststore;
 use crate::verify::verified_peer::{PeerVerdict, VerifiedPeer};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
@@ -154,7 +156,7 @@ impl TlsContext {
             is_restricted: !contact_hosts.is_empty() || !identity.is_empty(),
         }
         .load(&mut warnings)?;
-        warnings.extend(warning::rule_warnings(&identity));
+        warnings.extend(lint::rule_warnings(&identity));
         let mut truststore = Truststore::new(identity, contact_hosts);
         truststore.add(chain, AnchorOrigin::ChainFile);
         truststore.add(
@@ -167,9 +169,9 @@ impl TlsContext {
             truststore.set_revocations(revocations);
             warnings.extend(revocation_warnings);
         }
-        warnings.extend(warning::own_issuer_warnings(&credentials, &truststore, now));
-        warnings.extend(warning::development_warning(&truststore));
-        warnings.extend(warning::expiry_warnings(&credentials, &truststore, now));
+        warnings.extend(lint::own_issuer_warnings(&credentials, &truststore, now));
+        warnings.extend(lint::development_warning(&truststore));
+        warnings.extend(lint::expiry_warnings(&credentials, &truststore, now));
         let inner = Arc::new(TlsContextInner {
             credentials,
             truststore: Arc::new(truststore),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 
 use super::{TlsContext, TlsContextInner};
-use crate::store::warning;
+use crate::store::lint;
 use crate::verify::truststore::check_v3_ca;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
@@ -101,7 +101,7 @@ impl TlsContext {
     /// files do not trust this node, and this node does not trust them.
     #[must_use]
     pub fn lists_own_issuer(&self, now: Timestamp) -> bool {
-        warning::lists_issuer(&self.inner.truststore, self.inner.credentials.leaf(), now)
+        lint::lists_issuer(&self.inner.truststore, self.inner.credentials.leaf(), now)
     }
 
     /// Returns the trusted certificates that [`TlsContext::with_previous`] has added.

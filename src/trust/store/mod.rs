@@ -5,6 +5,7 @@
 pub(crate) mod ca_key_scan;
 pub(crate) mod candidate_chain;
 pub(crate) mod credentials;
+pub(crate) mod lint;
 pub(crate) mod options;
 pub(crate) mod system_roots;
 pub(crate) mod warning;

@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::CertInput;
-use crate::verify::truststore::{AnchorOrigin, TrustedCertificate, Truststore, is_self_signed};
+use crate::verify::anchor_origin::AnchorOrigin;
+use crate::verify::truststore::{TrustedCertificate, Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 

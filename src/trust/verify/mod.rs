@@ -1,6 +1,7 @@
 //! Verification of a peer's certificate chain: path building, trust anchors, revocation and the
 //! rules for member ids.
 
+pub(crate) mod anchor_origin;
 pub(crate) mod error;
 pub(crate) mod identity;
 pub(crate) mod path;

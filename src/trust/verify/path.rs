@@ -13,9 +13,10 @@ use std::time::Duration;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
+use super::anchor_origin::AnchorOrigin;
 use super::error::{NotCaReason, VerifyError};
 use super::identity::PeerClaims;
-use super::truststore::{AnchorOrigin, TrustedCertificate, Truststore, check_v3_ca};
+use super::truststore::{TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
 use crate::x509::certificate::{CertVersion, ParsedCertificate};
 use crate::x509::name_constraints::NameConstraints;

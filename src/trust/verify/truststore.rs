@@ -4,11 +4,11 @@
 //! `trustedCertificatesPath`, then the system's roots if they are used. Subjects and serial numbers
 //! are not used as keys, because common tutorials create certificates with equal ones.
 
-use std::fmt;
 use std::sync::OnceLock;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 
+use super::anchor_origin::AnchorOrigin;
 use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
 use super::revocation::RevokedKeys;
@@ -41,27 +41,6 @@ pub(crate) struct TrustedCertificate {
     is_previous: bool,
     /// The reason why it may not sign others, or `Ok` if it may.
     ca_status: Result<(), NotCaReason>,
-}
-
-/// The source of a trusted certificate, in the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum AnchorOrigin {
-    /// The node's own chain file.
-    ChainFile,
-    /// The file at `trustedCertificatesPath`.
-    TrustedCertificates,
-    /// The machine's root certificates.
-    SystemRoots,
-}
-
-impl fmt::Display for AnchorOrigin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::ChainFile => "chain file",
-            Self::TrustedCertificates => "trusted certificates",
-            Self::SystemRoots => "system roots",
-        })
-    }
 }
 
 impl Truststore {

@@ -3,8 +3,9 @@
 
 use std::sync::{Arc, OnceLock};
 
+use super::anchor_origin::AnchorOrigin;
 use super::error::VerifyError;
-use super::truststore::{AnchorOrigin, TrustedCertificate};
+use super::truststore::TrustedCertificate;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
