@@ -43,7 +43,7 @@ impl AdmissionContext<'_> {
     /// Sends a frame without secrets, which is a part of the handshake or a refusal.
     pub(super) fn send(&mut self, link: LinkId, frame: Frame) {
         let is_handshake = frame.is_handshake();
-        debug_assert!(is_handshake, "{} to an unproven peer", frame.name());
+        debug_assert!(is_handshake, "{} to an unauthenticated peer", frame.name());
         self.actions.push_back(AdmissionAction::Send(link, frame));
     }
 

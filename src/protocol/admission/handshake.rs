@@ -4,11 +4,11 @@
 //! dialer                                   listener
 //!   |---- Hello, proof ---------------------->|
 //!   |<--- WantIdentity -----------------------|   if h(I) is unknown there
-//!   |---- SignedIdentity -------------------->|   verified by the driver
+//!   |---- Identity -------------------------->|   verified by the driver
 //!   |                                         |   the dialer is authenticated here
 //!   |<--- Hello, proof -----------------------|
 //!   |---- WantIdentity ---------------------->|   if h(I) is unknown here
-//!   |<--- SignedIdentity ---------------------|
+//!   |<--- Identity ---------------------------|
 //!   |   the listener is authenticated here    |
 //!   |---- Ready ----------------------------->|   the handshake is complete: other frames may pass
 //! ```

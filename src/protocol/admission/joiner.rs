@@ -150,7 +150,7 @@ impl Joiner {
         let authenticated = links
             .handshake(link)
             .and_then(LinkHandshake::authenticated)
-            .expect("a contact accepts us on a proven connection");
+            .expect("a contact accepts us on an authenticated connection");
         let ring = context.local.keys_to_send(ring);
         context.send_secret(authenticated, Frame::JoinDone { join, ring });
         links.hand_to_parent(context, link);

@@ -416,7 +416,7 @@ impl LinkTable {
         let purpose = handshake.purpose();
         context.actions.push_back(AdmissionAction::Authenticated {
             link: authenticated.expect("the handshake is complete"),
-            peer: handshake.peer().expect("proven by its hello"),
+            peer: handshake.peer().expect("authenticated by its hello"),
             side: handshake.side(),
             purpose: purpose.expect("the dialer has sent its hello"),
         });
@@ -435,7 +435,7 @@ impl LinkTable {
         let authenticated = handshake.authenticated();
         context.actions.push_back(AdmissionAction::HandOver {
             link: authenticated.expect("the handshake is complete"),
-            peer: handshake.peer().expect("proven by its hello"),
+            peer: handshake.peer().expect("authenticated by its hello"),
             side: handshake.side(),
             first,
         });

@@ -249,7 +249,7 @@ impl LocalIdentity {
         let proof = proof.ok_or(RefusalCode::TokenRequired)?;
         let statement = handshake
             .token_statement(handshake.side().other())
-            .expect("both ends of a proven connection have sent hellos");
+            .expect("both ends of an authenticated connection have sent hellos");
         if token.verify(&statement, &proof) {
             Ok(())
         } else {

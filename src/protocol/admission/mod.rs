@@ -395,7 +395,7 @@ impl Admission {
         match (task, verdict) {
             (_, Err(code)) => self.refuse_listener(now, link, code),
             (LinkTask::OldAddress(join, _), Ok(())) => {
-                let peer = peer.expect("it has proven itself");
+                let peer = peer.expect("it has authenticated");
                 let acceptor = &mut self.acceptor;
                 acceptor.handle_old_address(context, &mut self.links, link, join, &peer);
                 self.handle_closed(now);
@@ -479,12 +479,13 @@ impl Admission {
         &mut self,
         now: Timestamp,
         join: JoinId,
-        cluster: (WireKeyring, ClusterOrigin),
+        ring: WireKeyring,
+        origin: ClusterOrigin,
         pages: Vec<Frame>,
     ) {
         let context = &mut self.state.context(now);
         self.acceptor
-            .accept(context, &self.links, join, cluster, pages);
+            .accept(context, &self.links, join, ring, origin, pages);
     }
 
     /// Answers [`AdmissionAction::Accept`] with a refusal, because the id belongs to another node

@@ -126,8 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn token_is_trimmed_and_length_checked() {
+    fn token_ignores_surrounding_whitespace() {
         assert_eq!(JoinToken::new(" 12345678\n"), JoinToken::new("12345678"));
+    }
+
+    #[test]
+    fn token_length_is_bounded() {
         let rows = [
             (String::new(), TokenError::TooShort { len: 0 }),
             ("1234567".to_owned(), TokenError::TooShort { len: 7 }),

@@ -118,6 +118,12 @@ mod tests {
         assert!(replay.accept(&id(), GENERATION, 9));
         assert!(replay.accept(&id(), GENERATION.next(), 9));
         assert!(!replay.accept(&id(), GENERATION.next(), 9));
+    }
+
+    #[test]
+    fn forget_frees_replay_window() {
+        let mut replay = ReplayWindows::default();
+        assert!(replay.accept(&id(), GENERATION, 9));
         replay.forget(&id());
         assert!(replay.windows.is_empty());
     }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use super::{
-    Acceptor, DIAL_BACKS_MAX, PendingJoin, PendingJoinStage, dial_back_target, dry_run_result,
-    is_same_host,
+    Acceptor, DIAL_BACKS_MAX, JoinRefusal, PendingJoin, PendingJoinStage, dial_back_target,
+    dry_run_result, is_same_host,
 };
 use crate::admission::action::{AdmissionAction, PeerInfo};
 use crate::admission::context::AdmissionContext;
@@ -40,24 +40,18 @@ impl Acceptor {
             _ => addr,
         };
         let refusal = match options.dial_back {
-            _ if addr == options.advertised => (
-                RefusalCode::DialBackFailed,
-                Some(RefusalCode::OwnAddress),
-                Some(addr),
-            ),
+            _ if addr == options.advertised => {
+                JoinRefusal::dial_back_failed(Some(RefusalCode::OwnAddress), addr)
+            }
             DialBackPolicy::Off => return self.admit(context, links, join),
             // The connection comes through a sidecar on this host, which forwards connections from
             // other hosts.
-            _ if dialed != addr && source.is_loopback() => {
-                (RefusalCode::AddressMismatch, None, Some(addr))
-            }
+            _ if dialed != addr && source.is_loopback() => JoinRefusal::address_mismatch(addr),
             // The address may belong to a third party. A Byzantine node could use this node to
             // flood it.
-            _ if !self.try_reserve_dial(context.now, join, dialed) => (
-                RefusalCode::DialBackFailed,
-                Some(RefusalCode::Unreachable),
-                Some(addr),
-            ),
+            _ if !self.try_reserve_dial(context.now, join, dialed) => {
+                JoinRefusal::dial_back_failed(Some(RefusalCode::Unreachable), addr)
+            }
             DialBackPolicy::Any | DialBackPolicy::SameHost => {
                 let pending = self.pending.get_mut(&join);
                 pending.expect("the join is pending").dialed = dialed;
@@ -157,7 +151,7 @@ impl Acceptor {
             links.send_ready(context, link);
             self.admit(context, links, join);
         } else {
-            let refusal = (RefusalCode::DialBackFailed, None, Some(advertised));
+            let refusal = JoinRefusal::dial_back_failed(None, advertised);
             self.refuse(context, links, join, refusal);
         }
         // Both nodes can reach each other, so this connection has no further use.
@@ -177,7 +171,7 @@ impl Acceptor {
         if self.stage(join) == Some(PendingJoinStage::DialingBack(link)) {
             let refusal = match cause {
                 // The joiner is leaving already.
-                RefusalCode::Leaving => (cause, None, None),
+                RefusalCode::Leaving => JoinRefusal::new(cause),
                 _ => self.pending[&join].dial_back_refusal(cause),
             };
             self.refuse(context, links, join, refusal);
@@ -211,15 +205,12 @@ impl Acceptor {
 
 impl PendingJoin {
     /// Returns the refusal for a joiner that did not answer at the dialed address.
-    pub(super) fn dial_back_refusal(
-        &self,
-        cause: RefusalCode,
-    ) -> (RefusalCode, Option<RefusalCode>, Option<SocketAddr>) {
+    pub(super) fn dial_back_refusal(&self, cause: RefusalCode) -> JoinRefusal {
         let addr = self.record.addr;
         if self.dialed == addr {
-            (RefusalCode::DialBackFailed, Some(cause), Some(addr))
+            JoinRefusal::dial_back_failed(Some(cause), addr)
         } else {
-            (RefusalCode::AddressMismatch, None, Some(addr))
+            JoinRefusal::address_mismatch(addr)
         }
     }
 }

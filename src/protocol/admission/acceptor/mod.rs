@@ -100,6 +100,42 @@ enum PendingJoinStage {
     Accepted,
 }
 
+/// The reason why a join is refused, as the joiner learns it.
+#[derive(Clone, Copy, Debug)]
+struct JoinRefusal {
+    code: RefusalCode,
+    /// The reason why the dial-back failed.
+    cause: Option<RefusalCode>,
+    /// The advertised address that could not be validated.
+    address: Option<SocketAddr>,
+}
+
+impl JoinRefusal {
+    const fn new(code: RefusalCode) -> Self {
+        Self {
+            code,
+            cause: None,
+            address: None,
+        }
+    }
+
+    const fn dial_back_failed(cause: Option<RefusalCode>, advertised: SocketAddr) -> Self {
+        Self {
+            code: RefusalCode::DialBackFailed,
+            cause,
+            address: Some(advertised),
+        }
+    }
+
+    const fn address_mismatch(advertised: SocketAddr) -> Self {
+        Self {
+            code: RefusalCode::AddressMismatch,
+            cause: None,
+            address: Some(advertised),
+        }
+    }
+}
+
 // Commands.
 impl Acceptor {
     /// Continues a join after the decision of the parent about the id.
@@ -126,7 +162,7 @@ impl Acceptor {
             }
             JoinVerdict::Postpone(code, after) => self.postpone(context, links, join, code, after),
             JoinVerdict::Proceed => self.check_address(context, links, join),
-            JoinVerdict::Refuse(code) => self.refuse(context, links, join, (code, None, None)),
+            JoinVerdict::Refuse(code) => self.refuse(context, links, join, JoinRefusal::new(code)),
             JoinVerdict::Retry(min) => self.demand_generation(context, links, join, min),
         }
     }
@@ -137,7 +173,8 @@ impl Acceptor {
         context: &mut AdmissionContext<'_>,
         links: &LinkTable,
         join: JoinId,
-        (ring, origin): (WireKeyring, ClusterOrigin),
+        ring: WireKeyring,
+        origin: ClusterOrigin,
         pages: Vec<Frame>,
     ) {
         let pending = self.pending.get_mut(&join);
@@ -188,7 +225,7 @@ impl Acceptor {
             if self.stage(join) == Some(PendingJoinStage::Accepted) {
                 self.refuse_accepted(context, links, join, code);
             } else {
-                self.refuse(context, links, join, (code, None, None));
+                self.refuse(context, links, join, JoinRefusal::new(code));
             }
         }
     }
@@ -319,7 +356,7 @@ impl Acceptor {
                 context,
                 links,
                 join,
-                (RefusalCode::MemberIdInUse, None, None),
+                JoinRefusal::new(RefusalCode::MemberIdInUse),
             );
         }
         links.close(context, link, LinkClosure::Bye(RefusalCode::WrongMember));
@@ -427,8 +464,13 @@ impl Acceptor {
         context: &mut AdmissionContext<'_>,
         links: &mut LinkTable,
         join: JoinId,
-        (code, cause, address): (RefusalCode, Option<RefusalCode>, Option<SocketAddr>),
+        refusal: JoinRefusal,
     ) {
+        let JoinRefusal {
+            code,
+            cause,
+            address,
+        } = refusal;
         let Some(pending) = self.remove(join) else {
             return;
         };

@@ -32,12 +32,15 @@ fn dry_run_join_leaves_no_state() {
             .identity()
             .unwrap()
             .credentials;
-        if let Some(shown) = credentials {
-            let digest = shown.signed_identity.hash().digest();
+        if let Some(credentials) = credentials {
+            let digest = credentials.signed_identity.hash().digest();
             let cached = world.nodes[0]
                 .admission
                 .verified_identity(world.now, &digest);
-            assert!(cached.is_none(), "the contact keeps nothing of a guest");
+            assert!(
+                cached.is_none(),
+                "the contact keeps nothing after a dry run"
+            );
         }
         (0..2).for_each(|n| world.assert_idle(n));
     }

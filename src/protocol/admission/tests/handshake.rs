@@ -52,7 +52,7 @@ fn handshake_reports_peer_identity() {
         world.dial_member(1, 0);
         let Some(AdmissionAction::Authenticated { peer, side, .. }) = world.nodes[0].events.last()
         else {
-            panic!("proven last");
+            panic!("authenticated last");
         };
         let leaf = world.nodes[1]
             .trust
@@ -320,7 +320,7 @@ fn invalid_hello_gets_specific_refusal_code() {
             RefusalCode::ProtocolMismatch,
         ),
         (
-            "an introduction too many or too few",
+            "an identity too many or too few",
             |it| it.identity = it.identity.is_none().then_some(IdentityHash([1; 32])),
             RefusalCode::ProtocolViolation,
         ),

@@ -318,8 +318,8 @@ impl AdmissionNetwork {
             .filter(|((node, _), _)| *node == n)
             .map(|(_, endpoint)| endpoint.remote)
             .collect();
-        for end in remote_ends {
-            self.disconnect(end);
+        for (node, link) in remote_ends {
+            self.disconnect(node, link);
         }
     }
 
@@ -368,7 +368,8 @@ impl AdmissionNetwork {
             AdmissionAction::Close(link) => {
                 self.closed.push((n, link));
                 if let Some(endpoint) = self.endpoints.remove(&(n, link)) {
-                    self.disconnect(endpoint.remote);
+                    let (node, link) = endpoint.remote;
+                    self.disconnect(node, link);
                 }
             }
             AdmissionAction::Verify {
@@ -445,10 +446,10 @@ impl AdmissionNetwork {
                 secret: KEY,
             }],
         };
-        let cluster = (ring, ClusterOrigin([1; 16]));
+        let origin = ClusterOrigin([1; 16]);
         self.nodes[n]
             .admission
-            .accept(self.now, join, cluster, pages);
+            .accept(self.now, join, ring, origin, pages);
         self.process_actions(n);
     }
 
@@ -544,14 +545,18 @@ impl AdmissionNetwork {
     fn send(&mut self, n: usize, link: LinkId, mut frame: Frame) {
         self.frames.push((n, frame.clone()));
         let Some(endpoint) = self.endpoints.get_mut(&(n, link)) else {
-            assert!(!is_secret(&frame), "{} to a stranger", frame.name());
+            assert!(
+                !is_secret(&frame),
+                "{} to an unauthenticated peer",
+                frame.name()
+            );
             return;
         };
         let remote = endpoint.remote;
         let is_ready = matches!(frame, Frame::Ready) || endpoint.is_ready;
         assert!(
             is_ready || !is_secret(&frame),
-            "{} before both ends are proven",
+            "{} before both ends are authenticated",
             frame.name()
         );
         // With TCP, nothing can arrive after a lost frame.
@@ -609,7 +614,7 @@ impl AdmissionNetwork {
     }
 
     /// Tells the other end that a connection is closed. Everything sent before arrives first.
-    fn disconnect(&mut self, (n, link): (usize, LinkId)) {
+    fn disconnect(&mut self, n: usize, link: LinkId) {
         if let Some(endpoint) = self.endpoints.remove(&(n, link)) {
             self.endpoints.remove(&endpoint.remote);
         }

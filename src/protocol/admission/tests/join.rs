@@ -401,7 +401,7 @@ fn previous_generation_keeps_id_while_reachable() {
         ));
         assert!(
             world.nodes[1].events.is_empty(),
-            "the older life notices nothing"
+            "the older generation notices nothing"
         );
         (0..3).for_each(|n| world.assert_idle(n));
 

@@ -132,7 +132,7 @@ fn new_key_activates_once_all_members_have_it() {
     assert!(install(&mut ring, 1, &[wire_key(1, 1), wire_key(2, 2)]));
     assert!(
         !install(&mut ring, 1, &[wire_key(1, 1), wire_key(2, 2)]),
-        "no news"
+        "already known"
     );
     assert!(!ring.advance(NOW, 3), "one member has not shown it");
     assert_eq!((ring.active(), ring.newest()), (old, new));
@@ -186,7 +186,7 @@ fn key_epochs_wrap_around() {
     assert_eq!(ring.epochs(), (u64::MAX, 0));
     assert!(ring.advance(NOW, 1));
     assert_eq!(ring.epochs(), (0, 0));
-    assert!(!ring.advance(NOW, 1), "the former one is older");
+    assert!(!ring.advance(NOW, 1), "the previous one is older");
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl<'a> ByzantineNode<'a> {
             to,
             body.to_vec(),
         );
-        sealed.expect("the recipient has introduced itself")
+        sealed.expect("the identity of the recipient is known")
     }
 
     /// Signs any statement about any member with this node's gossip key pair.

@@ -24,9 +24,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{ConnectionWork, PeerConnections};
-use crate::admission::LinkId;
+use crate::admission::{LinkId, VerifiedIdentity};
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::{ChainVerdict, Identities};
+use crate::membership::identities::ChainVerdict;
 use crate::membership::output::{ChainId, ChainToVerify, Output, PeerCheckReport};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure};
@@ -210,13 +210,12 @@ impl ConnectivityCheck {
         context: &mut MembershipContext<'_>,
         connections: &mut PeerConnections,
         link: LinkId,
-        question: u64,
+        request: u64,
     ) {
-        let Some(outbound) = self.find_outbound(question) else {
+        let Some(outbound) = self.find_outbound(request) else {
             return;
         };
-        connections.begin(link, ConnectionWork::PeerCheck(question));
-        let request = question;
+        connections.begin(link, ConnectionWork::PeerCheck(request));
         let frame = match outbound.chain.clone() {
             Some(chain) => Frame::VerifyChain { request, chain },
             None => Frame::CheckPeers { request },
@@ -287,12 +286,13 @@ impl ConnectivityCheck {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &mut PeerConnections,
-        (link, from): (LinkId, &MemberId),
+        link: LinkId,
+        from: &MemberId,
         request: u64,
     ) {
         if self.inbound.contains_key(from) || self.inbound.len() >= INBOUND_CHECKS_MAX {
             let fault = PeerCheckFailure::new(RefusalCode::Busy, "another test is running there");
-            return send_reply(context, connections, (link, request), Err(fault));
+            return send_reply(context, connections, link, request, Err(fault));
         }
         connections.begin(link, ConnectionWork::InboundCheck);
         self.serve(context, from, Some((link, request)));
@@ -345,16 +345,18 @@ impl ConnectivityCheck {
     pub(in crate::membership) fn handle_verify_chain(
         &mut self,
         context: &mut MembershipContext<'_>,
-        (connections, identities): (&PeerConnections, &Identities),
-        (link, from): (LinkId, &MemberId),
-        (request, chain): (u64, Vec<Vec<u8>>),
+        connections: &PeerConnections,
+        link: LinkId,
+        verified: Option<&VerifiedIdentity>,
+        request: u64,
+        chain: Vec<Vec<u8>>,
     ) {
         let is_duplicate = self.chains.values().any(|(on, _)| *on == link);
         let is_busy = is_duplicate || self.chains.len() >= CHAIN_VERIFICATIONS_MAX;
-        let Some(verified) = identities.of(from).filter(|_| !is_busy) else {
+        let Some(verified) = verified.filter(|_| !is_busy) else {
             let fault =
                 PeerCheckFailure::new(RefusalCode::Busy, "it is checking other certificates");
-            return send_reply(context, connections, (link, request), Err(fault));
+            return send_reply(context, connections, link, request, Err(fault));
         };
         let to_verify = ChainToVerify::new(verified, chain);
         let id = ChainId(self.next_id());
@@ -373,8 +375,14 @@ impl ConnectivityCheck {
         id: ChainId,
         fault: Option<PeerCheckFailure>,
     ) {
-        if let Some(to) = self.chains.remove(&id) {
-            send_reply(context, connections, to, fault.map_or(Ok(Vec::new()), Err));
+        if let Some((link, request)) = self.chains.remove(&id) {
+            send_reply(
+                context,
+                connections,
+                link,
+                request,
+                fault.map_or(Ok(Vec::new()), Err),
+            );
         }
     }
 }
@@ -434,9 +442,9 @@ impl ConnectivityCheck {
         let to = inbound.reply_to;
         let results = inbound.finish();
         match (to, &self.outbound) {
-            (Some(to), _) => {
-                connections.finish(to.0, |work| matches!(work, ConnectionWork::InboundCheck));
-                send_reply(context, connections, to, Ok(results));
+            (Some((link, request)), _) => {
+                connections.finish(link, |work| matches!(work, ConnectionWork::InboundCheck));
+                send_reply(context, connections, link, request, Ok(results));
             }
             (None, Some(outbound)) => self.receive(requester, outbound.request, Ok(results)),
             (None, None) => {}
@@ -495,7 +503,8 @@ fn live_others(context: &MembershipContext<'_>) -> Vec<(MemberId, SocketAddr)> {
 fn send_reply(
     context: &mut MembershipContext<'_>,
     connections: &PeerConnections,
-    (link, request): (LinkId, u64),
+    link: LinkId,
+    request: u64,
     reply: CheckReply,
 ) {
     if connections.peer(link).is_some() {

@@ -1,5 +1,7 @@
 //! Passes each frame between members to the right part.
 
+use std::sync::Arc;
+
 use crate::admission::{FrameError, LinkId};
 use crate::crypto::AdvertisedKeys;
 use crate::membership::Membership;
@@ -36,7 +38,6 @@ impl Membership {
             return Ok(());
         };
         let peer = peer.clone();
-        let from = (link, &peer);
         let is_joining = connections.join(link).is_some();
         let identities = &mut parts.identities;
         let is_valid = match frame {
@@ -82,7 +83,7 @@ impl Membership {
             Frame::CheckPeers { request } => {
                 parts
                     .connectivity
-                    .handle_check_peers(context, connections, from, request);
+                    .handle_check_peers(context, connections, link, &peer, request);
                 true
             }
             Frame::PeerCheckReport {
@@ -96,11 +97,15 @@ impl Membership {
                 true
             }
             Frame::VerifyChain { request, chain } => {
-                let others = (&*connections, &*identities);
-                let question = (request, chain);
-                parts
-                    .connectivity
-                    .handle_verify_chain(context, others, from, question);
+                let verified = identities.of(&peer).map(Arc::as_ref);
+                parts.connectivity.handle_verify_chain(
+                    context,
+                    connections,
+                    link,
+                    verified,
+                    request,
+                    chain,
+                );
                 true
             }
             Frame::Metadata { entries, last } => parts

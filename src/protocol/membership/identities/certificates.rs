@@ -127,12 +127,12 @@ impl<'a> MemberCertificates<'a> {
         let Some(member) = self.swim.member(id.as_str()) else {
             return RefusalCode::JoinFirst;
         };
-        let introduction = member.record().identity;
-        let rejected = introduction.and_then(|digest| self.identities.rejected.get(&digest));
+        let identity = member.record().identity;
+        let rejected = identity.and_then(|digest| self.identities.rejected.get(&digest));
         if let Some((code, _)) = rejected {
             return *code;
         }
-        let verified = introduction.and_then(|digest| self.identities.verified.find(&digest));
+        let verified = identity.and_then(|digest| self.identities.verified.find(&digest));
         match member.state() {
             MemberState::Left => RefusalCode::Leaving,
             MemberState::Dead => RefusalCode::Unreachable,

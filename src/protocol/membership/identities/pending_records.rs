@@ -100,13 +100,13 @@ impl PendingRecords {
         if existing.is_none() && self.records.len() >= max {
             return;
         }
-        let mut links = match existing == Some(digest) {
+        let mut links = if existing == Some(digest) {
             // The request for the identity continues, because the reply may already be on its way.
-            true => self
-                .take(&id)
+            self.take(&id)
                 .map(|existing| existing.links)
-                .unwrap_or_default(),
-            false => self.drop_record(&id),
+                .unwrap_or_default()
+        } else {
+            self.drop_record(&id)
         };
         self.fetcher.want(digest.0, &from, via);
         self.waiting_for

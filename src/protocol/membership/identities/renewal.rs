@@ -185,15 +185,17 @@ impl CertRenewal {
             let rejecting = count_groups(|verdict| matches!(verdict, ChainVerdict::Rejected(_)));
             let rejections = verdicts
                 .into_iter()
-                .filter_map(|(id, opinion)| match opinion {
+                .filter_map(|(id, verdict)| match verdict {
                     ChainVerdict::Rejected(fault) => Some((id, fault)),
                     _ => None,
                 });
             pending.rejected_by = rejections.collect();
-            pending.latest = match pending.allowed_by >= rejecting {
-                true if is_refused => wall_clock.to_wall_time(context.now),
-                true => offer.due,
-                false => offer.latest,
+            pending.latest = if pending.allowed_by < rejecting {
+                offer.latest
+            } else if is_refused {
+                wall_clock.to_wall_time(context.now)
+            } else {
+                offer.due
             };
             self.good_rounds = if pending.allowed_by > 0 && pending.rejected_by.is_empty() {
                 self.good_rounds + 1

@@ -85,11 +85,11 @@ impl JoinCoordinator {
         let mut entries = context.swim.view().all_entries();
         entries.extend(tombstone(context, &peer.id));
         let now = context.now;
-        let cluster = (
-            deps.keys.export(),
-            self.cluster.origin_for_join(now, peer.origin),
-        );
-        context.admission.accept(now, join, cluster, pages(entries));
+        let ring = deps.keys.export();
+        let origin = self.cluster.origin_for_join(now, peer.origin);
+        context
+            .admission
+            .accept(now, join, ring, origin, pages(entries));
     }
 
     /// Makes a joiner a member, because it has merged this node's view.

@@ -75,7 +75,8 @@ impl JoinCoordinator {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &mut LocalNode,
-        (addr, correlation): (SocketAddr, Option<CorrelationId>),
+        addr: SocketAddr,
+        correlation: Option<CorrelationId>,
         outcome: JoinOutcome,
     ) {
         self.in_flight.remove(&addr);

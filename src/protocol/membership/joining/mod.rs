@@ -227,7 +227,7 @@ impl JoinCoordinator {
         outcome: JoinOutcome,
     ) {
         if self.is_dry_run() {
-            return self.handle_dry_run_ended(context, local, (addr, correlation), outcome);
+            return self.handle_dry_run_ended(context, local, addr, correlation, outcome);
         }
         let reason = match outcome {
             JoinOutcome::Retry { .. } => self.in_flight.get(&addr).cloned(),

@@ -234,8 +234,8 @@ impl JoinCoordinator {
         let dead = self.healer.address_book().remove_addr(addr);
         let live = context
             .live()
-            .find(|held| held.record().addr == addr)
-            .map(|held| held.id().clone());
+            .find(|member| member.record().addr == addr)
+            .map(|member| member.id().clone());
         if let Some(member) = &live {
             self.reused_addresses.insert(addr, member.clone());
         }

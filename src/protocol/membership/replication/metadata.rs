@@ -25,9 +25,7 @@ use rand::RngExt;
 
 use super::fetcher::{ContentFetcher, FetchPolicy};
 use crate::admission::LinkId;
-use crate::membership::connections::{
-    ContentDigest, ContentKind as Kind, PeerConnections, paginate,
-};
+use crate::membership::connections::{ContentDigest, ContentKind, PeerConnections, paginate};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::RecordSource;
 use crate::membership::output::Event;
@@ -107,7 +105,7 @@ impl MetadataStore {
             by_member: BTreeMap::new(),
             by_digest: BTreeMap::new(),
             fetcher: ContentFetcher::new(
-                Kind::Metadata,
+                ContentKind::Metadata,
                 WANTED_METADATA_MAX,
                 FetchPolicy::SenderOnly,
             ),
@@ -331,7 +329,7 @@ impl MetadataStore {
         entries: Vec<SaltedMetadata>,
         last: bool,
     ) -> Option<()> {
-        let request = connections.request(link, Kind::Metadata)?;
+        let request = connections.request(link, ContentKind::Metadata)?;
         for sealed in entries {
             let digest = sealed.digest();
             if !request.digests.remove(&digest.0) {
@@ -349,7 +347,7 @@ impl MetadataStore {
         }
         request.deadline = context.deadline();
         if last {
-            let missing = connections.finish_request(link, Kind::Metadata);
+            let missing = connections.finish_request(link, ContentKind::Metadata);
             self.retry(context, Some(peer), missing);
         }
         Some(())

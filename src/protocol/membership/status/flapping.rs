@@ -297,12 +297,12 @@ mod tests {
         const DIED: &[&str] = &["MemberDied"];
         const JOINED: &[&str] = &["MemberJoined"];
         const LEFT: &[&str] = &["MemberLeft"];
-        const STEADY: &[&str] = &["MemberStable"];
-        const UNSTABLE: &[&str] = &["MemberFlapping"];
+        const STABLE: &[&str] = &["MemberStable"];
+        const FLAPPING: &[&str] = &["MemberFlapping"];
         const BEGINNING: [Row; 3] = [
             (0, Died, DIED),
             (20, Returned(1), JOINED),
-            (40, Died, UNSTABLE),
+            (40, Died, FLAPPING),
         ];
         let endings: [&[Row]; 7] = [
             // It stays.
@@ -311,7 +311,7 @@ mod tests {
                 (70, Suspected, &[]),
                 (71, Refuted, &[]),
                 (659, Nothing, &[]),
-                (660, Nothing, STEADY),
+                (660, Nothing, STABLE),
             ],
             // It stays away.
             &[
@@ -327,7 +327,7 @@ mod tests {
                 (1_000, Died, &[]),
                 (1_500, Returned(1), &[]),
                 (2_099, Nothing, &[]),
-                (2_100, Nothing, STEADY),
+                (2_100, Nothing, STABLE),
             ],
             // Its process ends.
             &[

@@ -407,19 +407,23 @@ mod tests {
 
     #[test]
     fn live_view_excludes_unavailable_members() {
-        let with_digest = MetadataVersion {
+        const UNFETCHED: MetadataVersion = MetadataVersion {
             version: 1,
             digest: Some(MetadataDigest([1; 16])),
         };
-        type Change = fn(&mut MemberRecord);
-        let rows: [(&str, Change, bool); 4] = [
-            ("it takes part", |_| {}, true),
+        type Mutation = fn(&mut MemberRecord);
+        let rows: [(&str, Mutation, bool); 4] = [
+            ("it is active", |_| {}, true),
             (
-                "it retires",
+                "it is draining",
                 |record| record.lifecycle = Lifecycle::Draining,
                 false,
             ),
-            ("its metadata is not here", |_| {}, false),
+            (
+                "its metadata has not arrived",
+                |record| record.metadata = UNFETCHED,
+                false,
+            ),
             (
                 "it has left",
                 |record| record.lifecycle = Lifecycle::Left,
@@ -431,9 +435,6 @@ mod tests {
             let mut record = record("2", 2, 1);
             add_member(&mut node, &record);
             change(&mut record);
-            if what == "its metadata is not here" {
-                record.metadata = with_digest;
-            }
             record.incarnation = record.incarnation.next().unwrap();
             add_member(&mut node, &record);
             let view = LiveView::new(&node);

@@ -45,7 +45,7 @@ const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
     PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) == ACK_AGE_MAX.as_millis(),
-    "the last question is asked when the answers to the first one expire"
+    "the last probe is sent when the acks of the first one expire"
 );
 
 /// Whether a node can reach a majority of the voters.
@@ -379,7 +379,7 @@ mod tests {
                 ],
             ),
             (
-                "a process that stands still",
+                "a process that is paused",
                 3,
                 &[(0..12_000, &[1, 2]), (17_100..30_000, &[1, 2])],
                 12_000..17_000,
@@ -392,7 +392,7 @@ mod tests {
                 ],
             ),
             (
-                "cut off while the process stands still",
+                "cut off while the process is paused",
                 3,
                 &[(0..12_000, &[1, 2])],
                 12_000..20_000,
@@ -440,8 +440,8 @@ mod tests {
         for (acks, responding) in rows {
             let mut voters = QuorumTracker::new(START, &ids[..5], &ids[0]);
             let (seq, _) = voters.poll_probe(START, &ids[0]).unwrap();
-            for (row, voice, later) in acks {
-                voters.handle_ack(&ids[*row], *voice, seq - later);
+            for (row, group, later) in acks {
+                voters.handle_ack(&ids[*row], *group, seq - later);
             }
             let status = if responding > 2 { Majority } else { Unsure };
             let expected = QuorumCount {

@@ -55,7 +55,9 @@ fn next_dial(node: &mut Membership) -> Option<LinkId> {
 fn accept_dial(
     node: &mut Membership,
     link: LinkId,
-    (id, generation, origin): (&str, u64, Option<ClusterOrigin>),
+    id: &str,
+    generation: u64,
+    origin: Option<ClusterOrigin>,
 ) -> Vec<Output> {
     let now = node.now;
     let opened = OpenedLink {
@@ -108,7 +110,7 @@ fn events(outputs: Vec<Output>) -> Vec<Event> {
 
 #[test]
 fn rejoin_at_dead_address_requires_same_cluster() {
-    for (what, peer, is_joined, is_reused) in [
+    for (what, (id, generation, origin), is_joined, is_reused) in [
         ("another cluster", ("10", 9, Some(OTHER)), false, true),
         (
             "another one with the same ids",
@@ -133,7 +135,7 @@ fn rejoin_at_dead_address_requires_same_cluster() {
     ] {
         let mut node = survivor();
         let link = next_dial(&mut node).unwrap();
-        let outputs_after = accept_dial(&mut node, link, peer);
+        let outputs_after = accept_dial(&mut node, link, id, generation, origin);
         assert_eq!(
             has_join_request(&outputs_after),
             is_joined,
@@ -163,7 +165,7 @@ fn known_member_is_joined_despite_other_origin() {
     let mut node = survivor();
     add_member(&mut node, &record("3", 3, 9));
     let link = next_dial(&mut node).unwrap();
-    let outputs_after = accept_dial(&mut node, link, ("3", 9, Some(OTHER)));
+    let outputs_after = accept_dial(&mut node, link, "3", 9, Some(OTHER));
     assert!(has_join_request(&outputs_after), "{outputs_after:?}");
 }
 
@@ -185,7 +187,7 @@ fn only_current_contact_address_merges_clusters() {
         node.handle_resolved(now, &contact, &resolutions[0]);
         let link = next_dial(&mut node).unwrap();
         node.handle_resolved(node.now, &contact, &resolutions[1]);
-        let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+        let outputs_after = accept_dial(&mut node, link, "10", 9, Some(OTHER));
         assert_eq!(
             has_join_request(&outputs_after),
             is_joined,
@@ -211,7 +213,7 @@ fn reused_address_of_live_member_is_not_rejoined() {
         outputs(node).iter().find_map(is_open)
     };
     let link = dial(&mut node).expect("it may have been started again");
-    let outputs_after = accept_dial(&mut node, link, ("10", 9, Some(OTHER)));
+    let outputs_after = accept_dial(&mut node, link, "10", 9, Some(OTHER));
     assert!(!has_join_request(&outputs_after));
     assert!(matches!(
         events(outputs_after)[..],
@@ -288,8 +290,8 @@ fn cluster_merge_keeps_older_origin() {
                 .joining
                 .cluster
                 .observe_cluster(&mut context, origin, contact);
-            let stays = parts.joining.cluster().origin;
-            (stays, events(outputs(&mut node)).len())
+            let kept = parts.joining.cluster().origin;
+            (kept, events(outputs(&mut node)).len())
         };
         observe(ours, None);
         assert_eq!(observe(theirs, Some(addr(3))), (Some(OURS), 1));
@@ -312,7 +314,7 @@ fn first_contact_point_sets_cluster_origin() {
     assert_eq!(
         cluster.origin_for_join(later, None),
         founded,
-        "all that come are told the same"
+        "all joiners get the same origin"
     );
     assert_eq!(
         cluster.origin_for_join(later, Some(OTHER)),

@@ -28,7 +28,7 @@ fn handed_over() -> (Membership, LinkId) {
         },
     ] = outputs(&mut node)[..]
     else {
-        panic!("dialled at once");
+        panic!("dialed at once");
     };
     assert_eq!(to, addr(4));
     let opened = OpenedLink {

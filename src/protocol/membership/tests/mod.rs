@@ -73,7 +73,7 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
 fn tls_node() -> Membership {
     let mut node = node(Some([9; 32]));
     let Output::SignIdentity(claims) = node.poll_output() else {
-        panic!("a TLS node first has its introduction signed");
+        panic!("a TLS node first has its identity signed");
     };
     let signed_identity = SignedIdentity {
         claims,
@@ -218,15 +218,19 @@ fn join_verdict_depends_on_existing_record() {
         origin: None,
     };
     let rows: [(&str, Option<MemberRecord>, JoinVerdict); 6] = [
-        ("nothing is held", None, Proceed),
-        ("the same life heals", Some(record("2", 2, 100)), Proceed),
+        ("the id is unknown", None, Proceed),
         (
-            "an older life at the same address restarted",
+            "the same generation rejoins",
+            Some(record("2", 2, 100)),
+            Proceed,
+        ),
+        (
+            "an older generation at the same address restarted",
             Some(record("2", 2, 99)),
             Proceed,
         ),
         (
-            "an older life elsewhere is asked first",
+            "an older generation elsewhere is asked first",
             Some(record("2", 3, 99)),
             CheckOldAddress(OldAddressCheck {
                 addr: addr(3),
@@ -235,12 +239,12 @@ fn join_verdict_depends_on_existing_record() {
             }),
         ),
         (
-            "a later life is held: come back with a higher generation",
+            "a later generation is known: retry with a higher generation",
             Some(record("2", 2, 101)),
             Retry(Generation::new(102)),
         ),
         (
-            "the same generation elsewhere is another life",
+            "the same generation elsewhere is another process",
             Some(record("2", 3, 100)),
             Retry(Generation::new(101)),
         ),
