@@ -118,7 +118,8 @@ pub enum AdmissionAction {
         link: LinkId,
         /// The peer.
         peer: PeerInfo,
-        /// The purpose, which is [`LinkPurpose::Join`], [`LinkPurpose::Member`] or [`LinkPurpose::Messages`].
+        /// The purpose, which is [`LinkPurpose::Join`], [`LinkPurpose::Member`] or
+        /// [`LinkPurpose::Messages`].
         purpose: LinkPurpose,
     },
     /// Asks the parent whether to accept a peer that says it is a member. The view must have the
@@ -215,7 +216,8 @@ pub enum JoinOutcome {
         /// The delay before another attempt.
         after: Duration,
     },
-    /// This node is a member. [`AdmissionAction::Authenticated`] has reported the connection just before.
+    /// This node is a member. [`AdmissionAction::Authenticated`] has reported the connection just
+    /// before.
     Joined,
     /// The address is this node's own. This is not a failure.
     OwnAddress,

@@ -18,8 +18,8 @@ pub(super) struct AdmissionState {
     pub(super) actions: VecDeque<AdmissionAction>,
 }
 
-/// [`AdmissionState`] during one call. The parts can queue actions, but only admission itself changes the
-/// identity of this node.
+/// [`AdmissionState`] during one call. The parts can queue actions, but only admission itself
+/// changes the identity of this node.
 #[derive(Debug)]
 pub(super) struct AdmissionContext<'a> {
     pub(super) now: Timestamp,

@@ -63,8 +63,8 @@ impl AuthenticatedLink {
 /// A change of a connection, which the driver reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkChange {
-    /// The peer or the network closed it. The code is [`RefusalCode::Unreachable`] if the reason is not
-    /// known. The driver does not report connections that admission asked it to close.
+    /// The peer or the network closed it. The code is [`RefusalCode::Unreachable`] if the reason is
+    /// not known. The driver does not report connections that admission asked it to close.
     Closed(RefusalCode),
     /// The peer's host has closed it (FIN), but the peer has not sent `Bye`.
     Ended,

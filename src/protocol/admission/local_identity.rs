@@ -158,8 +158,8 @@ impl LocalIdentity {
         }
     }
 
-    /// Validates the hello of a peer that is not authenticated yet. Returns the first error. The
-    /// flag is true if the hello is this node's own, because this node has dialed itself.
+    /// Validates the hello of a peer that is not authenticated yet. Returns the first error.
+    /// `is_own` is true if the hello is this node's own, because this node has dialed itself.
     pub(super) fn check_hello(
         &self,
         channel: &LinkSecurity,

@@ -314,7 +314,8 @@ impl Admission {
 
 // Commands about connections.
 impl Admission {
-    /// Dials a member. [`AdmissionAction::Authenticated`] or [`AdmissionAction::DialFailed`] follows.
+    /// Dials a member. [`AdmissionAction::Authenticated`] or [`AdmissionAction::DialFailed`]
+    /// follows.
     pub fn dial_member(&mut self, now: Timestamp, id: &MemberId, addr: SocketAddr) -> LinkId {
         let task = LinkTask::Member(id.clone());
         self.links.dial(&mut self.state.context(now), addr, task)

@@ -1,8 +1,8 @@
 //! [`JoinToken`] is a secret that the nodes of a cluster share. It is the second factor of a join.
 //!
 //! No node sends it. Instead, each end proves with HMAC-SHA-256 that it has the token. The proof
-//! covers a statement about one end of one connection (`docs/reference/protocol.md`, "The token"), so it is
-//! not valid for any other connection.
+//! covers a statement about one end of one connection (`docs/reference/protocol.md`, "The token"),
+//! so it is not valid for any other connection.
 
 use std::fmt;
 use std::sync::Arc;

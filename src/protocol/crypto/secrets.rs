@@ -1,5 +1,5 @@
-//! [`Seed`] and [`SecretGenerator`] derive all secrets and random seeds from 32 bytes that the driver
-//! provides.
+//! [`Seed`] and [`SecretGenerator`] derive all secrets and random seeds from 32 bytes that the
+//! driver provides.
 //!
 //! The n-th secret is `HMAC-SHA-256(seed, label | 0x00 | n)`, with n in eight bytes, big endian. No
 //! secret reveals another one or the seed. The same seed gives the same secrets in the same order,

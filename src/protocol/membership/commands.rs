@@ -37,7 +37,8 @@ impl Membership {
     }
 
     /// Finds out whether joins through these addresses would succeed, without joining.
-    /// [`Output::DryRunFinished`] has each result. From now on, no other node can join through this one.
+    /// [`Output::DryRunFinished`] has each result. From now on, no other node can join through this
+    /// one.
     pub fn dry_run(&mut self, now: Timestamp, addrs: Vec<SocketAddr>) {
         self.now = now;
         self.parts.joining.dry_run(addrs);
@@ -212,8 +213,8 @@ impl Membership {
 
     /// Makes all live members connect to each other, including this node, to test whether they
     /// reach and trust each other. If there is a `chain`, all live members check instead whether
-    /// they would trust these certificates of this node. [`Output::ConnectivityChecked`] has the result, after
-    /// twenty seconds at the latest.
+    /// they would trust these certificates of this node. [`Output::ConnectivityChecked`] has the
+    /// result, after twenty seconds at the latest.
     ///
     /// # Errors
     ///

@@ -1,5 +1,5 @@
-//! [`MembershipContext`] is the state that the parts of [`Membership`](super::Membership) borrow for the
-//! length of a call.
+//! [`MembershipContext`] is the state that the parts of [`Membership`](super::Membership) borrow
+//! for the length of a call.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! [`DatagramCodec`] checks received datagrams, and adds header and tag to sent ones. A body is used
-//! only if all of this is true:
+//! [`DatagramCodec`] checks received datagrams, and adds header and tag to sent ones. A body is
+//! used only if all of this is true:
 //!
 //! 1. The datagram belongs to this protocol, to this cluster and to the same TLS mode, with or
 //!    without TLS.

@@ -127,8 +127,8 @@ impl Acceptor {
         echo: Option<[u8; 32]>,
     ) -> Result<(), RefusalCode> {
         let pending = self.pending.get(&join).ok_or(RefusalCode::NotPending)?;
-        // A dial-back can outlive its join, and the joiner chooses the join id. So a later join with
-        // that id may advertise another address, of which this connection proves nothing.
+        // A dial-back can outlive its join, and the joiner chooses the join id. So a later join
+        // with that id may advertise another address, of which this connection proves nothing.
         if pending.stage != PendingJoinStage::DialingBack(link) {
             return Err(RefusalCode::NotPending);
         }

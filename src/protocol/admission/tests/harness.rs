@@ -323,8 +323,8 @@ impl AdmissionNetwork {
         }
     }
 
-    /// Opens a connection that belongs to no node. [`AdmissionNetwork::frames`] has the frames that are sent
-    /// on it.
+    /// Opens a connection that belongs to no node. [`AdmissionNetwork::frames`] has the frames that
+    /// are sent on it.
     pub(super) fn open_unauthenticated(&mut self, to: usize, source: IpAddr) -> LinkId {
         let link = self.next_accepted_link(to);
         let peer = SocketAddr::new(source, 40_000);

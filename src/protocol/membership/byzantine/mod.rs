@@ -1,5 +1,6 @@
-//! [`ByzantineNode`] is a member that breaks the rules, with its own valid keys. Tests of several nodes
-//! use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable that.
+//! [`ByzantineNode`] is a member that breaks the rules, with its own valid keys. Tests of several
+//! nodes use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable
+//! that.
 
 mod detection;
 mod gossip_keys;

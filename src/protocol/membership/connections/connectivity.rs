@@ -1,5 +1,5 @@
-//! [`ConnectivityCheck`] makes all members connect to each other, to test whether they reach and trust each
-//! other.
+//! [`ConnectivityCheck`] makes all members connect to each other, to test whether they reach and
+//! trust each other.
 //!
 //! ```text
 //! requester A          every member X                    every other member Y

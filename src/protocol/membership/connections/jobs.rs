@@ -1,4 +1,5 @@
-//! [`ConnectionWork`] is unfinished work on a connection. [`PeerJob`] is a job that waits for a connection.
+//! [`ConnectionWork`] is unfinished work on a connection. [`PeerJob`] is a job that waits for a
+//! connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +27,9 @@ pub(in crate::membership) enum PeerJob {
     PeerCheck(u64),
 }
 
-/// The work on a connection. [`PeerConnections::next_unfinished`](super::PeerConnections::next_unfinished)
-/// returns the unfinished work of a closed connection.
+/// The work on a connection.
+/// [`PeerConnections::next_unfinished`](super::PeerConnections::next_unfinished) returns the
+/// unfinished work of a closed connection.
 #[derive(Debug)]
 pub(in crate::membership) enum ConnectionWork {
     /// The contact point at the other end has accepted this node, and sends its view.

@@ -8,9 +8,10 @@
 //!                                                                └─> Close
 //! ```
 //!
-//! [`PeerConnections`] still has an entry for it, and closes it when the other end is no longer a live
-//! member. This happens when the member dies, leaves or starts a new generation, when this node
-//! stops trusting it, or when its certificate expires (`docs/reference/protocol.md`, "Message connections").
+//! [`PeerConnections`] still has an entry for it, and closes it when the other end is no longer a
+//! live member. This happens when the member dies, leaves or starts a new generation, when this
+//! node stops trusting it, or when its certificate expires (`docs/reference/protocol.md`, "Message
+//! connections").
 
 use super::{LinkUse, MembershipContext, PeerConnections};
 use crate::admission::{LinkId, PeerInfo};

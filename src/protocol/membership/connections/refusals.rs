@@ -1,5 +1,5 @@
-//! [`RefusalCounters`] counts refusals by reason, and stores the last one of each. There is no list of all
-//! refusals, because any node can cause as many as it wants.
+//! [`RefusalCounters`] counts refusals by reason, and stores the last one of each. There is no list
+//! of all refusals, because any node can cause as many as it wants.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

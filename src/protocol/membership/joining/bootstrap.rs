@@ -1,5 +1,6 @@
 //! [`Bootstrap`] does the rounds in which a node that is alone dials its contact points. It also
-//! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`, "Refusals").
+//! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`,
+//! "Refusals").
 //!
 //! A round resolves every contact point again, and tries each address once. It ends when each
 //! address has a result. Between rounds, the node backs off exponentially.

@@ -1,5 +1,5 @@
-//! [`JoinCoordinator`] finds the cluster of this node, and lets other nodes join (`docs/reference/protocol.md`,
-//! "Connections and joining").
+//! [`JoinCoordinator`] finds the cluster of this node, and lets other nodes join
+//! (`docs/reference/protocol.md`, "Connections and joining").
 //!
 //! | module | owns |
 //! |---|---|

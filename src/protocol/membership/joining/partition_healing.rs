@@ -392,8 +392,8 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], n))
     }
 
-    /// Lets the members 1 to `count` die, one each second. If `dials_early` is true, this node makes
-    /// early attempts for all of them, otherwise for none.
+    /// Lets the members 1 to `count` die, one each second. If `dials_early` is true, this node
+    /// makes early attempts for all of them, otherwise for none.
     fn after_deaths(count: u16, dials_early: bool) -> (PartitionHealer, Timestamp) {
         let mut rng = Pcg64::seed_from_u64(7);
         let mut healer = PartitionHealer::new(NOW);

@@ -158,8 +158,8 @@ impl ContentFetcher {
     }
 
     /// Begins a request on a connection, and returns the contents to ask for. Contents from this
-    /// member's records come first. With [`FetchPolicy::AnyMember`], all others without a request follow.
-    /// Returns nothing if a request already runs there, or if nothing is missing.
+    /// member's records come first. With [`FetchPolicy::AnyMember`], all others without a request
+    /// follow. Returns nothing if a request already runs there, or if nothing is missing.
     pub(in crate::membership) fn request(
         &mut self,
         context: &MembershipContext<'_>,

@@ -1,6 +1,6 @@
-//! [`AttackCluster`] runs three nodes in memory and virtual time, and checks what the honest ones send.
-//! The attacker is a correct node too, so that it passes handshakes and joins. A test replaces its
-//! frames on their way, or adds others.
+//! [`AttackCluster`] runs three nodes in memory and virtual time, and checks what the honest ones
+//! send. The attacker is a correct node too, so that it passes handshakes and joins. A test
+//! replaces its frames on their way, or adds others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
