@@ -1,8 +1,8 @@
-//! Know which nodes of a cluster are up, and prove who they are.
+//! Cluster membership with SWIM failure detection and TLS 1.3 authentication.
 //!
 //! Every node is client and server at once. Either all TCP connections between nodes have TLS 1.3,
 //! or none has. A node with another setting is refused, and both sides log the reason. Nodes detect
-//! failures with SWIM and Lifeguard, and send news by UDP gossip.
+//! failures with SWIM and Lifeguard, and spread updates by UDP gossip.
 //!
 //! # A first cluster
 //!
@@ -12,7 +12,7 @@
 //!
 //! `testing::node` is for tests and first steps. In production, use [`Node::builder`].
 //!
-//! # The life of a node
+//! # The lifecycle of a node
 //!
 //! 1. [`Node::builder`] takes settings one by one, and [`Node::start`] takes a whole
 //!    [`NodeConfig`]. A [`StartError`] explains a problem with settings, files or ports. Nothing
@@ -20,14 +20,13 @@
 //! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, and
 //!    [`Node::wait_until`] waits for more of them.
 //! 3. [`Node::live`] returns the members to which you can give work, and [`Node::watch`] each newer
-//!    view. [`Node::events`] returns all events. [`Node::quorum`] says whether the node is with
-//!    the majority.
+//!    view. [`Node::events`] returns all events. [`Node::quorum`] returns the quorum status.
 //! 4. [`Node::messenger`] sends messages to other members and opens streams to them.
 //! 5. Call [`Node::leave`] last in `main`. It waits until the others know that this node has left.
 //!
-//! A member that does not answer is first *suspect*. If it does not refute this in time, it is
-//! *dead*. A member that was only cut off is found again when the network works again. A member
-//! that dies and returns repeatedly is also marked as *unstable*.
+//! A member that does not ack a probe is first *suspect*. If it does not refute this in time, it is
+//! *dead*. A member that was only partitioned rejoins when the partition heals. A member that dies
+//! and returns repeatedly is also marked as *flapping*.
 //!
 //! # Metadata
 //!
@@ -50,8 +49,8 @@
 //! # }
 //! ```
 //!
-//! Certificates from a secret manager go into [`TlsConfig::inline`]. Both ends prove who they
-//! are before a connection carries data.
+//! Certificates from a secret manager go into [`TlsConfig::inline`]. Both peers authenticate before
+//! a connection carries data.
 //!
 //! # Without tokio
 //!
@@ -81,9 +80,9 @@
 //!
 //! # For maintainers
 //!
-//! This package has the commands of the binary, one file each in `src/cli`, and `src/testing.rs`.
-//! Everything else comes from the packages below `src`. `ARCHITECTURE.md` is their map. The tests
-//! in `tests/it` use this package as its users do: `cargo test -p phalanx`.
+//! This package has the commands of the binary, one module each in `src/cli/commands`, and
+//! `src/testing.rs`. Everything else comes from the packages below `src`. `ARCHITECTURE.md` is
+//! their map. The tests in `tests/it` use this package as its users do: `cargo test -p phalanx`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -221,7 +220,8 @@ pub mod options {
     pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};
 }
 
-/// Tests of your program on a simulated network, in virtual time: [`for_each_seed`](simulation::for_each_seed).
+/// Tests of your program on a simulated network, in virtual time:
+/// [`for_each_seed`](simulation::for_each_seed).
 #[cfg(feature = "simulation")]
 pub mod simulation {
     #[doc(inline)]

@@ -1,8 +1,8 @@
 //! Clusters for tests, with newly created certificates.
 //!
 //! The nodes run in the process of the test. Everything else is as in production: sockets on
-//! loopback, TLS 1.3 and the whole protocol. Only the timings are shorter ([`SwimConfig::local`]), so
-//! that a test sees a death within a second.
+//! loopback, TLS 1.3 and the whole protocol. Only the timings are shorter ([`SwimConfig::local`]),
+//! so that a test sees a death within a second.
 //!
 //! ```toml
 //! [dev-dependencies]
@@ -11,7 +11,7 @@
 //!
 //! ```
 //! #[tokio::test]
-//! async fn the_others_hear_of_a_death() {
+//! async fn members_detect_crash() {
 //!     let nodes = phalanx::testing::cluster(3).await;
 //!     nodes[2].abort().await;
 //!     // …
@@ -28,8 +28,8 @@
 //! use phalanx::testing;
 //!
 //! let mut nodes = testing::cluster(3).await;
-//! let newcomer = testing::node("4").contact_point(nodes[0].addr());
-//! nodes.push(newcomer.metadata("zone", "b").start().await?);
+//! let joiner = testing::node("4").contact_point(nodes[0].addr());
+//! nodes.push(joiner.metadata("zone", "b").start().await?);
 //! testing::wait_converged(&nodes).await;
 //! # Ok(())
 //! # }
@@ -49,7 +49,7 @@ pub use phalanx_trust::{DevCertificates, DevNodeFiles};
 static CERTIFICATES: LazyLock<DevCertificates> =
     LazyLock::new(|| DevCertificates::new(wall_clock()).expect("keys can be generated"));
 
-/// The longest wait for nodes that should know each other. Only a fault or a stopped node takes so
+/// The timeout for the views of all nodes to converge. Only a fault or a stopped node takes so
 /// long.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 

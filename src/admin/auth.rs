@@ -1,7 +1,7 @@
-//! [`Authorizer`]: decides which requests are answered.
+//! [`Authorizer`]: authorizes the requests to the management port.
 //! | path | allowed clients |
 //! |---|---|
-//! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the answer is only a status |
+//! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the response is only a status |
 //! | `/` | all, because the page has no data. It asks the user for the token |
 //! | `/metrics`, `/actuator/prometheus` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
 //! | the rest | clients with the token |
@@ -27,7 +27,7 @@ use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::ClientHandshakeFailure;
 
-/// The paths that are always answered.
+/// The paths of health probes, which need no credentials.
 const PROBE_PATHS: [&str; 7] = [
     "/startup",
     "/ready",
@@ -39,10 +39,10 @@ const PROBE_PATHS: [&str; 7] = [
 ];
 /// The dashboard.
 const DASHBOARD_PATH: &str = "/";
-/// The paths that are always answered if the configuration allows it.
+/// The paths of the metrics, which the configuration can make public.
 const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
 
-/// Decides which requests are answered.
+/// Authorizes requests by token, client certificate, `Host` and `Origin`.
 #[derive(Debug)]
 pub(super) struct Authorizer {
     token: RwLock<Option<JoinToken>>,
@@ -63,7 +63,7 @@ pub(super) struct AccessPolicy {
 }
 
 impl AccessPolicy {
-    /// Returns the policy for the addresses on which the management port and the port for metrics
+    /// Returns the policy for the addresses on which the management port and the metrics port
     /// listen. The address of a client does not count, because a proxy can connect from loopback.
     pub(super) fn new(
         config: &AdminConfig,
@@ -82,7 +82,7 @@ impl AccessPolicy {
     }
 }
 
-/// The client, as far as the connection shows it.
+/// What the connection reveals about the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ClientInfo {
     /// True if it has a certificate of a CA in `management.server.ssl.trustCertificate`.
@@ -103,7 +103,7 @@ pub(super) enum DenyReason {
 }
 
 impl Authorizer {
-    /// Creates a guard. `hosts` are the known host names, in addition to IP addresses and
+    /// Creates an authorizer. `hosts` are the known host names, in addition to IP addresses and
     /// `localhost`.
     pub(super) fn new(
         token: Option<JoinToken>,
@@ -126,7 +126,7 @@ impl Authorizer {
         *self.token.write().unwrap_or_else(PoisonError::into_inner) = Some(token);
     }
 
-    /// Decides whether a request is answered.
+    /// Authorizes a request.
     pub(super) fn authorize(
         &self,
         client: ClientInfo,
@@ -158,7 +158,7 @@ impl Authorizer {
             return Err(DenyReason::ForeignHost);
         }
         let mut origins = headers.get_all(ORIGIN).iter();
-        // Browsers send this header also in requests without an origin, such as those for pictures.
+        // Browsers send this header also in requests without an origin, such as those for images.
         let site = headers.get("sec-fetch-site");
         let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
         let mode = headers.get("sec-fetch-mode");
@@ -200,8 +200,8 @@ impl Authorizer {
     }
 }
 
-/// Returns whether the request has the token. It compares proofs instead of tokens, so that the
-/// time does not depend on the token.
+/// Returns whether the request has the token. It compares MACs instead of tokens, so that the
+/// comparison takes constant time.
 fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
     let presented = headers
         .get(AUTHORIZATION)
@@ -216,7 +216,7 @@ fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
 impl DenyReason {
     pub(super) const ALL: [Self; 3] = [Self::ForeignHost, Self::ForeignOrigin, Self::NoToken];
 
-    /// Returns the status of the answer, the label of the metric, and the mistake of the client.
+    /// Returns the HTTP status, the metric label, and the explanation for the client.
     pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
         match self {
             Self::ForeignHost => (
@@ -278,7 +278,7 @@ mod tests {
         Named,
         /// Requires no token.
         Open,
-        /// Requires a token for everything except metrics.
+        /// Requires a token foreverything except metrics.
         Public,
         /// Requires a token.
         Token,
@@ -356,7 +356,7 @@ mod tests {
         }
     }
 
-    /// This includes the combinations that a node refuses at its start.
+    /// This includes the combinations that a node rejects at startup.
     #[test]
     fn access_is_denied_unless_granted() {
         let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];

@@ -11,7 +11,7 @@ use phalanx_config::ReloadableConfig;
 use phalanx_node::Node;
 use phalanx_trust::ClientHandshakeFailure;
 
-/// The most open streams of events.
+/// The maximum number of open event streams.
 pub(super) const STREAMS_MAX: usize = 256;
 
 /// The state that all handlers share.
@@ -21,7 +21,7 @@ pub(super) struct AdminState {
     pub(super) event_log: EventLog,
     pub(super) config: Arc<ReloadableConfig>,
     pub(super) rejections: RejectionCounts,
-    /// The free places for streams of events.
+    /// The permits for event streams.
     pub(super) streams: Arc<Semaphore>,
 }
 
@@ -37,7 +37,7 @@ impl AdminState {
         }
     }
 
-    /// Returns the number of open streams of events.
+    /// Returns the number of open event streams.
     pub(super) fn streams_open(&self) -> usize {
         STREAMS_MAX - self.streams.available_permits()
     }
@@ -48,7 +48,7 @@ impl AdminState {
 pub(super) struct RejectionCounts(Mutex<BTreeMap<&'static str, u64>>);
 
 impl RejectionCounts {
-    /// The reason for clients that found no free place.
+    /// The reason for connections that exceeded the connection limit.
     pub(super) const BUSY: &str = "busy";
 
     /// Counts a refused request. Returns the number so far.
@@ -66,7 +66,7 @@ impl RejectionCounts {
     }
 
     /// Counts and logs a refused request. It logs the first, the second, the fourth and so on,
-    /// because the client probably tries again and again.
+    /// because the client probably retries.
     pub(super) fn log_rejection(&self, fault: ClientHandshakeFailure, client: Option<IpAddr>) {
         let ClientHandshakeFailure { cause, remedy } = fault;
         let times = self.increment(cause);

@@ -1,10 +1,10 @@
-//! [`EventLog`]: keeps the last events for late readers.
+//! [`EventLog`]: buffers recent events, so that clients can resume a stream.
 //!
 //! One task reads the node's events, and stores the text that all readers get. A reader has only a
-//! place in this list, so a hundred readers cost the node no more than one.
+//! position in this log, so a hundred readers cost the node no more than one.
 //!
-//! Strangers can cause refusals. Therefore refusals are stored separately, and cannot replace other
-//! events.
+//! Unauthenticated peers can cause refusals. Therefore refusals have a separate limit, and cannot
+//! evict other events.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,9 +17,9 @@ use phalanx_gossip::event::Event;
 use phalanx_node::{EventStream, Node, StreamItem};
 use phalanx_time::Timestamp;
 
-/// The most stored events, without refusals.
+/// The maximum number of buffered events, not counting refusals.
 const EVENTS_MAX: usize = 1_024;
-/// The most stored refusals.
+/// The maximum number of buffered refusals.
 const REFUSALS_MAX: usize = 256;
 
 /// The last events of a node.
@@ -34,7 +34,7 @@ pub(super) struct EventLog {
 #[derive(Debug, Default)]
 struct EventBuffer {
     events: VecDeque<Arc<EventLogEntry>>,
-    /// Up to this number, events may be missing that are not refusals.
+    /// Events other than refusals may be missing up to this sequence number.
     lost_through: u64,
 }
 
@@ -47,12 +47,12 @@ pub(super) struct EventLogEntry {
     pub(super) json: String,
 }
 
-/// The events after a place.
+/// The events after a sequence number.
 #[derive(Debug)]
 pub(super) enum Backlog {
     /// These events. The list may be empty.
     Entries(Vec<Arc<EventLogEntry>>),
-    /// Some events are lost. This is the number of all events.
+    /// Some events were evicted. The value counts all events after the sequence number.
     Lagged(u64),
 }
 
@@ -78,19 +78,20 @@ impl EventLog {
         }
     }
 
-    /// Returns the id of the event with this number.
+    /// Returns the id of the event with this sequence number.
     pub(super) fn id(&self, seq: u64) -> String {
         format!("{}-{seq}", self.generation)
     }
 
-    /// Returns the number of the event with this id, or `None` if it is not from this process.
+    /// Returns the sequence number of the event with this id, or `None` if it is not from this
+    /// process.
     pub(super) fn parse_id(&self, id: &str) -> Option<u64> {
         let (generation, seq) = id.split_once('-')?;
         let seq = seq.parse().ok()?;
         (generation.parse() == Ok(self.generation) && seq <= self.last()).then_some(seq)
     }
 
-    /// Returns the number of the last event.
+    /// Returns the sequence number of the last event.
     pub(super) fn last(&self) -> u64 {
         *self.last.borrow()
     }
@@ -100,8 +101,8 @@ impl EventLog {
         self.buffer().after(0)
     }
 
-    /// Returns the events after this number. Refusals are in the list only as far as they are
-    /// stored.
+    /// Returns the events after this sequence number. Refusals are in the list only as far as they
+    /// are stored.
     pub(super) fn after(&self, seq: u64) -> Backlog {
         let buffer = self.buffer();
         if seq < buffer.lost_through {
@@ -111,7 +112,7 @@ impl EventLog {
         }
     }
 
-    /// Waits for an event after this number. If the node has ended, this waits for ever.
+    /// Waits for an event after this sequence number. If the node has ended, this waits forever.
     pub(super) async fn wait_after(&self, seq: u64) {
         let mut last = self.last.subscribe();
         let _ = last.wait_for(|last| *last > seq).await;

@@ -4,9 +4,9 @@
 //! | module | owns |
 //! |---|---|
 //! | `api` | the paths, and the OpenAPI document |
-//! | `responses` | the JSON answers |
+//! | `responses` | the JSON response bodies |
 //! | `dashboard` | the dashboard |
-//! | `auth` | the token, and other rules for clients |
+//! | `auth` | authorization of requests |
 //! | `server`, `tls` | ports, connections, limits, and the certificate of the port |
 //! | `event_log` | the last events |
 //! | `metrics` | the metrics |
@@ -22,10 +22,10 @@
 //!   logs a warning.
 //! * It runs in its own thread. Therefore clients can delay the node only as much as another
 //!   process can.
-//! * Connections, streams of events, requests and waits have limits.
+//! * Connections, event streams, requests and waits have limits.
 //!
-//! Run the tests with `cargo test -p phalanx-admin`. `tests/scripts/schemathesis.sh` tests the server
-//! against its own OpenAPI document.
+//! Run the tests with `cargo test -p phalanx-admin`. `tests/scripts/schemathesis.sh` tests the
+//! server against its own OpenAPI document.
 
 mod api;
 mod auth;
@@ -70,7 +70,7 @@ use tls::AdminCertificate;
 
 /// The name of the token in the log.
 const TOKEN_DESCRIPTION: &str = "the token of the management server";
-/// The longest time for resolving the name of the address.
+/// The timeout for resolving the bind address.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The management port could not be opened. No port stays open.
@@ -144,10 +144,10 @@ impl From<TokenLoadError> for AdminError {
     }
 }
 
-/// The management port, which is open, but does not answer yet.
+/// The HTTP server of the management port. It is bound, but does not serve requests yet.
 #[derive(Debug)]
 pub struct AdminServer {
-    /// The port for everything, and the port for metrics only.
+    /// The port foreverything, and the metrics port only.
     listeners: [Option<(TcpListener, SocketAddr)>; 2],
     authorizer: Authorizer,
     /// The source of the token, and the token.
@@ -203,23 +203,23 @@ impl AdminServer {
         })
     }
 
-    /// Returns the address of the management port, or `None` if there is only a port for metrics.
+    /// Returns the address of the management port, or `None` if there is only a metrics port.
     #[must_use]
     pub fn addr(&self) -> Option<SocketAddr> {
         let (_, addr) = self.listeners[0].as_ref()?;
         Some(*addr)
     }
 
-    /// Returns the address of the port for metrics only, if there is one.
+    /// Returns the address of the metrics port only, if there is one.
     #[must_use]
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
         let (_, addr) = self.listeners[1].as_ref()?;
         Some(*addr)
     }
 
-    /// Answers requests about `node` until the returned future is dropped. [`Node::start_with_events`]
-    /// returns the `events`. For a node that was configured in code, use
-    /// [`ReloadableConfig::default`]. `examples/dashboard.rs` is a whole program.
+    /// Serves requests about `node` until the returned future is dropped.
+    /// [`Node::start_with_events`] returns the `events`. For a node that was configured in code,
+    /// use [`ReloadableConfig::default`]. `examples/dashboard.rs` is a whole program.
     pub async fn serve(
         self,
         node: Node,
@@ -233,7 +233,7 @@ impl AdminServer {
     }
 }
 
-/// Returns the rules for clients: the token, and the allowed host names.
+/// Builds the authorizer from the token and the allowed host names.
 fn build_authorizer(
     config: &AdminConfig,
     policy: AccessPolicy,
@@ -248,8 +248,8 @@ fn build_authorizer(
     Authorizer::new(token, policy, hosts, certificate.is_some())
 }
 
-/// Opens a port if it is wanted, unless other machines could reach it without a token. The settings
-/// are those of its host and its number.
+/// Binds `endpoint`, if there is one. Fails if other machines could reach it without credentials.
+/// Errors name the setting of the host or of the port.
 async fn listen(
     endpoint: Option<(&str, u16)>,
     [host_setting, port_setting]: [&'static str; 2],

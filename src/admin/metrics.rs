@@ -62,8 +62,7 @@ mod tests {
     use super::*;
     use crate::doc_tables::assert_doc_table;
 
-    /// After a change of the table, `UPDATE_DOCS=1 cargo test the_page_of_metrics` updates the
-    /// page.
+    /// After a change of the table, `UPDATE_DOCS=1 cargo test docs` updates the page.
     #[test]
     fn metrics_docs_list_every_metric() {
         assert_doc_table("docs/reference/metrics.md", "metrics", &table());

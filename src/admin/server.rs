@@ -1,4 +1,4 @@
-//! Accepts, secures and serves connections, within limits.
+//! Accepts connections, runs the TLS handshake, and serves HTTP, with limits and timeouts.
 //!
 //! The server has its own thread, so its clients cannot delay the node. Only copying a view takes a
 //! moment of the node's time.
@@ -33,20 +33,20 @@ use phalanx_node::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, PendingHan
 use phalanx_node::{AdminHandle, EventStream};
 use phalanx_trust::ClientHandshakeFailure;
 
-/// The most open connections. A further one closes another connection of the client that has the
-/// most. Therefore no client can keep the server from answering health checks.
+/// The maximum number of open connections. A further one evicts a connection of the client that has
+/// the most. Therefore no client can keep the server from answering health checks.
 const CONNECTIONS_MAX: usize = 512;
-/// The longest time for a TLS handshake.
+/// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest time for the head of a request, and the longest idle time of a connection.
+/// The timeout for reading a request head. It is also the idle timeout of a connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest time in which a client does not read, although there is data for it.
+/// The timeout for a client that does not read pending data.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest head of a request, in bytes.
+/// The maximum size of a request head, in bytes.
 const HEAD_LEN_MAX: usize = 16 * 1024;
 /// The first byte of every TLS connection (RFC 8446 §5.1).
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The pause after the system could not accept a connection.
+/// The delay after `accept` has failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves in another thread until the returned future is dropped. `events` has all events since the
@@ -77,7 +77,7 @@ pub(super) async fn serve(
                 .fallback_service(router),
             None => router,
         };
-        // The socket belongs to the event queue of the other thread, so it is registered again.
+        // The socket belongs to the reactor of the other runtime, so it is registered again.
         ports.push((listener.into_std()?, router));
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -160,8 +160,8 @@ async fn accept(
     }
 }
 
-/// Serves a connection until it ends. Returns the client's mistake if the client gets no answer,
-/// and an operator can correct the mistake.
+/// Serves a connection until it ends. Returns an error if the client gets no response because of a
+/// misconfiguration that an operator can correct.
 async fn serve_connection(
     stream: TcpStream,
     from: IpAddr,

@@ -63,8 +63,8 @@ impl AdminCertificate {
         self.current.subscribe()
     }
 
-    /// Loads changed files forever. If new files have errors, it logs them and keeps the old
-    /// certificate.
+    /// Polls the files and reloads them when they change. If new files have errors, it logs them
+    /// and keeps the old certificate.
     pub(super) async fn watch(mut self) {
         let mut last_error = String::new();
         loop {
@@ -91,8 +91,8 @@ impl AdminCertificate {
                 }
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
-                    // Wrong files are read again each time, because they may become right without a
-                    // change.
+                    // Invalid files are retried at each poll, because they may become valid without
+                    // a change.
                     if error != last_error {
                         tracing::error!(%error, "the management port keeps its old certificate, because the new one has an error");
                     }

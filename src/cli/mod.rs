@@ -1,5 +1,5 @@
-//! The command line, with one file for each command. Answers go to standard output, and everything
-//! else goes to standard error.
+//! The command line, with one module in `commands` for each command. Results go to standard output,
+//! and everything else goes to standard error.
 
 mod client;
 mod commands;
@@ -50,7 +50,7 @@ enum CliCommand {
     Config(commands::config::ConfigArgs),
     /// Find out why a node cannot join. With --admin: test the connections between running members.
     Doctor(commands::doctor::DoctorArgs),
-    /// Show the events of a cluster. With --follow: go on with new ones.
+    /// Show the events of a cluster. With --follow: stream new ones.
     Events(commands::events::EventsArgs),
     /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
     /// id.

@@ -13,7 +13,7 @@ use phalanx_trust::TlsConfig;
 pub struct AdminConfig {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
-    /// The port, or 0 for a free one. `None` if there is only the port for metrics.
+    /// The port, or 0 for a free one. `None` if there is only the metrics port.
     pub port: Option<u16>,
     /// Another port for `/metrics` only. With it, machines that read metrics need not reach the
     /// rest.
@@ -24,7 +24,7 @@ pub struct AdminConfig {
     pub base_path: Option<String>,
     /// True if metrics need no token.
     pub metrics_public: bool,
-    /// TLS 1.3 for every connection, or `None` for plain HTTP.
+    /// TLS 1.3 forevery connection, or `None` for plain HTTP.
     pub tls: Option<AdminTlsConfig>,
 }
 
@@ -44,8 +44,8 @@ impl AdminConfig {
         (!is_protected).then_some("management.server.token")
     }
 
-    /// Returns the setting that is missing before the port for metrics may use `ip`, or `None`.
-    /// Metrics need a token or a certificate, unless they are public.
+    /// Returns the setting that is missing before the metrics port may use `ip`, or `None`. Metrics
+    /// need a token or a certificate, unless they are public.
     #[must_use]
     pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
         let is_open = !self.metrics_public && !self.has_client_ca();
@@ -70,7 +70,7 @@ impl Default for AdminConfig {
     }
 }
 
-/// The port for metrics only.
+/// The metrics port only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsPort {
     /// The host name or IP address on which it listens, without brackets.

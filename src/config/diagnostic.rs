@@ -25,7 +25,7 @@ pub enum ConfigError {
     Syntax {
         /// The path of the file.
         file: PathBuf,
-        /// The place of the error.
+        /// The position of the error.
         at: FilePosition,
         /// The text of the parser.
         message: String,
@@ -43,7 +43,7 @@ pub enum ConfigError {
 /// An error or a warning about a setting.
 #[derive(Clone, Debug)]
 pub struct Diagnostic {
-    /// The place of the setting.
+    /// The source of the setting.
     pub source: SettingSource,
     /// The setting, or `None` for an unknown name.
     pub setting: Option<&'static SettingKey>,
@@ -92,16 +92,16 @@ fn lines(problems: &[Diagnostic]) -> String {
     lines.join("\n")
 }
 
-/// The results of reading the sources.
+/// The errors and warnings so far, and the state that later checks need.
 #[derive(Debug, Default)]
 pub(super) struct Diagnostics {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
-    /// Names that ask for TLS, but are not read.
+    /// Unknown keys that seem to enable TLS.
     pub(super) tls_typos: Vec<TlsTypo>,
-    /// The value of each name of the switch for TLS, by the index of the name.
+    /// The value of each name of the TLS switch, by the index of the name.
     pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
-    /// The place of a contact point with a join token, even if another source overrides it.
+    /// The source of a contact point with a join token, even if another source overrides it.
     pub(super) contact_token: Option<SettingSource>,
     /// True if there is a setting only for this kind of node.
     pub(super) has_own_section: bool,
@@ -109,7 +109,7 @@ pub(super) struct Diagnostics {
     pub(super) other_section: Option<SettingSource>,
 }
 
-/// A name that asks for TLS.
+/// An unknown key that seems to enable TLS.
 #[derive(Debug)]
 pub(crate) struct TlsTypo {
     pub(crate) diagnostic: Diagnostic,

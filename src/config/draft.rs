@@ -1,4 +1,4 @@
-//! [`ConfigDraft`]: the options that the settings change.
+//! [`ConfigDraft`]: the configuration while the settings are applied to it.
 
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use phalanx_gossip::member::{MemberId, Role};
@@ -6,7 +6,7 @@ use phalanx_node::NodeConfig;
 use phalanx_trust::{SystemRoots, TlsConfig};
 
 /// The options of a node and of its management port. Each row of the table of settings writes its
-/// value here, in the order of the table. `check` compares them.
+/// value here, in the order of the table. `validate` then checks them.
 #[derive(Debug)]
 pub(super) struct ConfigDraft {
     pub(super) node: NodeConfig,

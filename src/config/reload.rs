@@ -1,4 +1,4 @@
-//! [`ReloadableConfig`]: the settings of a running node, whose file can be read again.
+//! [`ReloadableConfig`]: the settings of a running node, which can be reloaded from their file.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,8 +12,8 @@ use phalanx_node::{Node, ReloadError, ReloadOutcome};
 
 /// The settings of a running node, and their file.
 ///
-/// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and no
-/// file.
+/// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and
+/// no file.
 #[derive(Debug, Default)]
 pub struct ReloadableConfig {
     location: Option<ConfigLocation>,
@@ -40,8 +40,7 @@ pub struct ConfigReloadOutcome {
     pub needs_restart: Vec<String>,
 }
 
-/// The reason why a configuration was not loaded again. The node keeps its settings and
-/// certificates.
+/// The reason why a configuration was not reloaded. The node keeps its settings and certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigReloadError {
@@ -57,8 +56,8 @@ pub enum ConfigReloadError {
 }
 
 impl ReloadableConfig {
-    /// Creates the configuration that [`load`] has read from `section`, `file` and the environment
-    /// of this process.
+    /// Creates the configuration that [`load`] read from `section`, `file` and the environment of
+    /// this process.
     #[must_use]
     #[doc(hidden)]
     pub fn new(section: Role, file: Option<&Path>, settings: Settings) -> Self {
@@ -166,7 +165,7 @@ fn is_reloadable(key: &str) -> bool {
     RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))
 }
 
-/// The beginnings of these settings below `security`.
+/// The prefixes of the reloadable settings below `security`.
 const RELOADABLE: [&str; 11] = [
     "certificateChain",
     "clientAuth",
@@ -209,8 +208,7 @@ mod tests {
         }
     }
 
-    /// A setting is reloaded if and only if it decides about the options that a running node can
-    /// change.
+    /// A setting is reloadable if and only if it changes the `TlsConfig`.
     #[test]
     fn reloadable_settings_match_tls_config_fields() {
         let before = options(&[]);

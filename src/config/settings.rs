@@ -20,7 +20,7 @@ const SHOWN_LEN_MAX: usize = 80;
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     settings: Vec<Setting>,
-    /// The keys that reject empty texts and are written without a value, each with its place.
+    /// The keys that reject empty texts and are written without a value, each with its source.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
 }
 
@@ -137,7 +137,8 @@ impl Settings {
             .collect()
     }
 
-    /// Returns these settings, but with the values of `new` for all keys that `is_selected` accepts.
+    /// Returns these settings, but with the values of `new` for all keys that `is_selected`
+    /// accepts.
     pub(super) fn with_values_from(
         mut self,
         new: &Self,
@@ -352,7 +353,7 @@ fn check_blank(blank: &RawValue, in_file: Option<&RawValue>, diagnostics: &mut D
     }
 }
 
-/// Returns the value of `text`, or the mistake and its correction.
+/// Parses `text`. An error has the message and the remedy.
 fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)> {
     if key.spec.is_secret {
         return Ok(SettingValue::Secret(text.into()));

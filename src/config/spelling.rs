@@ -1,7 +1,7 @@
 //! Converts between the spellings of a key, as Spring's relaxed binding does.
 
-/// Returns only the letters and digits, in lower case. The result is equal for a path and each
-/// spelling of its variable.
+/// Normalizes a name to its letters and digits, in lower case. The result is equal for a path and
+/// each spelling of its variable.
 pub(crate) fn normalize(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)

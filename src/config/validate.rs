@@ -1,4 +1,4 @@
-//! All checks that need more than one setting.
+//! Validation that involves more than one setting.
 
 use super::draft::ConfigDraft;
 use super::schema::{self, Setting};
@@ -34,9 +34,9 @@ const EXCLUSIVE: [[&str; 2]; 10] = [
     [".ssl.keyStore", ".ssl.certificate"],
 ];
 
-/// Adds a problem if the settings are only for the other kind of node, or if two names of the
-/// switch for TLS disagree. The environment may override a file that all nodes share, so only names
-/// are compared, not sources.
+/// Adds a problem if the settings are only for the other kind of node, or if two names of the TLS
+/// switch disagree. The environment may override a file that all nodes share, so only names are
+/// compared, not sources.
 pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
     if !diagnostics.has_own_section
         && let Some(source) = &diagnostics.other_section
@@ -128,7 +128,7 @@ struct ConfigValidator<'a> {
 }
 
 impl<'a> ConfigValidator<'a> {
-    /// Returns the setting whose path has this end.
+    /// Returns the setting whose path has this suffix.
     fn setting(&self, suffix: &str) -> &'a Setting {
         self.settings.by_suffix(suffix)
     }

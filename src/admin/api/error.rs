@@ -1,4 +1,4 @@
-//! [`ApiError`]: the answer to a request that fails.
+//! [`ApiError`]: the response to a failed request.
 
 use std::error::Error;
 
@@ -10,7 +10,7 @@ use crate::responses::ErrorView;
 use phalanx_time::ErrorChain;
 
 /// A status and an explanation, as [`ErrorView`]. The OpenAPI document has it as the default
-/// answer.
+/// response.
 #[derive(Debug)]
 pub(crate) struct ApiError(StatusCode, String);
 
@@ -19,12 +19,12 @@ impl ApiError {
         Self(status, text.into())
     }
 
-    /// Creates the answer if this node does not have the requested data.
+    /// Creates a response with status 404.
     pub(super) fn not_found(error: &dyn Error) -> Self {
         Self::new(StatusCode::NOT_FOUND, ErrorChain(error).to_string())
     }
 
-    /// Creates the answer if the request is not possible now.
+    /// Creates a response with status 409, for a request that the node's state does not allow.
     pub(super) fn conflict(error: &dyn Error) -> Self {
         Self::new(StatusCode::CONFLICT, ErrorChain(error).to_string())
     }

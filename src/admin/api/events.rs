@@ -1,9 +1,9 @@
 //! New events as server-sent events, and the last events.
 //!
 //! ```text
-//! event: snapshot    id: 1700000000000-17    data: {"id": …, "members": […]}    at first, and after `missed`
-//! event: happened    id: 1700000000000-18    data: {"id": …, "kind": "MemberSuspected", …}
-//! event: missed                              data: {"count": 3}
+//! event: snapshot    id: 1700000000000-17    data: {"id": …, "members": […]}    at first, and after `lagged`
+//! event: event        id: 1700000000000-18    data: {"id": …, "kind": "MemberSuspected", …}
+//! event: lagged                              data: {"count": 3}
 //! ```
 //!
 //! A client that sends the id of its last event, as `Last-Event-ID` or `after`, gets the later
@@ -32,7 +32,8 @@ use crate::responses::{LaggedView, RecentEventsView};
 /// The interval at which an idle stream sends a comment.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The place at which a stream goes on. If it cannot be read, the stream starts with a snapshot.
+/// The position at which a stream resumes. If it cannot be parsed, the stream starts with a
+/// snapshot.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct ResumeParams {
     /// The id of the last event that the client has. The header `Last-Event-ID`, which browsers
@@ -83,15 +84,15 @@ pub(super) async fn stream(
     Ok(SseResponse(cursor))
 }
 
-/// An open stream of events.
+/// An open event stream.
 #[derive(Debug)]
 pub(super) struct SseResponse(EventCursor);
 
-/// The state of a reader.
+/// The position of one client in the event stream.
 #[derive(Debug)]
 struct EventCursor {
     context: Arc<AdminState>,
-    /// The number of the last event that was sent.
+    /// The sequence number of the last event that was sent.
     last_seq: u64,
     pending: VecDeque<Event>,
     _permit: OwnedSemaphorePermit,

@@ -1,8 +1,8 @@
 //! The paths of the management port, and the OpenAPI document that describes them.
 //!
 //! To add a path, add it to [`routes`] and to `openapi.json`. Tests compare the paths, methods and
-//! types of both, and `tests/scripts/schemathesis.sh` compares the answers of a running node with the
-//! document.
+//! types of both, and `tests/scripts/schemathesis.sh` compares the responses of a running node with
+//! the document.
 
 mod certificates;
 mod error;
@@ -28,9 +28,9 @@ use super::dashboard;
 use crate::auth::{Authorizer, ClientInfo, DenyReason};
 use error::ApiError;
 
-/// The longest time until an answer begins. It is longer than the node waits for members.
+/// The timeout until a response begins. It exceeds the node's timeout for requests to members.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);
-/// The longest body, in bytes. The certificates of such a chain file fit into one frame.
+/// The maximum body size, in bytes. The certificates of such a chain file fit into one frame.
 const BODY_LEN_MAX: usize = 256 * 1024;
 /// The OpenAPI document.
 pub(super) const OPENAPI_DOCUMENT: &str = include_str!("../openapi.json");
@@ -44,7 +44,7 @@ pub(super) fn router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> R
     with_middleware(routes().into_iter().fold(router, add), context, authorizer)
 }
 
-/// Returns the paths of the port for metrics.
+/// Returns the router of the metrics port.
 pub(super) fn metrics_router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> Router {
     let router = Router::new()
         .route("/metrics", get(node::metrics))
@@ -52,7 +52,7 @@ pub(super) fn metrics_router(context: Arc<AdminState>, authorizer: Arc<Authorize
     with_middleware(router, context, authorizer)
 }
 
-/// Answers only requests that the guard allows, within limits.
+/// Adds authorization, the body size limit, the timeout and the fallback handlers.
 fn with_middleware(
     router: Router<Arc<AdminState>>,
     context: Arc<AdminState>,
@@ -109,7 +109,7 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AdminState>>); 27] {
     ]
 }
 
-/// Refuses requests that the guard does not allow.
+/// Rejects requests that the authorizer denies.
 async fn authorize(
     State((authorizer, context)): State<(Arc<Authorizer>, Arc<AdminState>)>,
     request: Request,
@@ -132,7 +132,7 @@ async fn authorize(
     }
 }
 
-/// Ends a request that takes too long, and forbids clients to store answers.
+/// Applies the response timeout, and forbids clients to cache responses.
 async fn limit_response(request: Request, next: Next) -> Response {
     let result = timeout(RESPONSE_TIMEOUT, next.run(request)).await;
     let mut response = result.unwrap_or_else(|_| {

@@ -1,4 +1,4 @@
-//! The health, settings, metrics and end of the node.
+//! Handlers for health probes, settings, metrics and leaving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::context::AdminState;
 use crate::metrics;
 use crate::responses::SettingView;
 
-/// The longest wait until other members acknowledge that this node leaves.
+/// The timeout for other members to acknowledge the leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {
@@ -42,7 +42,7 @@ pub(super) async fn config(State(context): State<Arc<AdminState>>) -> Json<Vec<S
     Json(settings.entries().map(SettingView::from).collect())
 }
 
-/// Begins to leave. It does not wait for the end, because the process may end with the node.
+/// Starts the leave. It does not wait for completion, because the process may exit with the node.
 pub(super) async fn leave(State(context): State<Arc<AdminState>>) -> StatusCode {
     let node = context.node.clone();
     tokio::spawn(async move { node.leave(LEAVE_TIMEOUT).await });

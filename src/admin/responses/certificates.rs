@@ -12,13 +12,13 @@ use phalanx_protocol::membership::{KeyStatus, PeerCheckReport};
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{CertificateInfo, PreviousAnchor};
 
-/// The certificates of the answering node and of its cluster.
+/// The certificates of the responding node and of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CertificatesView {
     /// The subject of the node's own certificate.
     pub subject: String,
-    /// Its end, in UTC (RFC 3339).
+    /// Its expiry, in UTC (RFC 3339).
     pub not_after: String,
     /// The number of whole days until then, or 0 if it has expired.
     pub days_left: u64,
@@ -31,7 +31,7 @@ pub struct CertificatesView {
     pub members: Vec<MemberCertificateView>,
 }
 
-/// A new certificate that waits until the other members trust it.
+/// A new certificate that is pending until the other members trust it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NextCertificateView {
@@ -39,7 +39,7 @@ pub struct NextCertificateView {
     pub subject: String,
     /// SHA-256 of the certificate, in hexadecimal.
     pub sha256: String,
-    /// Its end, in UTC (RFC 3339).
+    /// Its expiry, in UTC (RFC 3339).
     pub not_after: String,
     /// The latest time from which the node uses it, in UTC (RFC 3339).
     pub shown_at_latest: String,
@@ -90,16 +90,16 @@ pub struct MemberCertificateView {
     pub sha256: String,
     /// SHA-256 of its public key, in hexadecimal. Members with the same key have the same value.
     pub key_sha256: String,
-    /// The end of the certificate, or of the first CA above it that expires earlier, in UTC (RFC
+    /// The expiry of the certificate, or of the first CA above it that expires earlier, in UTC (RFC
     /// 3339).
     pub not_after: String,
     /// The number of whole days until then, or 0 if it has expired.
     pub days_left: u64,
-    /// The rules of `peerIdentity` that it matches at the answering node, each with its setting.
+    /// The rules of `peerIdentity` that it matches at the responding node, each with its setting.
     pub rules: Vec<String>,
 }
 
-/// The state of the gossip keys at the answering node.
+/// The state of the gossip keys at the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GossipKeysView {
@@ -111,7 +111,7 @@ pub struct GossipKeysView {
     pub held: usize,
 }
 
-/// The result of loading the certificate files again.
+/// The result of reloading the certificate files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReloadView {
@@ -119,7 +119,7 @@ pub struct ReloadView {
     pub renewed: bool,
     /// The subject of the certificate in the files.
     pub subject: String,
-    /// The end of that certificate, in UTC (RFC 3339).
+    /// The expiry of that certificate, in UTC (RFC 3339).
     pub not_after: String,
     /// The number of trusted certificates.
     pub anchors: usize,
@@ -138,7 +138,7 @@ pub struct ReloadView {
     pub needs_restart: Vec<String>,
 }
 
-/// The test of a connection between two members.
+/// The result of a connectivity check between two members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerCheckView {

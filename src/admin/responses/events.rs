@@ -20,7 +20,7 @@ pub struct RecentEventsView {
     pub events: Vec<EventView>,
 }
 
-/// The whole view of the node, at one point in the stream of events.
+/// The whole view of the node, at one point in the event stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SnapshotView {
@@ -72,12 +72,12 @@ pub struct EventView {
     /// For a refusal: the id of the connection in the logs and events of both nodes, in 8
     /// hexadecimal digits.
     pub correlation: Option<String>,
-    /// For a leave: the number of members that answered the goodbye.
+    /// For a leave: the number of members that acknowledged it.
     pub acknowledged: Option<usize>,
 }
 
 impl EventView {
-    /// Returns whether it is a refusal, which strangers can cause.
+    /// Returns whether it is a refusal, which unauthenticated peers can cause.
     pub fn is_refusal(&self) -> bool {
         ["JoinRefused", "Refused"].contains(&self.kind.as_str())
     }

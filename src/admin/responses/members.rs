@@ -13,13 +13,13 @@ use phalanx_node::transport::tls::session::TlsSession;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
 use phalanx_time::UtcDateTime;
 
-/// A member, as the answering node sees it.
+/// A member, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MemberView {
     /// The member id: `nodeId` of a broker, `memberId` of a gateway.
     pub id: String,
-    /// True for the answering node itself.
+    /// True for the responding node itself.
     #[serde(rename = "self")]
     pub is_self: bool,
     /// `broker` or `gateway`.
@@ -28,7 +28,8 @@ pub struct MemberView {
     /// The state of the member: `alive`, `suspect`, `dead` or `left`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub state: MemberState,
-    /// True if the member dies and returns repeatedly, although its process goes on.
+    /// True if the member is flapping: it is repeatedly declared dead, although its process keeps
+    /// running.
     #[serde(default)]
     pub unstable: bool,
     /// The time since which it has this state, in UTC (RFC 3339).
@@ -44,68 +45,68 @@ pub struct MemberView {
     pub udp: bool,
     /// True if it answers over TCP, but datagrams between the two nodes are lost.
     pub udp_unreachable: bool,
-    /// Only in `/members`: the cluster of the answering node.
+    /// Only in `/members`: the cluster of the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterView>,
-    /// Only in `/members`: the standing of the answering node, if it asks the voters.
+    /// Only in `/members`: the quorum status of the responding node, if it tracks a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<QuorumView>,
 }
 
-/// The standing of a node.
+/// The quorum status of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QuorumView {
-    /// `majority`, `minority`, or `unsure` if the node had no time to ask the voters.
+    /// `majority`, `minority`, or `unknown` if the node has not probed the voters yet.
     #[cfg_attr(test, schemars(with = "String"))]
     pub standing: QuorumStatus,
-    /// The number of voters that answer.
+    /// The number of voters that respond.
     pub answering: usize,
     /// The number of all voters.
     pub count: usize,
 }
 
-/// A cluster. Another cluster may have the same name, but not the same lineage.
+/// A cluster. Another cluster may have the same name, but not the same origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClusterView {
     /// The configured name.
     pub name: String,
-    /// The identity of the cluster, in 8 hexadecimal digits, or null if the node has never met
+    /// The origin of the cluster, in 8 hexadecimal digits, or null if the node has never met
     /// another member.
     pub lineage: Option<String>,
     /// The time at which it was formed, in UTC (RFC 3339), by the clock of its first contact point.
     pub formed: Option<String>,
 }
 
-/// Connections and suspicions between members, as the answering node sees them.
+/// Connections and suspicions between members, as the responding node sees them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TopologyView {
-    /// The member id of the answering node, which is one end of each link.
+    /// The member id of the responding node, which is one end of each link.
     pub observer: String,
     /// Its cluster.
     pub cluster: ClusterView,
-    /// The standing of the node, if it asks the voters.
+    /// The quorum status of the node, if it tracks a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<QuorumView>,
     /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
     pub cluster_size: Option<u32>,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
-    /// The link between the answering node and each other member, by id.
+    /// The link between the responding node and each other member, by id.
     pub links: Vec<LinkView>,
     /// The suspect members.
     pub suspicions: Vec<SuspicionView>,
 }
 
-/// The connections and probes between the answering node and another member.
+/// The connections and probes between the responding node and another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LinkView {
     /// The other member.
     pub member: String,
-    /// The proven connections. Nodes open them when they need them.
+    /// The authenticated connections. Nodes open them when they need them.
     pub connections: Vec<ConnectionView>,
     /// The results of probes, or null before the first one has ended.
     pub probes: Option<ProbeStatsView>,
@@ -117,9 +118,9 @@ pub struct LinkView {
 pub struct ProbeStatsView {
     /// The number of probes that have ended.
     pub probes: u64,
-    /// The number of them in which the member did not answer the ping itself in time.
+    /// The number of them in which the member did not ack the direct ping in time.
     pub lost: u64,
-    /// The last round trip in microseconds, or null if there was none.
+    /// The last round-trip time in microseconds, or null if there was none.
     pub round_trip_micros: Option<u64>,
 }
 
@@ -133,7 +134,7 @@ pub struct SuspicionView {
     pub by: Vec<String>,
 }
 
-/// A proven connection.
+/// A authenticated connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConnectionView {
@@ -142,7 +143,7 @@ pub struct ConnectionView {
     /// The address of the other end.
     #[cfg_attr(test, schemars(with = "String"))]
     pub peer: SocketAddr,
-    /// True if the answering node opened it.
+    /// True if the responding node opened it.
     pub dialed: bool,
     /// Its encryption, or null without TLS.
     pub tls: Option<TlsSessionView>,

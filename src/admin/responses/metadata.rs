@@ -43,7 +43,7 @@ impl MetadataView {
     }
 }
 
-/// Returns the value if people can read it.
+/// Returns the value if it is printable UTF-8.
 fn printable_text(value: &[u8]) -> Option<&str> {
     let text = str::from_utf8(value).ok()?;
     let is_plain = |letter: char| !letter.is_control() || letter.is_whitespace();

@@ -1,12 +1,12 @@
-//! The JSON answers. Names are those of the code, times are in UTC (RFC 3339), and durations are in
-//! milliseconds.
+//! The JSON response bodies. Names are those of the code, times are in UTC (RFC 3339), and
+//! durations are in milliseconds.
 //!
-//! | module | answers |
+//! | module | responses |
 //! |---|---|
 //! | `members` | members, and connections and suspicions between them |
 //! | `events` | events |
 //! | `metadata` | the metadata of members |
-//! | `certificates` | certificates, and tests of connections |
+//! | `certificates` | certificates, and connectivity checks |
 //! | `refusals` | refusals, and members that are not trusted |
 //! | `settings` | the settings |
 

@@ -31,7 +31,7 @@ pub struct RefusalView {
     pub last_correlation: Option<String>,
 }
 
-/// A member that others see, but that the answering node does not trust.
+/// A member that others see, but that the responding node does not trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UntrustedMemberView {

@@ -27,7 +27,7 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     }
 }
 
-/// Writes a text as one segment of a path.
+/// Percent-encodes a text as one segment of a URL path.
 pub(crate) fn percent_encode(id: &str) -> String {
     let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     let escape = |byte: u8| {

@@ -1,4 +1,4 @@
-//! [`SseClient`]: reads the events of a node, and connects again if the connection breaks.
+//! [`SseClient`]: reads the events of a node, and reconnects if the connection breaks.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, send, with_timeout};
 use crate::cli::term::escape;
 use crate::cli::term::output::OutputFormat;
 
-/// The pause before it connects again.
+/// The delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
-/// The longest silence of a working stream, because the server sends something more often.
+/// The idle timeout. The server sends heartbeats at a shorter interval.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The state of a reader.
+/// The position of one client in the event stream.
 #[derive(Debug)]
 pub(crate) struct SseClient<'a> {
     base: &'a Uri,
@@ -43,8 +43,8 @@ impl<'a> SseClient<'a> {
         Ok(client)
     }
 
-    /// Returns the next message. If the connection breaks, it connects again and goes on after the
-    /// last message.
+    /// Returns the next message. If the connection breaks, it reconnects and resumes after the last
+    /// message.
     pub(crate) async fn next(&mut self) -> SseMessage {
         loop {
             if let Some(mut message) = self.parser.messages.pop_front() {

@@ -4,8 +4,9 @@
 //! `PHALANX_ADMIN_TOKEN_FILE` has the token, if the port requires one. `PHALANX_ADMIN_CA` names a
 //! PEM file with the CA of its certificate. The default is the CAs of the system.
 //!
-//! The other end may be hostile, so this module escapes control characters in errors and answers.
-//! Only an answer for [`OutputFormat::Json`] is unchanged, because it is escaped when it is printed.
+//! The server may be malicious, so this module escapes control characters in errors and responses.
+//! Only a response for [`OutputFormat::Json`] is unchanged, because it is escaped when it is
+//! printed.
 
 mod address;
 mod connection;
@@ -35,25 +36,25 @@ use super::term::output::{OutputFormat, print_result};
 use super::term::terminal::ProgressLine;
 use phalanx_admin::ErrorView;
 
-/// The longest time for a connection and an answer.
+/// The timeout of a request, including the connection setup.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time for an answer that needs all members. The node itself waits for a shorter time.
+/// The timeout of a request that involves all members. The node's own timeout is shorter.
 const CLUSTER_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest answer, in bytes. It is enough for some hundred thousand members.
+/// The maximum size of a response, in bytes. It is enough for some hundred thousand members.
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 
-/// The node to ask, and the form of the answer.
+/// The node to query, and the output format.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClientArgs {
     /// The management port of the node.
     #[arg(long, value_name = "URL", env = "PHALANX_ADMIN", hide_env_values = true, default_value = "http://127.0.0.1:9600", value_parser = parse_admin_url)]
     pub(crate) admin: Uri,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     pub(crate) format: OutputFormat,
 }
 
-/// The node did not answer, or its answer was an error.
+/// A request failed: the node did not respond, or responded with an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {uri}: {cause}", if .cause.is_answer() { "answer from" } else { "no answer from" })]
 pub(crate) struct ClientError {
@@ -66,9 +67,9 @@ pub(crate) struct ClientError {
 enum ClientErrorKind {
     /// The node answered with an error.
     ErrorResponse(StatusCode, String),
-    /// The request is wrong, so it is useless to repeat it.
+    /// The request is invalid, so a retry cannot succeed.
     InvalidRequest(String),
-    /// There was no answer, or none in HTTP.
+    /// There was no valid HTTP response.
     NoResponse(String),
 }
 
@@ -101,7 +102,7 @@ impl ClientError {
         self.cause.to_string()
     }
 
-    /// Returns whether it is useless to repeat the request.
+    /// Returns whether a retry cannot succeed.
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(
             self.cause,
@@ -119,7 +120,7 @@ impl ClientError {
     }
 }
 
-/// Waits for answers, on its own thread.
+/// Runs a future on a new single-threaded runtime.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = Builder::new_current_thread()
         .enable_all()
@@ -131,7 +132,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     output
 }
 
-/// Runs a command that asks a node, and prints errors.
+/// Runs a command that queries a node, and prints errors.
 pub(crate) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>) -> ExitStatus {
     block_on(future).unwrap_or_else(|error| {
         eprintln!("error: {error}");
@@ -139,7 +140,7 @@ pub(crate) fn run(future: impl Future<Output = Result<ExitStatus, ClientError>>)
     })
 }
 
-/// Prints the answer to a request for `path`.
+/// Prints the response to a request for `path`.
 pub(crate) async fn show<T: DeserializeOwned + Serialize>(
     target: &ClientArgs,
     path: &str,
@@ -149,13 +150,13 @@ pub(crate) async fn show<T: DeserializeOwned + Serialize>(
     Ok(print_result(target.format, &view, human))
 }
 
-/// Returns the answer to a request for `path` at the management port `base`. Its texts are
+/// Returns the response to a request for `path` at the management port `base`. Its texts are
 /// escaped.
 pub(crate) async fn get<T: DeserializeOwned>(base: &Uri, path: &str) -> Result<T, ClientError> {
     request(base, Method::GET, path, Bytes::new(), OutputFormat::Human).await
 }
 
-/// Like [`get`], for an answer that is only printed in the format of `target`.
+/// Like [`get`], for a response that is only printed in the format of `target`.
 pub(crate) async fn get_for_output<T: DeserializeOwned>(
     target: &ClientArgs,
     path: &str,
@@ -170,7 +171,7 @@ pub(crate) async fn get_for_output<T: DeserializeOwned>(
     .await
 }
 
-/// Returns the answer to a command, for printing in the format of `target`.
+/// Returns the response to a command, for printing in the format of `target`.
 pub(crate) async fn post<T: DeserializeOwned>(
     target: &ClientArgs,
     path: &str,
@@ -185,7 +186,7 @@ pub(crate) async fn post<T: DeserializeOwned>(
     .await
 }
 
-/// Sends a request that has only a status as its answer. Every status except success is an error.
+/// Sends a request that has only a status as its response. Every status except success is an error.
 pub(crate) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), ClientError> {
     let response = send(base, method, path, Bytes::new());
     with_timeout(base, REQUEST_TIMEOUT, response)
@@ -193,7 +194,7 @@ pub(crate) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), 
         .map(drop)
 }
 
-/// Sends a request that needs all members, and shows that it waits. If there is a `body`, the
+/// Sends a request that involves all members, and shows a progress line. If there is a `body`, the
 /// request is a POST.
 pub(crate) async fn request_cluster_wide<T: DeserializeOwned>(
     base: &Uri,
@@ -215,7 +216,7 @@ pub(crate) async fn request_cluster_wide<T: DeserializeOwned>(
     with_timeout(base, CLUSTER_REQUEST_TIMEOUT, response).await
 }
 
-/// Returns the answer to a request.
+/// Returns the response to a request.
 pub(crate) async fn request<T: DeserializeOwned>(
     base: &Uri,
     method: Method,
@@ -274,7 +275,7 @@ fn decode<T: DeserializeOwned>(body: &[u8], format: OutputFormat) -> serde_json:
     serde_json::from_value(value)
 }
 
-/// Sends a request. Returns a successful answer as soon as its head has come.
+/// Sends a request. Returns a successful response as soon as its head has arrived.
 async fn send(
     base: &Uri,
     method: Method,

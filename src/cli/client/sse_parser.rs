@@ -1,4 +1,4 @@
-//! [`SseParser`]: reads the messages of an event stream (HTML standard, section 9.2) from pieces of
+//! [`SseParser`]: reads the messages of an event stream (HTML standard, section 9.2) from chunks of
 //! any length.
 //!
 //! The fuzz target `answers` compiles this file too, so it imports nothing of this package.
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// One message of the stream.
 #[derive(Debug, PartialEq)]
 pub(crate) struct SseMessage {
-    /// `snapshot`, `happened` or `missed`.
+    /// `snapshot`, `event` or `lagged`.
     pub(crate) event: String,
     /// Its data.
     pub(crate) data: Value,
@@ -30,7 +30,7 @@ pub(crate) struct SseParser {
 impl SseParser {
     /// Reads the next bytes of the stream.
     pub(crate) fn feed(&mut self, bytes: &[u8]) {
-        // The end of a message may begin with the last byte of the earlier piece. The bytes before
+        // The end of a message may begin with the last byte of the previous chunk. The bytes before
         // that one were searched already.
         let mut searched = self.partial.len().saturating_sub(1);
         let mut begin = 0;

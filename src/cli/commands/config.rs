@@ -31,7 +31,7 @@ enum ConfigCommand {
         /// Only the variables for this section of the configuration.
         #[arg(long)]
         section: Option<ConfigSection>,
-        /// The form of the answer.
+        /// The output format.
         #[arg(long, default_value = "human")]
         format: OutputFormat,
     },
@@ -45,7 +45,7 @@ struct ConfigInputArgs {
     /// The section of the configuration.
     #[arg(long, default_value = "broker")]
     section: ConfigSection,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: OutputFormat,
 }
@@ -59,7 +59,7 @@ pub(crate) enum ConfigSection {
     Gateway,
 }
 
-/// The answer of `check --format json`.
+/// The output of `check --format json`.
 #[derive(Serialize)]
 struct ConfigCheckReport {
     ok: bool,

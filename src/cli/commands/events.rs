@@ -13,7 +13,7 @@ use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 pub(crate) struct EventsArgs {
     #[command(flatten)]
     target: ClientArgs,
-    /// Go on with new events, until interrupted.
+    /// Stream new events until interrupted.
     #[arg(long, short)]
     follow: bool,
 }

@@ -10,7 +10,7 @@ use crate::cli::client::{self, ClientArgs};
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print_result;
 
-/// The longest time in which a node leaves and ends.
+/// The timeout for the node to leave and exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval between two checks whether the node still runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -15,7 +15,7 @@ use crate::cli::term::terminal::{ProgressLine, colour_by_state};
 use phalanx_admin::{MemberView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 
-/// The pause between two questions to a node.
+/// The interval at which the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `phalanx members`.
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
         }
         let shown = match args.target.format {
             OutputFormat::Human => client::show(&args.target, "/topology", human).await?,
-            // The answer is printed unchanged, because a newer node may have more fields.
+            // The response is printed unchanged, because a newer node may have more fields.
             OutputFormat::Json => {
                 print_json(&client::get_for_output::<Value>(&args.target, "/members").await?)
             }
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
 }
 
 /// Waits until the node is ready and sees all members as wanted. `missing` has the conditions that
-/// are not met yet. A node that does not answer may still be starting, so it is asked again.
+/// are not met yet. A node that does not answer may still be starting, so the request is retried.
 async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientError> {
     let mut progress = ProgressLine::default();
     while !args.until.is_empty() {
@@ -120,7 +120,7 @@ impl FromStr for MemberCondition {
 
     fn from_str(text: &str) -> Result<Self, String> {
         use MemberState::{Alive, Dead, Left, Suspect};
-        // An id may contain the sign, but a state does not.
+        // An id may contain `=`, but a state does not.
         let (id, state) = text.rsplit_once('=').ok_or("write it as ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
         let found = [Alive, Suspect, Dead, Left]
@@ -139,7 +139,7 @@ fn human(topology: &TopologyView) -> String {
     format!("{cluster}\n{quorum}{}", table(topology))
 }
 
-/// Returns a line with the standing of the node. It is empty if the node does not ask the voters.
+/// Returns a line with the quorum status. It is empty if the node tracks no quorum.
 pub(crate) fn quorum_line(topology: &TopologyView) -> String {
     let quorum = topology.voters.iter();
     quorum.map(|quorum| format!("{quorum}\n")).collect()

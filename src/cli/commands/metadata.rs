@@ -16,7 +16,7 @@ use crate::cli::term::output::{OutputFormat, columns, print_result};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
 
-/// The most characters of a value that a table shows.
+/// The maximum number of characters of a value that a table shows.
 const VALUE_LEN_MAX: usize = 60;
 /// Asks for the original texts, because [`human`] has stricter escapes than the client.
 const UNESCAPED: OutputFormat = OutputFormat::Json;

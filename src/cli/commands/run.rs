@@ -26,11 +26,11 @@ use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
 use phalanx_node::{Node, ReloadError, StopReason};
 
-/// The longest wait until other members acknowledge that this node leaves.
+/// The timeout for other members to acknowledge the leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The introduction of the help of `phalanx broker`, because the name suggests a broker of Zeebe.
-/// The README says the same.
+/// The preface to the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
+/// README says the same.
 pub(crate) const ZEEBE_NOTICE: &str = "\
 Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
 It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers.";
@@ -86,7 +86,7 @@ fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, Comm
     exit
 }
 
-/// Starts the threads for a node or a cluster.
+/// Creates the tokio runtime for a node or a cluster.
 pub(crate) fn runtime() -> Result<Runtime, CommandError> {
     Runtime::new().map_err(|error| {
         let text = format!("cannot start threads or an event queue: {error}");

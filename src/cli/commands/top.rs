@@ -16,7 +16,7 @@ use phalanx_time::UtcDateTime;
 
 /// The number of events that are shown.
 const EVENTS_SHOWN: usize = 10;
-/// The most refusals among them.
+/// The maximum number of refusals among them.
 const REFUSALS_SHOWN: usize = 3;
 /// Moves the cursor of a terminal to the upper left, and clears the rest.
 const CLEAR: &str = "\x1b[H\x1b[J";
@@ -97,7 +97,8 @@ async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
 }
 
 /// Returns the last events, the newest first. There is one line for each code of a refusal, and
-/// only a few of them, because strangers can cause refusals and must not hide other events.
+/// only a few of them, because unauthenticated peers can cause refusals and must not hide other
+/// events.
 fn recent_events(events: &[EventView]) -> Vec<String> {
     let group_of = |event: &EventView| (event.kind.clone(), event.code, event.by_us);
     let mut listed: Vec<(&EventView, usize)> = Vec::new();

@@ -38,7 +38,7 @@ fn connections(link: &LinkView) -> String {
     format!("{} ({how})", link.connections.len())
 }
 
-/// Returns the last round trip in milliseconds, or a dash if no probe was answered.
+/// Returns the last round trip in milliseconds, or a dash if no probe was acked.
 pub(crate) fn round_trip(link: &LinkView) -> String {
     let micros = link
         .probes

@@ -75,7 +75,7 @@ impl Logger {
         self.write_line("warning", text);
     }
 
-    /// Waits a short time until everything is written.
+    /// Flushes the log, with a short timeout.
     pub(crate) fn flush(&self) {
         self.stream.finish();
     }

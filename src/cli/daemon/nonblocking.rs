@@ -1,7 +1,8 @@
-//! [`NonBlockingWriter`]: a standard stream that can neither block nor end this process.
+//! [`NonBlockingWriter`]: a writer for a standard stream that never blocks or panics.
 //!
 //! A terminal, a pipe or a disk may block or fail, and `println!` panics if it fails. Therefore
-//! another thread writes. Texts that the stream does not take are lost, and a metric counts them.
+//! another thread writes. Lines that the stream does not accept are dropped, and a metric counts
+//! them.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -13,11 +14,11 @@ use std::time::Duration;
 
 use phalanx_admin::LOG_LINES_LOST;
 
-/// The most texts that wait for the stream.
+/// The maximum number of queued lines.
 const QUEUE_LEN_MAX: usize = 4_096;
-/// The pause between two checks whether everything is written, when the process ends.
+/// The interval at which the final flush polls the queue.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The number of such pauses: two seconds.
+/// The maximum number of polls, which take two seconds in total.
 const FLUSH_POLLS_MAX: usize = 200;
 
 /// A standard stream. Clones write to the same one.

@@ -68,7 +68,7 @@ impl SignalListener {
     }
 }
 
-/// The meaning of a signal.
+/// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
     /// End the process. The value is the name of the signal.

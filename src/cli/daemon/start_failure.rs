@@ -114,7 +114,7 @@ fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a 
     set.or_else(|| candidates.next_back())
 }
 
-/// Returns the key, its variable, and its place in the file.
+/// Returns the key, its variable, and its position in the file.
 fn describe_setting(setting: &Setting) -> String {
     let key = &setting.key.path;
     match &setting.source {

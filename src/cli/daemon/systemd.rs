@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use phalanx_node::Node;
 
-/// The longest time for which a systemd that does not read can delay a node that leaves.
+/// The timeout of a notification, so that a blocked systemd cannot delay the leave.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Notifies systemd until the node ends.

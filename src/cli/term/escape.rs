@@ -1,6 +1,6 @@
 //! Escapes characters that could control a terminal, or reorder the text in it.
 //!
-//! `client` applies this to every answer of a management port, so that a command gets safe texts
+//! `client` applies this to every response of a management port, so that a command gets safe texts
 //! unless it asks for JSON. JSON is escaped when it is printed, which keeps its values.
 
 use std::mem;

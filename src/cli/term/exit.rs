@@ -21,7 +21,7 @@ pub(crate) enum ExitStatus {
     Interrupted,
 }
 
-/// The reason why a command ends, and its exit code.
+/// The error of a command, with its exit status.
 #[derive(Debug)]
 pub(crate) struct CommandError {
     pub(crate) exit: ExitStatus,
@@ -73,7 +73,7 @@ pub(crate) fn exit_codes_help() -> String {
     format!("Exit codes:\n{}", lines.concat().trim_end())
 }
 
-/// Prints the output of clap. Help and version are answers, and the rest are errors.
+/// Prints the output of clap. Help and version succeed, and everything else is a usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitStatus {
     if error.to_string().contains("PRIVATE KEY") {
         // clap would repeat the argument, and the error may end in a log.

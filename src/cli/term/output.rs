@@ -1,4 +1,4 @@
-//! Prints answers to standard output, and problems and warnings to standard error.
+//! Prints results to standard output, and problems and warnings to standard error.
 
 use std::error::Error;
 use std::future::pending;
@@ -17,7 +17,7 @@ use crate::cli::term::exit::ExitStatus;
 use phalanx_config::{ConfigError, Diagnostic};
 use phalanx_time::ErrorChain;
 
-/// The form of an answer.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
     /// Text for people.
@@ -66,7 +66,7 @@ pub(crate) fn one_line(error: &dyn Error) -> String {
     ErrorChain(error).to_string()
 }
 
-/// Prints an answer for people or for programs.
+/// Prints a result as text or as JSON.
 pub(crate) fn print_result<T: Serialize + ?Sized>(
     format: OutputFormat,
     value: &T,
@@ -78,14 +78,14 @@ pub(crate) fn print_result<T: Serialize + ?Sized>(
     }
 }
 
-/// Prints an answer as JSON.
+/// Prints a result as JSON.
 pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> ExitStatus {
     let json =
         serde_json::to_string_pretty(value).expect("answers have text keys and finite numbers");
     print(&escape::json(&json))
 }
 
-/// Prints an answer. If the reader has ended, as with `| head`, this is not a failure.
+/// Prints a result. If the reader has ended, as with `| head`, this is not a failure.
 pub(crate) fn print(text: &str) -> ExitStatus {
     match writeln!(io::stdout(), "{text}") {
         Ok(()) => ExitStatus::Success,
@@ -98,7 +98,7 @@ pub(crate) fn print(text: &str) -> ExitStatus {
 }
 
 /// Waits until standard output has no reader any more, as after `| head -1`. Otherwise, a command
-/// that runs for ever would notice this only when it writes. Cancel safe.
+/// that runs forever would notice this only when it writes. Cancel safe.
 pub(crate) async fn stdout_closed() {
     #[cfg(unix)]
     if let Ok(output) = io::stdout().as_fd().try_clone_to_owned()

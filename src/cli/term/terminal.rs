@@ -7,7 +7,7 @@ use phalanx_gossip::member::MemberState;
 
 /// Moves the cursor to the start of the line, and erases the line.
 const ERASE: &str = "\r\x1b[K";
-/// The most characters of a progress line, because a second line would not be erased.
+/// The maximum number of characters of a progress line, because a second line would not be erased.
 const LINE_LEN_MAX: usize = 76;
 
 /// Returns whether `stream` is a terminal and colours are not switched off

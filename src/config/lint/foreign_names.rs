@@ -1,4 +1,4 @@
-//! Names of other products for the settings below `security`, and their counterparts in Phalanx.
+//! Names of other products for the settings below `security`, and their equivalents in Phalanx.
 //!
 //! `docs/SECURITY.md` has the same table, and a test compares the two.
 
@@ -7,13 +7,13 @@ use phalanx_gossip::member::Role;
 
 /// One row of the table.
 struct ForeignName {
-    /// The counterpart in Phalanx.
+    /// The equivalent in Phalanx.
     equivalent: Equivalent,
     /// Products, each with its names.
     names: &'static [(&'static str, &'static [&'static str])],
 }
 
-/// The counterpart in Phalanx of a name of another product.
+/// The equivalent in Phalanx of a name of another product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Equivalent {
     /// There is none. The text says what to do instead.
@@ -22,8 +22,8 @@ pub(crate) enum Equivalent {
     Setting(&'static str),
 }
 
-/// Returns the counterpart of the longest end of a name that stands for something below `security`,
-/// and the number of parts before that end.
+/// Finds the longest suffix of a name that matches a setting below `security`. Returns its
+/// equivalent, and the number of words before the suffix.
 pub(crate) fn match_suffix(parts: &[String]) -> Option<(Equivalent, usize)> {
     (0..parts.len()).find_map(|start| Some((find(&parts[start..].concat())?, start)))
 }

@@ -1,4 +1,5 @@
-//! Finds contents of files in settings for paths. They may be secrets, so no message repeats them.
+//! Detects file contents in settings that expect a path. They may be secrets, so no message prints
+//! them.
 
 use std::path::Path;
 

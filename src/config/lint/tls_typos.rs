@@ -1,9 +1,9 @@
-//! Finds names that ask for TLS between nodes, but are not read.
+//! Detects misspelled or misplaced keys that were meant to enable TLS between nodes.
 //!
 //! All nodes of a cluster often have the same file. Therefore, if they run without TLS by mistake,
-//! none of them notices. If the switch is not set, such a name is an error for this reason. A name
-//! asks for TLS if it belongs to one of our sections, possibly with wrong letters, if it has a word
-//! for security, and if its value does not mean "no".
+//! none of them notices. If the switch is not set, such a name is an error for this reason. A key
+//! is such a typo if it belongs to one of our sections, possibly misspelled, if it has a word for
+//! security, and if its value does not mean "no".
 
 use super::foreign_names::{self, Equivalent};
 use super::wording::{name_prefix, suggestion};
@@ -70,13 +70,13 @@ const APPLICATION_SECTIONS: [&str; 14] = [
 const NEGATING_WORDS: [&str; 7] = [
     "disable", "insecure", "nossl", "notls", "plain", "skipssl", "skiptls",
 ];
-/// Words that often have wrong letters.
+/// Words whose typos are corrected.
 const CORRECTED_WORDS: [&str; 8] = [
     "broker", "camunda", "cluster", "enabled", "network", "phalanx", "security", "zeebe",
 ];
 
 impl TlsTypo {
-    /// Returns the request in `name`, which a node of `section` does not read.
+    /// Checks whether `name`, which a node of `section` does not read, was meant to enable TLS.
     pub(crate) fn detect(
         name: &str,
         value: &str,
@@ -167,7 +167,7 @@ fn setting_in_other_section(
     (is_of_node || is_block).then_some(setting)
 }
 
-/// Returns the setting that the end of a name means, and the number of parts before that end.
+/// Returns the setting that the suffix of a name means, and the number of words before it.
 fn setting_at_end(parts: &[String]) -> (&'static str, usize) {
     match foreign_names::match_suffix(parts) {
         Some((Equivalent::Setting(setting), start)) if setting != "enabled" => (setting, start),
@@ -175,7 +175,7 @@ fn setting_at_end(parts: &[String]) -> (&'static str, usize) {
     }
 }
 
-/// Makes problems of the requests if the switch is not set, or else warnings.
+/// Reports the typos as errors, or as warnings if the TLS switch is set explicitly.
 pub(crate) fn report_typos(is_explicit: bool, diagnostics: &mut Diagnostics) {
     for typo in std::mem::take(&mut diagnostics.tls_typos) {
         match (is_explicit, typo.is_fatal) {
@@ -186,7 +186,7 @@ pub(crate) fn report_typos(is_explicit: bool, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// Returns the parts of a path or a variable, with corrected letters in the longer words.
+/// Splits a key into words, and corrects typos of known words such as `security`.
 pub(crate) fn split_words(name: &str) -> Vec<String> {
     let corrected = |part| {
         let part = normalize(part);
@@ -199,7 +199,7 @@ pub(crate) fn split_words(name: &str) -> Vec<String> {
     name.split(['.', '_', '[']).map(corrected).collect()
 }
 
-/// Returns whether a value asks for the meaning of its name, or forbids the opposite.
+/// Returns whether the setting enables TLS, as `tls=true` or `insecure=false` do.
 fn enables_tls(word: &str, value: &str) -> bool {
     if word.ends_with("off") || NEGATING_WORDS.iter().any(|off| word.contains(off)) {
         return boolean(value) == Some(false);

@@ -1,4 +1,4 @@
-//! Finds names that a node does not read, and suggests the right ones.
+//! Detects unknown keys, and suggests the intended ones.
 
 use super::foreign_names::{self, Equivalent};
 use super::tls_typos;
@@ -30,7 +30,7 @@ const CAMUNDA_COMMAND_API: &str = "camundaclusternetworkcommandapi";
 const RELATED_SECTIONS: [&str; 3] = ["zeebe", "camundacluster", "management"];
 /// Parts of names in these sections that have tokens for other services.
 const OTHER_SERVICES: [&str; 4] = ["backup", "exporter", "metricsexport", "zeebeclient"];
-/// The most wrong letters in a name outside of these sections.
+/// The maximum edit distance for a suggestion outside of the strict sections.
 const EDIT_DISTANCE_MAX: usize = 2;
 
 impl Diagnostics {
@@ -85,8 +85,8 @@ impl Diagnostics {
         self.errors.push(problem);
     }
 
-    /// Adds a problem or a warning for a name outside of these sections, if it asks for TLS, is
-    /// nearly the name of a setting, looks like access control, or is in Camunda's section for the
+    /// Adds a problem or a warning for a key outside of the strict sections, if it would enable
+    /// TLS, is a typo of a setting, looks like access control, or is in Camunda's section for the
     /// network.
     pub(crate) fn check_stray_key(
         &mut self,
@@ -154,8 +154,8 @@ fn did_you_mean(source: &SettingSource, name: &str, key: &SettingKey) -> String 
     format!("did you mean {}?", suggestion(source, name, key))
 }
 
-/// Returns the nearest key of a section. A key with few different letters comes first, then one
-/// with the same last part, preferably with a default, and then the most similar one.
+/// Returns the nearest key of a section. A key within edit distance 1 comes first, then one with
+/// the same last part, preferably with a default, and then the most similar one.
 fn nearest(word: &str, section: &str) -> &'static SettingKey {
     let distance = |name: &&schema::KeySpelling| {
         let distance = strsim::osa_distance(word, &name.normalized);
@@ -176,7 +176,7 @@ fn nearest(word: &str, section: &str) -> &'static SettingKey {
     nearest.expect("every checked section has keys").key
 }
 
-/// Returns the key for access control that `word` has in a wrong section.
+/// Returns the access control key that `word` names in a wrong section.
 fn misplaced_access_control(word: &str, section: Role) -> Option<&'static SettingKey> {
     let is_nearby = RELATED_SECTIONS.iter().any(|start| word.starts_with(start));
     if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {

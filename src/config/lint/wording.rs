@@ -3,7 +3,7 @@
 use crate::schema::{self, SettingKey};
 use crate::source::origin::SettingSource;
 
-/// Returns the name as the start of a text, unless the place already has it.
+/// Returns the name as the prefix of a message, unless the source already shows it.
 pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
     match source {
         SettingSource::Environment { variable } if variable == name => String::new(),
@@ -11,7 +11,8 @@ pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
     }
 }
 
-/// Returns a variable for a variable, a key for a key, and Camunda's name for one of Camunda's.
+/// Spells `key` in the style of `name`: as a variable or as a path, and with Zeebe's or Camunda's
+/// name.
 pub(crate) fn suggestion(source: &SettingSource, name: &str, key: &SettingKey) -> String {
     let is_camundas = name.to_ascii_lowercase().starts_with("camunda");
     let path = key

@@ -156,7 +156,7 @@ impl Setting {
         matches!(self.values[..], [(SettingValue::Bool(true), _)])
     }
 
-    /// Returns the element of `all` at the place of the word in the kind.
+    /// Returns the element of `all` with the index of the chosen word.
     pub(crate) fn one_of<T, const N: usize>(&self, all: [T; N]) -> T {
         let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
             unreachable!("{self:?}")

@@ -17,15 +17,15 @@ pub use key::{Setting, SettingKey, SettingSpec};
 use phalanx_gossip::member::Role;
 use table::{ALIASES, GROUPS, SettingGroup};
 
-/// A name of a key, without capitals and separators.
+/// One normalized spelling of a key.
 pub(super) struct KeySpelling {
     pub(super) normalized: String,
     pub(super) key: &'static SettingKey,
-    /// The rank. Aliases come before the path, and the lowest rank counts.
+    /// The rank. Aliases come before the path, and the lowest rank wins.
     pub(super) rank: usize,
 }
 
-/// The meaning of a name.
+/// The key that a name resolves to.
 #[derive(Clone, Copy)]
 pub(super) struct KeyMatch {
     pub(super) key: &'static SettingKey,

@@ -1,13 +1,14 @@
-//! Lists the names and texts of a YAML tree. As in Spring, keys may be nested or have dots.
+//! Flattens a YAML tree into paths and scalars. As in Spring, keys may be nested or have dots.
 
 use super::origin::FilePosition;
 use super::yaml::{YamlContent, YamlNode};
 use crate::schema::{self, SettingKey};
 
-/// The most names of an unknown file in an error.
+/// The maximum number of keys of an unknown file in an error.
 const NAMES_SHOWN: usize = 3;
 
-/// A text of a tree. The path of a list's element ends with its number in brackets.
+/// A scalar of a YAML tree, with its path. The path of a list's element ends with its number in
+/// brackets.
 pub(crate) struct YamlLeaf<'n> {
     pub(crate) path: String,
     /// The text. It is empty for null, and for a mapping or a list without elements.
@@ -21,7 +22,7 @@ pub(crate) struct YamlLeaf<'n> {
     pub(crate) name_at: FilePosition,
 }
 
-/// Returns the texts of a tree in the order of the file.
+/// Returns the leaves of a tree in the order of the file.
 pub(crate) fn leaves(root: &YamlNode) -> Vec<YamlLeaf<'_>> {
     let mut leaves = Vec::new();
     add(root, root.at, String::new(), &mut leaves);

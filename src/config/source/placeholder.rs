@@ -10,9 +10,9 @@ use crate::schema;
 /// The environment by name.
 pub(crate) type EnvVars = BTreeMap<String, String>;
 
-/// The deepest nesting. Deeper placeholders stay as they are.
+/// The maximum nesting depth. Deeper placeholders stay as they are.
 const DEPTH_MAX: usize = 16;
-/// The most bytes of all values for one text, because values that refer to each other could fill
+/// The maximum expansion of one text, in bytes, because values that refer to each other could fill
 /// the memory. The rest stays as it is.
 const TEXT_LEN_MAX: usize = 1 << 20;
 
@@ -116,7 +116,7 @@ impl<'v> PlaceholderResolver<'v> {
     }
 
     /// Returns the variable with this name. As in Spring, a name with dots can also stand for a
-    /// variable. The variable with the fewest underscores counts.
+    /// variable. The variable with the fewest underscores wins.
     fn variable(&self, name: &str) -> Option<&'v String> {
         let relaxed = || {
             let word = schema::normalize(name);
@@ -133,7 +133,7 @@ impl<'v> PlaceholderResolver<'v> {
     }
 }
 
-/// Returns the place of the first `wanted` in `text` outside of placeholders.
+/// Returns the index of the first `wanted` in `text` outside of placeholders.
 fn find_outside(text: &str, wanted: char) -> Option<usize> {
     let mut depth = 0_usize;
     text.char_indices().find_map(|(at, c)| {

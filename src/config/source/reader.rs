@@ -1,7 +1,7 @@
 //! [`SourceReader`]: finds the keys of a section in a file or in an environment.
 //!
-//! It follows Spring's relaxed binding. Capitals, dots, dashes and underscores do not matter.
-//! Numbered names are the elements of a list.
+//! It follows Spring's relaxed binding. Case, dots, dashes and underscores are ignored. Numbered
+//! names are the elements of a list.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::value::parse;
 use phalanx_gossip::member::Role;
 use phalanx_trust::is_inline_pem_or_der;
 
-/// The value of a key in one source.
+/// The unparsed value of a key in one source.
 #[derive(Clone, Debug)]
 pub(crate) struct RawValue {
     pub(crate) key: &'static SettingKey,
@@ -26,7 +26,7 @@ pub(crate) struct RawValue {
     rank: usize,
     pub(crate) source: SettingSource,
     /// The whole text under `None`, or the elements of a list by their numbers, each with its
-    /// place.
+    /// source.
     texts: BTreeMap<Option<usize>, (String, SettingSource)>,
     /// The error for a value that is missing, such as an empty placeholder. It is only reported if
     /// no other source overrides the value.
@@ -66,7 +66,7 @@ impl RawValue {
         self.unset.is_some() || self.texts().iter().any(|(text, _)| !text.trim().is_empty())
     }
 
-    /// Returns the place of an empty value, or of the first empty element of a list.
+    /// Returns the source of an empty value, or of the first empty element of a list.
     pub(crate) fn first_empty(&self) -> Option<&SettingSource> {
         if self.syntax == ValueSyntax::EmptyList || self.unset.is_some() {
             return None;
@@ -145,7 +145,7 @@ pub(crate) fn read_variables(
         .iter()
         .filter(|(name, _)| !is_service_link(name))
         .collect();
-    // Of several spellings, the one with the fewest underscores counts.
+    // Of several spellings, the one with the fewest underscores wins.
     variables.sort_by_key(|(name, _)| name.len());
     for (name, value) in variables {
         let source = SettingSource::environment(name);
@@ -316,8 +316,8 @@ impl<'a> SourceReader<'a> {
         });
     }
 
-    /// Adds an element to its list, or a value. Of two names, the better one counts, but an empty
-    /// value never does.
+    /// Adds an element to its list, or a value. Of two names for one key, the one with the lower
+    /// rank wins, unless its value is empty.
     fn add(&mut self, raw: RawValue) {
         let key = raw.key;
         let Some(existing) = self

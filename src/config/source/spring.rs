@@ -14,7 +14,7 @@ use crate::schema;
 /// A file and its tree.
 pub(crate) type ParsedFile = (Arc<Path>, YamlNode);
 
-/// The most files that a file may import, directly or not.
+/// The maximum number of files that a file may import, directly or not.
 const FILES_MAX: usize = 100;
 
 /// Reads `file`, then the files that it imports. Later files override earlier ones.

@@ -44,17 +44,17 @@ pub struct YamlKey {
 /// The reason why a text is not a tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct YamlSyntaxError {
-    /// The place of the error.
+    /// The position of the error.
     pub at: FilePosition,
     /// The text of the parser.
     pub message: String,
 }
 
-/// The most memory of a tree, in bytes. Aliases count each time they are used.
+/// The maximum size of a tree, in bytes. Aliases count each time they are used.
 const SIZE_MAX: usize = 16 << 20;
 /// The memory of a node without its text.
 const NODE_SIZE: usize = 168;
-/// The deepest nesting.
+/// The maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
 /// Returns the tree of a text with one document. An empty text is null.

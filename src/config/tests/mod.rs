@@ -518,7 +518,7 @@ proptest::proptest! {
 const BEGIN: &str = "<!-- variables: written by a test -->\n";
 const END: &str = "<!-- end of variables -->\n";
 
-/// The beginnings of variables, and of most of Camunda's names for them.
+/// The prefixes of variables, and of most of Camunda's names for them.
 const PREFIXES: [[&str; 2]; 3] = [
     [
         "ZEEBE_BROKER_NETWORK_SECURITY_",
@@ -528,7 +528,7 @@ const PREFIXES: [[&str; 2]; 3] = [
     ["ZEEBE_BROKER_CLUSTER_", "CAMUNDA_CLUSTER_"],
 ];
 
-/// Returns Camunda's name for a variable, or `yes` if only its beginning differs.
+/// Returns Camunda's name for a variable, or `yes` if only its prefix differs.
 fn camunda(key: &SettingKey) -> String {
     let Some(alias) = key.aliases.first() else {
         return String::new();

@@ -1,5 +1,5 @@
-//! Names that ask for TLS between nodes, but are not read. With each of them, a cluster must not
-//! use plaintext without an error or a warning.
+//! Unknown keys that seem to enable TLS between nodes. With each of them, a cluster must not use
+//! plaintext without an error or a warning.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ const STORE: &str = "ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH";
 /// There is no warning, because the name belongs to other software, or does not ask for TLS.
 const NO_WARNING: &str = "";
 
-/// The ends of variables that begin with `ZEEBE_BROKER_` and ask for TLS.
+/// The suffixes of variables that begin with `ZEEBE_BROKER_` and seem to enable TLS.
 const SUFFIXES: &str = "SECURITY_ENABLED=true TLS_ENABLED=on TLS=1 ENABLE_TLS=TRUE _SECURITY__ENABLED=true \
     NETWORK_TLS_ENABLED=true NETWORK_INTERNALAPI_SECURITY_ENABLED=true \
     CLUSTER_SECURITY_ENABLED=true GATEWAY_CLUSTER_SECURITY_ENABLED=true TLS_DISABLED=false \
@@ -86,7 +86,7 @@ fn lines(problems: &[Diagnostic]) -> String {
     lines.join("\n")
 }
 
-/// Expects that these settings stop a node, and that they do not if the switch for TLS is set.
+/// Expects that these settings stop a node, and that they do not if the TLS switch is set.
 fn expect_tls_typo(section: Role, yaml: &str, variables: &[(&str, &str)], suggestion: &str) {
     let error = load(section, yaml, variables).expect_err(&format!("{yaml} {variables:?}"));
     assert!(error.contains("asks for TLS, but is not read"), "{error}");

@@ -17,7 +17,7 @@ use phalanx_trust::{IdentityRuleKind, Secret};
 pub enum ValueKind {
     /// `true`, `on`, `yes`, `1` or their opposites.
     Bool,
-    /// One of these words. Capitals, dashes and underscores do not matter.
+    /// One of these words. Case, dashes and underscores are ignored.
     Choice(&'static [&'static str]),
     /// `host:port`.
     ContactPoint,
@@ -72,8 +72,8 @@ pub enum SettingValue {
     Secret(Secret),
     /// A value of [`ValueKind::Size`], in bytes.
     Size(u64),
-    /// A value of any other kind. A word is spelled as [`ValueKind::Choice`] spells it, and a host has
-    /// no brackets.
+    /// A value of any other kind. A word is spelled as [`ValueKind::Choice`] spells it, and a host
+    /// has no brackets.
     Text(String),
 }
 
@@ -211,7 +211,7 @@ impl fmt::Display for SettingValue {
 }
 
 impl Serialize for SettingValue {
-    /// Writes truth values and whole numbers as such, and everything else as text.
+    /// Writes booleans and whole numbers as such, and everything else as text.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Bool(value) => serializer.serialize_bool(*value),

@@ -1,4 +1,4 @@
-//! Reads and writes numbers, durations and truth values.
+//! Parses and formats numbers, durations and booleans.
 //!
 //! The rules are Spring Boot's, so that values for Zeebe work here. A duration without a unit is in
 //! milliseconds. `PT1.5S` is right, and `1.5s` is wrong. `4MB` is 4 × 1,048,576 bytes, and `4mb` is
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::spelling::normalize;
 
-/// Reads a truth value. The case is ignored.
+/// Parses a boolean. The case is ignored.
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "1" => Some(true),
@@ -17,13 +17,13 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Reads a duration: `250ms`, `10s`, `PT1.5S`, or milliseconds without a unit.
+/// Parses a duration: `250ms`, `10s`, `PT1.5S`, or milliseconds without a unit.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
     let nanos = simple_duration(text).or_else(|| iso_duration(text))?;
     u64::try_from(nanos).ok().map(Duration::from_nanos)
 }
 
-/// Reads a number of bytes: `4MB`, `512KB`, or bytes without a unit.
+/// Parses a number of bytes: `4MB`, `512KB`, or bytes without a unit.
 pub(crate) fn size(text: &str) -> Option<u64> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let (number, unit) = split_unit(&compact)?;
@@ -31,7 +31,7 @@ pub(crate) fn size(text: &str) -> Option<u64> {
     u64::try_from(number.checked_mul(*factor)?).ok()
 }
 
-/// Reads one of `choices`. Capitals, dashes and underscores do not matter.
+/// Parses one of `choices`. Case, dashes and underscores are ignored.
 pub(crate) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static str> {
     let wanted = normalize(text);
     choices
@@ -40,14 +40,14 @@ pub(crate) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static st
         .find(|name| normalize(name) == wanted)
 }
 
-/// Writes a duration in the largest unit that needs no fraction.
+/// Formats a duration in the largest unit that needs no fraction.
 pub(crate) fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos().cast_signed();
     let largest_first = DURATION_UNITS.iter().rev();
     format_in_units(nanos, largest_first).unwrap_or_else(|| "0s".to_owned())
 }
 
-/// Writes a number of bytes in the largest unit that needs no fraction.
+/// Formats a number of bytes in the largest unit that needs no fraction.
 pub(crate) fn format_size(bytes: u64) -> String {
     let largest_first = SIZE_UNITS[1..].iter().rev();
     format_in_units(bytes.into(), largest_first).unwrap_or_else(|| "0B".to_owned())

@@ -13,7 +13,8 @@ use phalanx_trust::issue::{Ca, CaRequest, KeyKind, NewFiles};
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CaArgs {
-    /// The directory for ca.pem and ca.key. It is made if it does not exist. No file is overwritten.
+    /// The directory for ca.pem and ca.key. It is made if it does not exist. No file is
+    /// overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
     /// The common name of the CA. The default has the date, so that you can tell CAs apart.

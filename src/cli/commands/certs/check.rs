@@ -1,4 +1,4 @@
-//! `phalanx certs rehearse`: asks the members of a running cluster whether they would accept a new
+//! `phalanx certs check`: asks the members of a running cluster whether they would accept a new
 //! chain file.
 
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use phalanx_admin::PeerCheckView;
 use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
 
-/// Arguments of `phalanx certs rehearse`.
+/// Arguments of `phalanx certs check`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CertCheckArgs {
     /// The new chain file. A private key in it is not sent.
@@ -27,7 +27,7 @@ pub(super) struct CertCheckArgs {
     target: ClientArgs,
 }
 
-/// Runs `phalanx certs rehearse`.
+/// Runs `phalanx certs check`.
 pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     let password = args.key_password_file.clone().map(Passphrase::File);
     let inspection = CertFileInspection::read(

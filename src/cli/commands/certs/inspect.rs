@@ -26,7 +26,7 @@ pub(super) struct InspectArgs {
     /// The certificate file: PEM or PKCS#12. The node's own certificate comes first.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The private key of FILE or, with --chain, of the node that judges it.
+    /// The private key of FILE or, with --chain, of the verifying node.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// The file whose first line is the password of the private key or the PKCS#12 file.
@@ -54,12 +54,12 @@ pub(super) struct InspectArgs {
     /// The member id of the node, for rules with {memberId}.
     #[arg(long, value_name = "ID")]
     id: Option<MemberId>,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: OutputFormat,
 }
 
-/// The answer whether a node accepts the certificate.
+/// Whether a node accepts the certificate.
 #[derive(Serialize)]
 struct InspectVerdict {
     ok: bool,
@@ -136,7 +136,7 @@ impl InspectArgs {
         Ok((inspection, verdict))
     }
 
-    /// Returns the files and rules of the node that judges, if it is not a node with the same file.
+    /// Returns the files and rules of the verifying node, or `None` if it has the same file.
     fn verifier_config(
         &self,
         password: Option<&Passphrase>,
@@ -227,9 +227,9 @@ impl InspectVerdict {
     }
 }
 
-/// Returns all facts of a certificate with their names.
+/// Returns the fields of a certificate with their labels.
 fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
-    // The names may have any characters, because the maker of the certificate chose them.
+    // The names may have any characters, because the issuer chose them.
     let names: Vec<_> = info
         .hosts
         .iter()
@@ -261,7 +261,7 @@ fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
     info.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
-/// Returns the facts of each certificate, and the verdict.
+/// Formats the fields of each certificate, and the verdict.
 fn human(certificates: &[Vec<(String, Value)>], verdict: &InspectVerdict) -> String {
     let mut text = String::new();
     let show = |value: &Value| match value {

@@ -76,7 +76,7 @@ pub(super) struct SubjectArgs {
     pub(super) key: Option<PathBuf>,
 }
 
-/// The form of settings.
+/// The format of the generated settings.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum SettingsFormat {
     /// An environment file.
@@ -244,7 +244,7 @@ impl SubjectArgs {
     }
 }
 
-/// Returns the name of a node's files, without their endings.
+/// Returns the name of a node's files, without extensions.
 pub(super) fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     let id = id.as_str();
     if id.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -1,4 +1,4 @@
-//! Tests the connections between the members of a running cluster.
+//! Checks the connectivity between the members of a running cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -37,7 +37,7 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
     Ok(exit)
 }
 
-/// Warns of members that need a CA which the files of the answering node no longer list.
+/// Warns of members that need a CA which the files of the responding node no longer list.
 pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option<String> {
     let first = certificates.former.first()?;
     let members = (!first.needed_by.is_empty()).then(|| first.needed_by.join(", "))?;

@@ -1,4 +1,5 @@
-//! Tests a node before it joins: its files, its ports, and the answer of each contact point.
+//! Dry-runs the join of a node: checks its files, its ports, and the response of each contact
+//! point.
 
 use std::path::Path;
 
@@ -20,7 +21,7 @@ use phalanx_trust::find_exposed_ca_keys;
 
 const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
 
-/// Loads the configuration, rehearses the joins, and prints the results.
+/// Loads the configuration, dry-runs the joins, and prints the results.
 pub(super) async fn run(role: Role, file: Option<&Path>, format: OutputFormat) -> ExitStatus {
     let loaded = match phalanx_config::load(role, file, phalanx_config::environment()) {
         Ok(loaded) => loaded,
@@ -77,8 +78,8 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
             entries.push(json!({
                 // The member id of the node that would join.
                 "from": report.id.as_str(),
-                // The member id of the proven node, or the address, or the contact point if it has
-                // no address.
+                // The member id of the authenticated node, or the address, or the contact point if
+                // it has no address.
                 "to": member.or_else(|| address.clone()).unwrap_or_else(|| contact.clone()),
                 "ok": failure.is_none(),
                 "code": failure.map(|failure| failure.code),

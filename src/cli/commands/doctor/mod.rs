@@ -1,7 +1,7 @@
 //! `phalanx doctor`: finds problems of a node that cannot join, and between running members.
 //! | input | module | test |
 //! |---|---|---|
-//! | a configuration | `join` | rehearses the joins of the node without joining |
+//! | a configuration | `join` | a dry run of the node's join |
 //! | a running node | `connectivity` | all members connect to each other |
 
 mod connectivity;
@@ -30,7 +30,7 @@ pub(crate) struct DoctorArgs {
     /// Ask the running node at this management port to test the connections between all members.
     #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["config", "section"])]
     admin: Option<Uri>,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: OutputFormat,
 }

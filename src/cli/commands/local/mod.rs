@@ -28,12 +28,12 @@ use crate::cli::term::output::{OutputFormat, columns, stdout_closed};
 use plan::ClusterPlan;
 use view_matrix::ViewMatrix;
 
-/// The longest wait of `--check` until all nodes see each other.
+/// The timeout of `--check` for the views of all nodes to converge.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
-/// The longest wait for nodes that leave. Each of them may need five seconds until it stops waiting
+/// The timeout for all nodes to leave. Each of them may need five seconds until it stops waiting
 /// for the others.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The interval at which `--check` asks the nodes. Its results are not more exact than this.
+/// The interval at which `--check` polls the nodes. Its results are not more exact than this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval at which the table is drawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
@@ -59,7 +59,7 @@ pub(crate) struct LocalArgs {
     /// Keep the logs, even if there was no error.
     #[arg(long)]
     keep: bool,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: OutputFormat,
 }

@@ -1,4 +1,5 @@
-//! [`ClusterPlan`]: the files and settings of all nodes, which are made before the first one starts.
+//! [`ClusterPlan`]: the files and settings of all nodes, which are made before the first one
+//! starts.
 
 use std::fs::File;
 use std::io;

@@ -11,12 +11,12 @@ use crate::cli::term::output::columns;
 use phalanx_admin::MemberView;
 use phalanx_gossip::member::MemberState;
 
-/// The states of the members, by observer and member id. `None` is an observer that does not
-/// answer.
+/// The states of the members, by observer and member id. `None` marks an observer that does not
+/// respond.
 pub(super) struct ViewMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
 
 impl ViewMatrix {
-    /// Asks all nodes at once.
+    /// Queries all nodes concurrently.
     pub(super) async fn fetch(plan: &ClusterPlan) -> Self {
         let mut requests = JoinSet::new();
         for (index, node) in plan.nodes.iter().enumerate() {

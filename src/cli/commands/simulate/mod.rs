@@ -54,7 +54,7 @@ pub(crate) struct SimulateArgs {
     /// Write a page for each run into this directory.
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// The form of the answer.
+    /// The output format.
     #[arg(long, default_value = "human")]
     format: OutputFormat,
 }

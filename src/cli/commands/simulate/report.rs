@@ -16,7 +16,7 @@ use phalanx_simulation::scenario::{
     LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
 };
 
-/// The longest search for a smaller scenario. The last run is always finished.
+/// The timeout for shrinking a failed scenario. The last run is always finished.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints results as they come, and the totals at the end.

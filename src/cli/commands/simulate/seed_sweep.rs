@@ -17,7 +17,7 @@ use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
 
-/// The most nodes of a run whose page shows every message.
+/// The maximum number of nodes in a run whose page shows every message.
 const NODES_WITH_MESSAGES_MAX: usize = 64;
 
 /// One scenario and one seed.
@@ -30,7 +30,7 @@ pub(super) struct SweepJob {
     is_run_twice: bool,
 }
 
-/// The result of a unit.
+/// The result of a job.
 #[derive(Debug)]
 pub(super) struct SweepJobResult {
     pub(super) outcome: RunOutcome,
@@ -40,7 +40,7 @@ pub(super) struct SweepJobResult {
     pub(super) page: Option<Result<PathBuf, String>>,
 }
 
-/// Returns all units, in the order of the report.
+/// Returns all jobs, in the order of the report.
 pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SweepJob> {
     let mut jobs = Vec::new();
     for loaded in scenarios {
@@ -60,7 +60,7 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
     jobs
 }
 
-/// Runs all units, and passes on each result in order.
+/// Runs all jobs, and passes on each result in order.
 pub(super) fn run_all(
     jobs: &[SweepJob],
     args: &SimulateArgs,
