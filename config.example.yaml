@@ -114,7 +114,7 @@ zeebe:
         # ZEEBE_BROKER_NETWORK_SECURITY_TRUSTOVERLAP
         trustOverlap: 7d
 
-        # Longest time until both ends of a new connection have proven who they are. Takes 500ms to 5m.
+        # Timeout for the handshake and authentication of a new connection. Takes 500ms to 5m.
         # ZEEBE_BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT
         handshakeTimeout: 15s
 
@@ -212,7 +212,7 @@ zeebe:
         # ZEEBE_BROKER_CLUSTER_NODEIDPROVIDER_TYPE
         type: fixed
 
-      # Number of brokers of the cluster. If it is set, the first 7 are voters for the majority. Takes 1 to 2147483647.
+      # Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum. Takes 1 to 2147483647.
       # ZEEBE_BROKER_CLUSTER_CLUSTERSIZE
       clusterSize: 1
 
@@ -250,7 +250,7 @@ zeebe:
 
       # Failure detection and gossip.
       membership:
-        # Send news to every member at once, up to 64 members.
+        # Send updates to every member at once, up to 64 members.
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_BROADCASTUPDATES
         broadcastUpdates: false
 
@@ -258,7 +258,7 @@ zeebe:
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_BROADCASTDISPUTES
         broadcastDisputes: true
 
-        # Send a suspected member an extra datagram that tells it.
+        # Send a suspected member an extra datagram with the suspicion.
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_NOTIFYSUSPECT
         notifySuspect: false
 
@@ -266,7 +266,7 @@ zeebe:
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_GOSSIPINTERVAL
         gossipInterval: 250ms
 
-        # Number of members that get news in each round of gossip. Takes 1 to 1000.
+        # Number of members that get updates in each round of gossip. Takes 1 to 1000.
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_GOSSIPFANOUT
         gossipFanout: 2
 
@@ -274,7 +274,7 @@ zeebe:
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL
         probeInterval: 1s
 
-        # Time for an answer to a ping. After it, other members ping too. Takes 1ms to 1h.
+        # Timeout for the ack of a direct ping. After it, other members ping too. Takes 1ms to 1h.
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT
         probeTimeout: 100ms
 
@@ -303,7 +303,7 @@ zeebe:
       # ZEEBE_GATEWAY_CLUSTER_MEMBERID
       memberId:
 
-      # Number of brokers of the cluster. If it is set, the first 7 are voters for the majority. Takes 1 to 2147483647.
+      # Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum. Takes 1 to 2147483647.
       # ZEEBE_GATEWAY_CLUSTER_CLUSTERSIZE
       clusterSize:
 
@@ -420,7 +420,7 @@ zeebe:
         # ZEEBE_GATEWAY_CLUSTER_SECURITY_TRUSTOVERLAP
         trustOverlap: 7d
 
-        # Longest time until both ends of a new connection have proven who they are. Takes 500ms to 5m.
+        # Timeout for the handshake and authentication of a new connection. Takes 500ms to 5m.
         # ZEEBE_GATEWAY_CLUSTER_SECURITY_HANDSHAKETIMEOUT
         handshakeTimeout: 15s
 
@@ -505,7 +505,7 @@ zeebe:
 
       # Failure detection and gossip, as for a broker.
       membership:
-        # Send news to every member at once, up to 64 members.
+        # Send updates to every member at once, up to 64 members.
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_BROADCASTUPDATES
         broadcastUpdates: false
 
@@ -513,7 +513,7 @@ zeebe:
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_BROADCASTDISPUTES
         broadcastDisputes: true
 
-        # Send a suspected member an extra datagram that tells it.
+        # Send a suspected member an extra datagram with the suspicion.
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_NOTIFYSUSPECT
         notifySuspect: false
 
@@ -521,7 +521,7 @@ zeebe:
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_GOSSIPINTERVAL
         gossipInterval: 250ms
 
-        # Number of members that get news in each round of gossip. Takes 1 to 1000.
+        # Number of members that get updates in each round of gossip. Takes 1 to 1000.
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_GOSSIPFANOUT
         gossipFanout: 2
 
@@ -529,7 +529,7 @@ zeebe:
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_PROBEINTERVAL
         probeInterval: 1s
 
-        # Time for an answer to a ping. After it, other members ping too. Takes 1ms to 1h.
+        # Timeout for the ack of a direct ping. After it, other members ping too. Takes 1ms to 1h.
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_PROBETIMEOUT
         probeTimeout: 100ms
 

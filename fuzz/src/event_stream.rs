@@ -29,6 +29,6 @@ pub fn parse(bytes: &[u8]) {
 /// Returns an event stream with each kind of line.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
-    let stream = "event: snapshot\nid: 7-1\ndata: {\"members\":[{\"id\":\"1\"}]}\n\n:\n\nevent: missed\nid: 7-2\ndata: {\"count\":\ndata: 3}\n\n";
+    let stream = "event: snapshot\nid: 7-1\ndata: {\"members\":[{\"id\":\"1\"}]}\n\n:\n\nevent: lagged\nid: 7-2\ndata: {\"count\":\ndata: 3}\n\n";
     vec![[&[7], stream.as_bytes()].concat()]
 }

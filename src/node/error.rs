@@ -386,7 +386,7 @@ pub enum ReloadError {
     /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the
     /// node.
     #[error(
-        "the node would no longer trust any of the {members} members, so nothing has changed. Do not use --files-alone, and keep the old rules of peerIdentity with the new ones, until all nodes have the new files"
+        "the node would no longer trust any of the {members} members, so nothing has changed. Do not use --no-overlap, and keep the old rules of peerIdentity with the new ones, until all nodes have the new files"
     )]
     WouldDistrustAllMembers {
         /// The number of members.

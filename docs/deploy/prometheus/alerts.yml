@@ -150,7 +150,7 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "After that, the other members refuse every connection with this node."
-          action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs rehearse tests beforehand whether all members would trust it."
+          action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs check tests beforehand whether all members would trust it."
       - alert: PhalanxCertificateExpiresNow
         expr: >-
           min by (job) (phalanx_certificate_expiry_seconds - time()) < 3 * 86400

@@ -300,7 +300,7 @@ tests:
             exp_annotations:
               summary: "the certificate of a:9600 expires in 13d 18h 0m 0s"
               description: "After that, the other members refuse every connection with this node."
-              action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs rehearse tests beforehand whether all members would trust it."
+              action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs check tests beforehand whether all members would trust it."
   - name: PhalanxCertificateExpiresNow
     interval: 1m
     input_series:

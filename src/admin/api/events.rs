@@ -117,7 +117,7 @@ impl EventCursor {
                     for entry in entries {
                         self.last_seq = entry.seq;
                         let event = Event::default()
-                            .event("happened")
+                            .event("event")
                             .id(context.event_log.id(entry.seq));
                         self.pending.push_back(event.data(&entry.json));
                     }
@@ -129,7 +129,7 @@ impl EventCursor {
     fn queue_lag_notice(&mut self, count: u64) {
         let view = LaggedView { count };
         let json = serde_json::to_string(&view).expect("a number");
-        let event = Event::default().event("missed").data(json);
+        let event = Event::default().event("lagged").data(json);
         self.pending.push_back(event);
         self.queue_snapshot();
     }

@@ -24,7 +24,7 @@ pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<Mem
     let mut members = MemberView::all(&context.node.members());
     if let Some(own) = members.first_mut() {
         own.cluster = Some(admin.cluster().into());
-        own.voters = admin.quorum_count().map(QuorumView::from);
+        own.quorum = admin.quorum_count().map(QuorumView::from);
     }
     Json(members)
 }
@@ -72,7 +72,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     Json(TopologyView {
         observer: node.local().id().to_string(),
         cluster: admin.cluster().into(),
-        voters: admin.quorum_count().map(QuorumView::from),
+        quorum: admin.quorum_count().map(QuorumView::from),
         cluster_size: context.config.settings().cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),

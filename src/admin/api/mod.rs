@@ -93,7 +93,7 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AdminState>>); 27] {
         ("/keys/rotate", post(certificates::rotate_keys)),
         ("/certificates", get(certificates::list)),
         ("/certificates/reload", post(certificates::reload)),
-        ("/certificates/rehearse", post(certificates::check)),
+        ("/certificates/check", post(certificates::check)),
         ("/doctor", get(members::check_connectivity)),
         ("/config", get(node::config)),
         ("/leave", post(node::leave)),

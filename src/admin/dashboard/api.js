@@ -1,11 +1,11 @@
 // Requests to the management port, with its token.
 
 const TOKEN = "phalanx.token";
-const ANSWER_TIMEOUT = 8_000;
+const RESPONSE_TIMEOUT = 8_000;
 // The server sends a heartbeat every 15 s.
-const SILENCE_MAX = 40_000;
+const IDLE_TIMEOUT = 40_000;
 
-class Failure extends Error {
+class HttpError extends Error {
   constructor(status, text) {
     super(text);
     this.status = status;
@@ -18,17 +18,17 @@ async function request(path, signal) {
   const response = await fetch(path, { headers, signal, cache: "no-store", credentials: "omit" });
   if (response.ok) return response;
   const text = await response.json().then((view) => view.error, () => response.statusText);
-  throw new Failure(response.status, text);
+  throw new HttpError(response.status, text);
 }
 
-async function ask(path, patience = ANSWER_TIMEOUT) {
-  return (await request(path, AbortSignal.timeout(patience))).json();
+async function getJson(path, timeout = RESPONSE_TIMEOUT) {
+  return (await request(path, AbortSignal.timeout(timeout))).json();
 }
 
-// Like `ask`, but returns null if the node does not have the data.
-async function askIfAny(path) {
+// Like `getJson`, but returns null if the node does not have the data.
+async function getJsonOrNull(path) {
   try {
-    return await ask(path);
+    return await getJson(path);
   } catch (error) {
     if (error.status === 404) return null;
     throw error;
@@ -37,13 +37,13 @@ async function askIfAny(path) {
 
 // Returns whether the node is ready. A ready node stays ready.
 async function isReady() {
-  return (await fetch("ready", { signal: AbortSignal.timeout(ANSWER_TIMEOUT), cache: "no-store" })).ok;
+  return (await fetch("ready", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT), cache: "no-store" })).ok;
 }
 
 // The events after the event `after`, until the stream ends or is silent for too long.
 async function* messages(after) {
   const silence = new AbortController();
-  const renew = (timer) => (clearTimeout(timer), setTimeout(() => silence.abort(), SILENCE_MAX));
+  const renew = (timer) => (clearTimeout(timer), setTimeout(() => silence.abort(), IDLE_TIMEOUT));
   let timer = renew();
   try {
     const { body } = await request(`events?after=${encodeURIComponent(after)}`, silence.signal);

@@ -3,9 +3,9 @@
 const MANY = 16;
 
 // Returns a function for the view that one member has of another. It is [class, sign, text], or null if it is unknown.
-function opinions({ topology, examined }) {
+function pairStates({ topology, peerChecks }) {
   const accused = new Map(topology.suspicions.map(({ member, by }) => [member, new Set(by)]));
-  const verified = new Map((examined?.pairs ?? []).map((pair) => [JSON.stringify([pair.from, pair.to]), pair]));
+  const verified = new Map((peerChecks?.pairs ?? []).map((pair) => [JSON.stringify([pair.from, pair.to]), pair]));
   const seen = { alive: ["sees", "●", ""], suspect: ["hears", "?", " as suspect"], dead: ["holds-dead", "✕", " as dead"], left: ["saw-leave", "–", " as left"] };
   return (from, to) => {
     if (accused.get(to.id)?.has(from.id)) return ["suspects", "?", `${from.id} suspects ${to.id}`];
@@ -23,19 +23,19 @@ function opinions({ topology, examined }) {
 }
 
 function drawPairs(view) {
-  const { topology, examined } = view;
+  const { topology, peerChecks } = view;
   const members = [...topology.members].sort((a, b) => byName(a.id, b.id));
   const known = members.map(({ id, state, self }) => ({ id, state, self }));
-  const value = [known, topology.suspicions, examined];
-  draw("graph", value, () => graph(members, opinions(view)));
+  const value = [known, topology.suspicions, peerChecks];
+  draw("graph", value, () => graph(members, pairStates(view)));
   byId("matrix").classList.toggle("many", members.length > MANY);
-  draw("matrix", value, () => matrix(members, opinions(view)));
+  draw("matrix", value, () => matrix(members, pairStates(view)));
 }
 
-function matrix(members, opinion) {
+function matrix(members, pairState) {
   const cell = (from, to) => {
     if (from.id === to.id) return el("td", { class: "itself" });
-    const [kind, mark, words] = opinion(from, to) ?? ["unknown", "", `it is unknown whether ${from.id} reaches ${to.id}`];
+    const [kind, mark, words] = pairState(from, to) ?? ["unknown", "", `it is unknown whether ${from.id} reaches ${to.id}`];
     return el("td", { class: kind, title: words, "aria-label": words }, mark);
   };
   const head = el("tr", {}, el("td", { class: "itself" }), ...members.map(({ id }) => el("th", { scope: "col", title: id }, short(id, 14))));
@@ -44,23 +44,23 @@ function matrix(members, opinion) {
   return el("table", {}, el("thead", {}, head), el("tbody", {}, ...rows));
 }
 
-function graph(members, opinion) {
+function graph(members, pairState) {
   const many = members.length > MANY;
   const [radius, dot] = [130, many ? 6 : 11];
-  const places = new Map(members.map((member, place) => {
-    const angle = (2 * Math.PI * place) / members.length - Math.PI / 2;
+  const positions = new Map(members.map((member, index) => {
+    const angle = (2 * Math.PI * index) / members.length - Math.PI / 2;
     return [member, { x: radius * Math.cos(angle), y: radius * Math.sin(angle), angle }];
   }));
-  const edges = members.flatMap((from) => members.filter((to) => to !== from).map((to) => [from, to, opinion(from, to)]));
+  const edges = members.flatMap((from) => members.filter((to) => to !== from).map((to) => [from, to, pairState(from, to)]));
   // Problems are drawn above the rest.
   const order = ["saw-leave", "verifies", "sees", "hears", "holds-dead", "refuses", "suspects"];
   const shown = edges.filter(([, , found]) => found && found[0] !== "saw-leave").sort((a, b) => order.indexOf(a[2][0]) - order.indexOf(b[2][0]));
-  const lines = shown.map(([from, to, [kind, , words]]) => edge(places.get(from), places.get(to), kind, words, dot));
-  const dots = members.map((member) => node(member, places.get(member), dot, many));
+  const lines = shown.map(([from, to, [kind, , words]]) => edge(positions.get(from), positions.get(to), kind, words, dot));
+  const dots = members.map((member) => node(member, positions.get(member), dot, many));
   const trouble = edges.filter(([, , found]) => found && !["sees", "verifies", "saw-leave"].includes(found[0])).map(([, , found]) => found[2]);
   const label = trouble.length ? `${trouble.join("; ")}.` : `${members.find(({ self }) => self)?.id} sees all ${members.length} members.`;
   const arrow = svg("marker", { id: "arrow", viewBox: "0 0 8 8", refX: 7, refY: 4, markerWidth: 7, markerHeight: 7, orient: "auto", markerUnits: "userSpaceOnUse" }, svg("path", { d: "M0 0 8 4 0 8z" }));
-  const heights = [...places.values()].map(({ y }) => y);
+  const heights = [...positions.values()].map(({ y }) => y);
   const [top, bottom] = [Math.min(...heights) - (many ? 75 : 40), Math.max(...heights) + (many ? 75 : 40)];
   return svg("svg", { viewBox: `-230 ${top} 460 ${bottom - top}`, role: "img", "aria-label": label, class: many ? "many" : null }, svg("defs", {}, arrow), ...lines, ...dots);
 }

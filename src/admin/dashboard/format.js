@@ -23,7 +23,7 @@ function draw(id, value, make) {
   byId(id).replaceChildren(...[make()].flat());
 }
 
-function say(id, text) {
+function setText(id, text) {
   if (byId(id).textContent !== text) byId(id).textContent = text;
 }
 

@@ -4,81 +4,81 @@ const POLL = 2_000;
 const CERTIFICATES = 60_000;
 const DOCTOR = 35_000;
 
-const view = { ready: false, topology: null, refusals: [], untrusted: [], certificates: null, examined: null };
+const view = { ready: false, topology: null, refusals: [], untrusted: [], certificates: null, peerChecks: null };
 // The events, with the newest first.
 let events = [];
-let [answered, locked, running] = [null, false, false];
+let [lastResponse, locked, running] = [null, false, false];
 let [next, certificatesAt, streaming] = [null, 0, true];
 
 function drawAll() {
   if (!view.topology) return;
   byId("panels").hidden = false;
-  for (const part of [drawVerdict, drawMembers, drawPairs, drawRefusals, drawCertificates]) part(view);
+  for (const part of [drawSummary, drawMembers, drawPairs, drawRefusals, drawCertificates]) part(view);
   drawTimeline(events);
-  const { name, lineage, formed } = view.topology.cluster;
-  say("cluster", lineage ? `${name}, formed ${formed.replace("T", " ")} (${lineage})` : `${name}, not formed yet, because the node has met no other`);
+  const { name, origin, formed } = view.topology.cluster;
+  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (${origin})` : `${name}, not formed yet, because the node has met no other`);
 }
 
 function drawLink(problem) {
   const isLost = problem !== null;
   document.body.classList.toggle("lost", isLost);
   byId("link").className = locked ? "" : isLost ? "lost" : "live";
-  const since = answered ? ` since ${clock(answered)}; the page shows the state of that time` : "";
-  say("link", locked ? "locked" : isLost ? `no answer${since} (${problem})` : `view of node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
-  if (isLost && !answered && !locked) say("verdict", "The node does not answer");
+  const since = lastResponse ? ` since ${clock(lastResponse)}; the page shows the state of that time` : "";
+  setText("link", locked ? "locked" : isLost ? `no answer${since} (${problem})` : `view of node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
+  if (isLost && !lastResponse && !locked) setText("verdict", "The node does not answer");
 }
 
 async function poll() {
   clearTimeout(next);
   try {
-    const [topology, refusals, untrusted] = await Promise.all(["topology", "refusals", "untrusted"].map((path) => ask(path)));
+    const [topology, refusals, untrusted] = await Promise.all(["topology", "refusals", "untrusted"].map((path) => getJson(path)));
     if (Date.now() - certificatesAt > CERTIFICATES) {
-      view.certificates = await askIfAny("certificates");
+      view.certificates = await getJsonOrNull("certificates");
       certificatesAt = Date.now();
     }
     view.ready ||= await isReady();
     Object.assign(view, { topology, refusals, untrusted });
-    answered = Date.now();
+    lastResponse = Date.now();
     drawAll();
     drawLink(null);
   } catch (error) {
     if (error.status === 401) return lock();
     drawLink(error.name === "TimeoutError" ? "too slow" : error.message);
   }
-  soon(POLL);
+  schedulePoll(POLL);
 }
 
-function soon(delay) {
+function schedulePoll(delay) {
   clearTimeout(next);
   if (!locked && !document.hidden) next = setTimeout(poll, delay);
 }
 
-function take({ event, data }) {
-  if (event === "happened") {
+function handleMessage({ event, data }) {
+  if (event === "event") {
     events = keepNewest([data, ...events]);
     if (data.kind.startsWith("Member")) certificatesAt = 0;
   }
-  if (event === "missed") {
+  if (event === "lagged") {
     view.ready &&= data.count > 0;
     const text = data.count ? `${plural(data.count, "event")} were missed` : "the node has restarted";
-    events = [{ id: `missed-${Date.now()}`, at: new Date().toISOString(), kind: "Missed", text }, ...events];
+    events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }
   if (view.topology) drawTimeline(events);
-  soon(100);
+  schedulePoll(100);
   return data.id ?? null;
 }
 
-async function follow() {
+async function streamEvents() {
   let last = null;
   while (!locked) {
     try {
       if (last === null) {
-        const recent = await ask("events/recent");
+        const recent = await getJson("events/recent");
         events = recent.events.reverse();
         last = recent.last;
       }
       streaming = true;
-      for await (const message of messages(last)) last = take(message) ?? last;
+      for await (const message of messages(last)) last = handleMessage(message) ?? last;
     } catch (error) {
       if (error.status === 401) lock();
     }
@@ -93,11 +93,11 @@ function lock() {
   clearTimeout(next);
   document.body.dataset.level = "wait";
   document.title = "Locked – Phalanx";
-  say("verdict", "This node requires its token");
-  say("unlock-error", sessionStorage.getItem(TOKEN) ? "This token is wrong." : "");
+  setText("verdict", "This node requires its token");
+  setText("unlock-error", sessionStorage.getItem(TOKEN) ? "This token is wrong." : "");
   sessionStorage.removeItem(TOKEN);
   byId("attention").replaceChildren();
-  say("cluster", "");
+  setText("cluster", "");
   byId("panels").hidden = true;
   byId("unlock").hidden = false;
   drawn.clear();
@@ -111,7 +111,7 @@ async function start() {
   await poll();
   if (locked || running) return;
   running = true;
-  await follow();
+  await streamEvents();
   running = false;
 }
 
@@ -119,7 +119,7 @@ byId("unlock").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.setItem(TOKEN, byId("token").value.trim());
   byId("token").value = "";
-  say("verdict", "Asking the node …");
+  setText("verdict", "Asking the node …");
   start();
 });
 
@@ -127,20 +127,20 @@ byId("filter").addEventListener("input", () => drawTimeline(events));
 
 byId("examine").addEventListener("click", async ({ target }) => {
   target.disabled = true;
-  say("examined", "Testing …");
+  setText("examined", "Testing …");
   try {
-    view.examined = { pairs: await ask("doctor", DOCTOR) };
-    const failed = view.examined.pairs.filter(({ ok }) => !ok).length;
-    const of = plural(view.examined.pairs.length, "pair");
-    say("examined", `${failed ? `${failed} of ${of} failed` : `All ${of} are fine`}, ${clock(Date.now())}`);
+    view.peerChecks = { pairs: await getJson("doctor", DOCTOR) };
+    const failed = view.peerChecks.pairs.filter(({ ok }) => !ok).length;
+    const of = plural(view.peerChecks.pairs.length, "pair");
+    setText("examined", `${failed ? `${failed} of ${of} failed` : `All ${of} are fine`}, ${clock(Date.now())}`);
     drawAll();
   } catch (error) {
     if (error.status === 401) lock();
-    say("examined", capital(error.message));
+    setText("examined", capital(error.message));
   }
   target.disabled = false;
 });
 
-document.addEventListener("visibilitychange", () => soon(0));
+document.addEventListener("visibilitychange", () => schedulePoll(0));
 setInterval(renewAges, 5_000);
 start();

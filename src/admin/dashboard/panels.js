@@ -7,13 +7,13 @@ const TIMELINE_MAX = 300;
 const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
 const LEVEL = {
   MemberDied: "act", Stopped: "act", CertificateExpired: "act",
-  MemberSuspected: "watch", MemberFlapping: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Missed: "watch",
+  MemberSuspected: "watch", MemberFlapping: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Lagged: "watch",
   MemberJoined: "good", MemberRefuted: "good", MemberStable: "good", UdpReachable: "good", Ready: "good",
 };
 
 // The last round trips of each member since the page was opened.
 const history = new Map();
-function remember({ links }) {
+function recordRoundTrips({ links }) {
   for (const { member, probes } of links) {
     if (probes?.round_trip_micros == null) continue;
     const kept = history.get(member) ?? { probes: 0, trips: [] };
@@ -25,13 +25,13 @@ function remember({ links }) {
 function spark(trips) {
   if (trips.length < 3) return null;
   const top = Math.max(...trips);
-  const points = trips.map((trip, place) => `${((100 * place) / (trips.length - 1)).toFixed(1)} ${(19 - (18 * trip) / top).toFixed(1)}`);
+  const points = trips.map((trip, index) => `${((100 * index) / (trips.length - 1)).toFixed(1)} ${(19 - (18 * trip) / top).toFixed(1)}`);
   return svg("svg", { class: "spark", viewBox: "0 0 100 20", preserveAspectRatio: "none", role: "img", "aria-label": `the last ${trips.length} round trips, ${roundTrip(Math.min(...trips))} to ${roundTrip(top)}` }, svg("path", { d: `M${points.join("L")}` }));
 }
 
 function drawMembers(view) {
   const { topology } = view;
-  remember(topology);
+  recordRoundTrips(topology);
   const links = new Map(topology.links.map((link) => [link.member, link]));
   const days = new Map(allCertificates(view).map((certificate) => [certificate.member, certificate.days_left]));
   const members = [...topology.members].sort((a, b) => RANK[a.state] - RANK[b.state] || byName(a.id, b.id));
@@ -52,7 +52,7 @@ function cells(member, link, days) {
   const trip = probes?.round_trip_micros == null ? [] : [el("b", {}, roundTrip(probes.round_trip_micros)), spark(history.get(member.id)?.trips ?? [])];
   const found = [
     cell("Member", null, el("b", {}, member.id), " ", el("small", {}, member.self ? `${member.role}, this node` : member.role)),
-    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, age(member.since), member.unstable ? ", unstable" : null))),
+    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, age(member.since), member.flapping ? ", flapping" : null))),
     cell("Round trip", null, ...trip),
     cell("Probes lost", lost > 0.2 ? "bad" : lost > 0.02 ? "poor" : null, ...(probes?.probes ? [el("b", {}, percent(probes.lost, probes.probes)), " ", el("small", {}, `${probes.lost} of ${probes.probes}`)] : [])),
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),
@@ -64,7 +64,7 @@ function cells(member, link, days) {
 
 const isRefusal = ({ kind }) => kind === "Refused" || kind === "JoinRefused";
 
-// The newest events, with a limit for refusals, because strangers can cause them.
+// The newest events, with a limit for refusals, because unauthenticated peers can cause them.
 function keepNewest(events) {
   let refusals = 0;
   return events.filter((event) => !isRefusal(event) || ++refusals <= REFUSALS_KEPT).slice(0, EVENTS_KEPT + REFUSALS_KEPT);
@@ -73,20 +73,20 @@ function keepNewest(events) {
 function drawTimeline(events) {
   const wanted = byId("filter").value.trim().toLowerCase();
   const found = events.filter(({ text, member, address }) => `${text} ${member ?? ""} ${address ?? ""}`.toLowerCase().includes(wanted));
-  const told = [];
-  // Strangers can cause many refusals, so successive ones with the same code share a line.
+  const listed = [];
+  // Unauthenticated peers can cause many refusals, so successive ones with the same code share a line.
   const refused = new Map();
   for (const event of found) {
     const code = isRefusal(event) && [event.kind, event.code, event.by_us, event.member].join();
     if (!code) refused.clear();
-    const before = code ? refused.get(code) : told.at(-1);
+    const before = code ? refused.get(code) : listed.at(-1);
     if (code ? before : before?.text === event.text) before.times += 1;
-    else if (told.length < TIMELINE_MAX) told.push({ ...event, times: 1 });
+    else if (listed.length < TIMELINE_MAX) listed.push({ ...event, times: 1 });
     else break;
-    if (code && !before) refused.set(code, told.at(-1));
+    if (code && !before) refused.set(code, listed.at(-1));
   }
-  draw("timeline", told.map(({ id, times }) => [id, times]), () => told.length
-    ? told.map(({ at, kind, text, code, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at), el("span", {}, text, times > 1 ? el("small", {}, code ? ` the last of ${times}` : ` ${times} times`) : null)))
+  draw("timeline", listed.map(({ id, times }) => [id, times]), () => listed.length
+    ? listed.map(({ at, kind, text, code, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at), el("span", {}, text, times > 1 ? el("small", {}, code ? ` the last of ${times}` : ` ${times} times`) : null)))
     : [el("li", {}, wanted ? "No event has these words." : "There are no events yet.")]);
 }
 

@@ -14,14 +14,14 @@ function allCertificates({ certificates }) {
 }
 
 // Returns [level, text, hint] for each problem, with the worst first.
-function concerns(view) {
+function problems(view) {
   const { ready, topology, refusals, untrusted } = view;
   const found = [];
-  if (topology.voters?.standing === "minority") found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
+  if (topology.quorum?.status === "minority") found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
   if (!ready) found.push(["act", "This node has not joined its cluster.", "The refusals below have the reason. On the machine of the node, phalanx doctor tests each step."]);
-  for (const { id, state, since, unstable, udp_unreachable } of topology.members) {
+  for (const { id, state, since, flapping, udp_unreachable } of topology.members) {
     if (state === "dead") found.push(["act", `${id} has been dead since ${clock(since)}.`, `To remove it: phalanx forget ${id}`]);
-    if (unstable) found.push(["watch", `${id} is unstable.`, "It dies and returns repeatedly. Check its network."]);
+    if (flapping) found.push(["watch", `${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
     if (udp_unreachable) found.push(["watch", `${id} answers over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
   }
   const brokers = topology.members.filter(({ role, state }) => role === "broker" && (state === "alive" || state === "suspect")).length;
@@ -38,20 +38,20 @@ function concerns(view) {
   return found.sort(([a], [b]) => a.localeCompare(b));
 }
 
-function headline(ready, alive, all, { standing, answering, count } = {}) {
-  if (standing === "minority") return `This node is cut off: ${answering} of ${count} voters answer.`;
+function headline(ready, alive, all, { status, responding, voters } = {}) {
+  if (status === "minority") return `This node is cut off: ${responding} of ${voters} voters answer.`;
   if (!ready) return "This node has not joined yet";
   if (alive < all) return `${alive} of ${all} members are alive`;
   return all === 1 ? "This node is alone in its cluster" : `All ${all} members are alive`;
 }
 
-function drawVerdict(view) {
+function drawSummary(view) {
   const counted = view.topology.members.filter(({ state }) => state !== "left");
   const alive = counted.filter(({ state }) => state === "alive").length;
-  const found = concerns(view);
+  const found = problems(view);
   document.body.dataset.level = found.length ? found[0][0] : "calm";
   document.title = `${found.length ? "(!) " : ""}${alive} of ${counted.length} alive – Phalanx`;
-  say("verdict", headline(view.ready, alive, counted.length, view.topology.voters));
+  setText("verdict", headline(view.ready, alive, counted.length, view.topology.quorum));
   draw("attention", found, () => found.length
     ? found.map(([level, words, hint]) => el("li", { class: level }, `${words} `, el("small", {}, hint)))
     : [el("li", {}, "There are no problems.")]);

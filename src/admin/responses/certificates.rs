@@ -25,7 +25,7 @@ pub struct CertificatesView {
     /// The new certificate in the node's files, if the node does not use it yet.
     pub next: Option<NextCertificateView>,
     /// The certificates that the node still trusts, although its files no longer list them.
-    pub former: Vec<PreviousAnchorView>,
+    pub previous_anchors: Vec<PreviousAnchorView>,
     /// All certificates in use. The node's own comes first, then those of the other live members by
     /// id.
     pub members: Vec<MemberCertificateView>,
@@ -42,9 +42,9 @@ pub struct NextCertificateView {
     /// Its expiry, in UTC (RFC 3339).
     pub not_after: String,
     /// The latest time from which the node uses it, in UTC (RFC 3339).
-    pub shown_at_latest: String,
+    pub activates_by: String,
     /// The members that did not trust it when they were last asked.
-    pub doubted_by: Vec<DistrustView>,
+    pub distrusted_by: Vec<DistrustView>,
 }
 
 /// The reason why a member does not trust a certificate.
@@ -71,7 +71,7 @@ pub struct PreviousAnchorView {
     /// The members that still need such certificates.
     pub needed_by: Vec<String>,
     /// The latest time at which the node stops trusting it, in UTC (RFC 3339).
-    pub ends_at_latest: String,
+    pub expires_by: String,
 }
 
 /// The certificate of a live member.
@@ -108,7 +108,7 @@ pub struct GossipKeysView {
     /// The epoch of the newest key.
     pub newest_epoch: u64,
     /// The number of keys.
-    pub held: usize,
+    pub key_count: usize,
 }
 
 /// The result of reloading the certificate files.
@@ -125,13 +125,13 @@ pub struct ReloadView {
     pub anchors: usize,
     /// The number of them that the files no longer list. The node trusts them until no member needs
     /// them.
-    pub former: usize,
+    pub previous_anchors: usize,
     /// The members that do not trust the new certificate yet. The node uses its old one until they
     /// do.
     pub waiting_for: Vec<String>,
     /// The latest time from which the node uses the new certificate, in UTC (RFC 3339), or null if
     /// it already does.
-    pub shown_at_latest: Option<String>,
+    pub activates_by: Option<String>,
     /// The keys of new settings that the node uses now.
     pub applied: Vec<String>,
     /// The keys of new settings that need a restart.
@@ -169,7 +169,7 @@ impl CertificatesView {
             subject: anchor.subject,
             sha256: anchor.fingerprint.to_string(),
             needed_by: needed_by.clone(),
-            ends_at_latest: ends.clone().unwrap_or_default(),
+            expires_by: ends.clone().unwrap_or_default(),
         };
         let previous = status.previous_anchors.into_iter();
         Self {
@@ -180,14 +180,14 @@ impl CertificatesView {
                 subject: next.subject,
                 sha256: next.fingerprint.to_string(),
                 not_after: UtcDateTime(next.not_after).to_string(),
-                shown_at_latest: UtcDateTime(next.deadline).to_string(),
-                doubted_by: next
+                activates_by: UtcDateTime(next.deadline).to_string(),
+                distrusted_by: next
                     .distrusted_by
                     .into_iter()
                     .map(DistrustView::from)
                     .collect(),
             }),
-            former: previous.map(view).collect(),
+            previous_anchors: previous.map(view).collect(),
             members,
         }
     }
@@ -252,7 +252,7 @@ impl From<KeyStatus> for GossipKeysView {
         Self {
             active_epoch: keys.active_epoch,
             newest_epoch: keys.newest_epoch,
-            held: keys.key_count,
+            key_count: keys.key_count,
         }
     }
 }
@@ -265,9 +265,9 @@ impl From<ConfigReloadOutcome> for ReloadView {
             subject: trust.subject,
             not_after: UtcDateTime(trust.not_after).to_string(),
             anchors: trust.anchors,
-            former: trust.previous_anchors,
+            previous_anchors: trust.previous_anchors,
             waiting_for: trust.waiting_for.iter().map(ToString::to_string).collect(),
-            shown_at_latest: trust.deadline.map(|latest| UtcDateTime(latest).to_string()),
+            activates_by: trust.deadline.map(|latest| UtcDateTime(latest).to_string()),
             applied: reload.applied,
             needs_restart: reload.needs_restart,
         }

@@ -31,7 +31,7 @@ pub struct MemberView {
     /// True if the member is flapping: it is repeatedly declared dead, although its process keeps
     /// running.
     #[serde(default)]
-    pub unstable: bool,
+    pub flapping: bool,
     /// The time since which it has this state, in UTC (RFC 3339).
     pub since: String,
     /// Its advertised address, host and port.
@@ -50,7 +50,7 @@ pub struct MemberView {
     pub cluster: Option<ClusterView>,
     /// Only in `/members`: the quorum status of the responding node, if it tracks a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub voters: Option<QuorumView>,
+    pub quorum: Option<QuorumView>,
 }
 
 /// The quorum status of a node.
@@ -59,11 +59,11 @@ pub struct MemberView {
 pub struct QuorumView {
     /// `majority`, `minority`, or `unknown` if the node has not probed the voters yet.
     #[cfg_attr(test, schemars(with = "String"))]
-    pub standing: QuorumStatus,
+    pub status: QuorumStatus,
     /// The number of voters that respond.
-    pub answering: usize,
+    pub responding: usize,
     /// The number of all voters.
-    pub count: usize,
+    pub voters: usize,
 }
 
 /// A cluster. Another cluster may have the same name, but not the same origin.
@@ -74,7 +74,7 @@ pub struct ClusterView {
     pub name: String,
     /// The origin of the cluster, in 8 hexadecimal digits, or null if the node has never met
     /// another member.
-    pub lineage: Option<String>,
+    pub origin: Option<String>,
     /// The time at which it was formed, in UTC (RFC 3339), by the clock of its first contact point.
     pub formed: Option<String>,
 }
@@ -89,7 +89,7 @@ pub struct TopologyView {
     pub cluster: ClusterView,
     /// The quorum status of the node, if it tracks a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub voters: Option<QuorumView>,
+    pub quorum: Option<QuorumView>,
     /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
     pub cluster_size: Option<u32>,
     /// The same as `/members`.
@@ -175,7 +175,7 @@ impl MemberView {
             is_self,
             role: record.role,
             state: member.state(),
-            unstable: member.is_flapping(),
+            flapping: member.is_flapping(),
             since: UtcDateTime(member.since()).to_string(),
             address: record.addr,
             generation: record.generation.get(),
@@ -183,7 +183,7 @@ impl MemberView {
             udp: record.udp,
             udp_unreachable: member.is_udp_unreachable(),
             cluster: None,
-            voters: None,
+            quorum: None,
         }
     }
 
@@ -197,9 +197,9 @@ impl MemberView {
 impl From<QuorumCount> for QuorumView {
     fn from(count: QuorumCount) -> Self {
         Self {
-            standing: count.status,
-            answering: count.responding,
-            count: count.voters,
+            status: count.status,
+            responding: count.responding,
+            voters: count.voters,
         }
     }
 }
@@ -208,9 +208,9 @@ impl fmt::Display for QuorumView {
     /// Prints text like `with the majority: 3 of 3 voters answer`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = QuorumCount {
-            status: self.standing,
-            responding: self.answering,
-            voters: self.count,
+            status: self.status,
+            responding: self.responding,
+            voters: self.voters,
         };
         count.fmt(f)
     }
@@ -220,7 +220,7 @@ impl From<ClusterInfo> for ClusterView {
     fn from(ClusterInfo { name, origin }: ClusterInfo) -> Self {
         Self {
             name,
-            lineage: origin.map(|origin| origin.to_string()),
+            origin: origin.map(|origin| origin.to_string()),
             formed: origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
         }
     }
@@ -229,7 +229,7 @@ impl From<ClusterInfo> for ClusterView {
 impl fmt::Display for ClusterView {
     /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (3f9c02a1)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.lineage, &self.formed) {
+        match (&self.origin, &self.formed) {
             (Some(origin), Some(formed)) => {
                 let formed = formed.replace('T', " ");
                 write!(f, "{}, formed {formed} ({origin})", self.name)

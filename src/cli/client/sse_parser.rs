@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn sse_parser_handles_any_chunk_boundary() {
-        let text = "event: snapshot\nid: 7-1\ndata: {\"members\":[]}\n\n:\n\nevent: happened\nid: 7-2\ndata: {\"kind\":\"Ready\"}\n\n";
+        let text = "event: snapshot\nid: 7-1\ndata: {\"members\":[]}\n\n:\n\nevent: event\nid: 7-2\ndata: {\"kind\":\"Ready\"}\n\n";
         for cut in 0..text.len() {
             let mut parser = SseParser::default();
             parser.feed(&text.as_bytes()[..cut]);
@@ -99,7 +99,7 @@ mod tests {
                 .collect();
             let expected = [
                 ("snapshot".to_owned(), json!({ "members": [] })),
-                ("happened".to_owned(), json!({ "kind": "Ready" })),
+                ("event".to_owned(), json!({ "kind": "Ready" })),
             ];
             assert_eq!(read, expected, "cut at {cut}");
             assert_eq!(parser.last_id.as_deref(), Some("7-2"));

@@ -42,7 +42,7 @@ async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
         let text = match target.format {
             OutputFormat::Human => human(message),
             OutputFormat::Json => {
-                (message.event == "happened").then(|| escape::json(&message.data.to_string()))
+                (message.event == "event").then(|| escape::json(&message.data.to_string()))
             }
         };
         let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
@@ -54,8 +54,8 @@ async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
 
 fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
     match event.as_str() {
-        "happened" => Some(line(&serde_json::from_value(data).ok()?)),
-        "missed" => Some("(some events were lost)".to_owned()),
+        "event" => Some(line(&serde_json::from_value(data).ok()?)),
+        "lagged" => Some("(some events were lost)".to_owned()),
         "snapshot" => {
             let snapshot: SnapshotView = serde_json::from_value(data).ok()?;
             let members = snapshot

@@ -39,13 +39,13 @@ fn human(keys: &GossipKeysView) -> String {
     let GossipKeysView {
         active_epoch,
         newest_epoch,
-        held,
+        key_count,
     } = keys;
     if active_epoch == newest_epoch {
-        format!("epoch {active_epoch} is in use; keys: {held}")
+        format!("epoch {active_epoch} is in use; keys: {key_count}")
     } else {
         format!(
-            "epoch {active_epoch} is in use, and {newest_epoch} replaces it when all members have it; keys: {held}"
+            "epoch {active_epoch} is in use, and {newest_epoch} replaces it when all members have it; keys: {key_count}"
         )
     }
 }

@@ -141,7 +141,7 @@ fn human(topology: &TopologyView) -> String {
 
 /// Returns a line with the quorum status. It is empty if the node tracks no quorum.
 pub(crate) fn quorum_line(topology: &TopologyView) -> String {
-    let quorum = topology.voters.iter();
+    let quorum = topology.quorum.iter();
     quorum.map(|quorum| format!("{quorum}\n")).collect()
 }
 
@@ -182,7 +182,7 @@ fn note(topology: &TopologyView, member: &MemberView) -> String {
     }
     let note = match member {
         MemberView { is_self: true, .. } => "this node",
-        MemberView { unstable: true, .. } => "unstable",
+        MemberView { flapping: true, .. } => "flapping",
         MemberView {
             udp_unreachable: true,
             ..

@@ -30,7 +30,7 @@ pub(crate) struct TopArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     interval: u64,
     /// End after this number of updates.
-    #[arg(long, value_name = "LOOKS")]
+    #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
 

@@ -124,7 +124,7 @@ const SECURITY: &[SettingSpec] = &[
         .writes(|to, it| to.node.reload_interval = it.duration()),
     row("trustOverlap", OVERLAP, "7d", "Time for which replaced certificate files stay trusted; longer if half of the nodes need them.")
         .writes(|to, it| to.node.trust_overlap = it.duration()),
-    row("handshakeTimeout", HANDSHAKE, "15s", "Longest time until both ends of a new connection have proven who they are.")
+    row("handshakeTimeout", HANDSHAKE, "15s", "Timeout for the handshake and authentication of a new connection.")
         .writes(|to, it| to.node.handshake_timeout = it.duration()),
     row("dialBack", ValueKind::Choice(&["any", "sameHost", "off"]), "any", "Hosts at which a contact point connects back to a joining node (default without TLS: sameHost).")
         .writes(|to, it| to.node.dial_back = Some(it.one_of([DialBackPolicy::Any, DialBackPolicy::SameHost, DialBackPolicy::Off]))),
@@ -168,7 +168,7 @@ const BROKER_CLUSTER: &[SettingSpec] = &[
     row("nodeId", NODE_ID, "0", "Number and member id of this broker, unique in the cluster."),
     row("zone", ValueKind::MemberId, "", "Zone of this broker, if each zone numbers its brokers from 0. The member id is then zone_nodeId."),
     row("nodeIdProvider.type", ValueKind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
-    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
+    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
     row("initialContactPoints", ValueKind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),
@@ -177,7 +177,7 @@ const BROKER_CLUSTER: &[SettingSpec] = &[
 const GATEWAY_CLUSTER: &[SettingSpec] = &[
     row("memberId", ValueKind::MemberId, "", "Member id of this gateway, unique in the cluster (default: gateway- and random letters).")
         .writes(|to, it| to.node.id = MemberId::new(&it.text()).ok()),
-    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are voters for the majority.")
+    row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
     row("initialContactPoints", ValueKind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),
@@ -213,19 +213,19 @@ const CLUSTER: &[SettingSpec] = &[
 ];
 
 const MEMBERSHIP: &[SettingSpec] = &[
-    row("broadcastUpdates", ValueKind::Bool, "false", "Send news to every member at once, up to 64 members.")
+    row("broadcastUpdates", ValueKind::Bool, "false", "Send updates to every member at once, up to 64 members.")
         .writes(|to, it| to.node.membership.broadcast_updates = it.bool()),
     row("broadcastDisputes", ValueKind::Bool, "true", "Send refutations to every member at once, up to 64 members.")
         .writes(|to, it| to.node.membership.broadcast_disputes = it.bool()),
-    row("notifySuspect", ValueKind::Bool, "false", "Send a suspected member an extra datagram that tells it.")
+    row("notifySuspect", ValueKind::Bool, "false", "Send a suspected member an extra datagram with the suspicion.")
         .writes(|to, it| to.node.membership.notify_suspect = it.bool()),
     row("gossipInterval", SHORT, "250ms", "Time between two rounds of gossip.")
         .writes(|to, it| to.node.membership.gossip_interval = it.duration()),
-    row("gossipFanout", ValueKind::Int { min: 1, max: 1_000 }, "2", "Number of members that get news in each round of gossip.")
+    row("gossipFanout", ValueKind::Int { min: 1, max: 1_000 }, "2", "Number of members that get updates in each round of gossip.")
         .writes(|to, it| to.node.membership.gossip_fanout = it.count()),
     row("probeInterval", SHORT, "1s", "Time between two probes.")
         .writes(|to, it| to.node.membership.probe_interval = it.duration()),
-    row("probeTimeout", SHORT, "100ms", "Time for an answer to a ping. After it, other members ping too.")
+    row("probeTimeout", SHORT, "100ms", "Timeout for the ack of a direct ping. After it, other members ping too.")
         .writes(|to, it| to.node.membership.probe_timeout = it.duration()),
     row("suspectProbes", ValueKind::Int { min: 1, max: 100 }, "3", "Pings in a probe: one direct, the others through other members.")
         .writes(|to, it| to.node.membership.suspect_probes = it.count()),

@@ -42,7 +42,7 @@ pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     };
     let request = client::request_cluster_wide(
         &args.target.admin,
-        "/certificates/rehearse",
+        "/certificates/check",
         Some(pem.into()),
         args.target.format,
     );

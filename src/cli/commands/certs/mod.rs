@@ -39,7 +39,7 @@ enum CertsCommand {
     /// Issue certificates for nodes, and write their settings.
     Node(Box<node::NodeCertArgs>),
     /// Ask the members of a running cluster whether they would accept a new chain file.
-    Rehearse(check::CertCheckArgs),
+    Check(check::CertCheckArgs),
     /// Make a running node load its certificate files and their settings at once.
     Reload(reload::ReloadArgs),
     /// Make a private key and a certificate signing request. The key never leaves its node.
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
         CertsCommand::Dev(args) => dev::run(args),
         CertsCommand::Inspect(args) => inspect::run(args),
         CertsCommand::Node(args) => node::run(args),
-        CertsCommand::Rehearse(args) => check::run(args),
+        CertsCommand::Check(args) => check::run(args),
         CertsCommand::Reload(args) => reload::run(args),
         CertsCommand::Request(args) => request::run(args),
         CertsCommand::Revoke(args) => revoke::run(args),

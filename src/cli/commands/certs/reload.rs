@@ -15,7 +15,7 @@ pub(super) struct ReloadArgs {
     target: ClientArgs,
     /// Trust only what the new files list, at once. Use this if the key of a CA has leaked.
     #[arg(long)]
-    files_alone: bool,
+    no_overlap: bool,
 }
 
 /// Runs `phalanx certs reload`.
@@ -24,12 +24,9 @@ pub(super) fn run(args: &ReloadArgs) -> ExitStatus {
 }
 
 async fn request_reload(
-    ReloadArgs {
-        target,
-        files_alone,
-    }: &ReloadArgs,
+    ReloadArgs { target, no_overlap }: &ReloadArgs,
 ) -> Result<ExitStatus, ClientError> {
-    let path = if *files_alone {
+    let path = if *no_overlap {
         "/certificates/reload?overlap=false"
     } else {
         "/certificates/reload"
@@ -53,7 +50,7 @@ fn human(reload: &ReloadView) -> String {
         [] => "the answers of the members".to_owned(),
         members => members.join(", "),
     };
-    let state = match (&reload.shown_at_latest, reload.renewed) {
+    let state = match (&reload.activates_by, reload.renewed) {
         (_, true) => "the node now uses a new certificate".to_owned(),
         (None, false) => "the node uses the same certificate as before".to_owned(),
         (Some(latest), false) => {
@@ -66,11 +63,11 @@ fn human(reload: &ReloadView) -> String {
         subject,
         not_after,
         anchors,
-        former,
+        previous_anchors,
         ..
     } = reload;
     let mut text = format!(
-        "{state}: {subject}, valid until {not_after}. It trusts {anchors} certificates, {former} of them from the old files"
+        "{state}: {subject}, valid until {not_after}. It trusts {anchors} certificates, {previous_anchors} of them from the old files"
     );
     for (heading, settings) in [
         ("the node now uses these new settings", &reload.applied),

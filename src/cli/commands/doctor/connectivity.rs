@@ -39,10 +39,10 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
 
 /// Warns of members that need a CA which the files of the responding node no longer list.
 pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option<String> {
-    let first = certificates.former.first()?;
+    let first = certificates.previous_anchors.first()?;
     let members = (!first.needed_by.is_empty()).then(|| first.needed_by.join(", "))?;
     let previous: Vec<_> = certificates
-        .former
+        .previous_anchors
         .iter()
         .map(|one| one.subject.as_str())
         .collect();
@@ -50,14 +50,14 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
         "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. Give these members new \
          certificates, or list their CA in this node's files again",
         previous.join("; "),
-        first.ends_at_latest
+        first.expires_by
     ))
 }
 
 /// Explains why the node still uses its old certificate.
 fn describe_pending(next: &NextCertificateView) -> String {
     let distrusting: Vec<_> = next
-        .doubted_by
+        .distrusted_by
         .iter()
         .map(|one| format!("{} ({})", one.member, one.code))
         .collect();
@@ -71,7 +71,7 @@ fn describe_pending(next: &NextCertificateView) -> String {
     };
     format!(
         "the node does not use its new certificate {} yet, but will from {} at the latest. Reason: {cause}",
-        next.subject, next.shown_at_latest
+        next.subject, next.activates_by
     )
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn print_peer_checks(
 
 fn entry(report: &PeerCheckView) -> Value {
     let mut entry = json!(report);
-    entry["mend"] = json!(report.code.map(|code| code.help().line()));
+    entry["remedy"] = json!(report.code.map(|code| code.help().line()));
     entry
 }
 

@@ -94,9 +94,9 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
                 // it is the smallest possible one.
                 "clock_ahead_secs": attempt.skew.map(ahead_secs),
                 "tls": attempt.session.map(tls),
-                "lineage": attempt.origin.map(|origin| origin.to_string()),
+                "origin": attempt.origin.map(|origin| origin.to_string()),
                 "formed": attempt.origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
-                "mend": failure.map(remedy),
+                "remedy": failure.map(remedy),
             }));
         }
     }
@@ -175,7 +175,7 @@ fn human(report: &DryRunReport) -> String {
 fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
     let addr = attempt.addr.map(|addr| addr.to_string());
     let member = attempt.member.as_ref().map(|id| format!("member {id}"));
-    let whom = addr
+    let endpoint = addr
         .into_iter()
         .chain(member)
         .collect::<Vec<_>>()
@@ -192,10 +192,10 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
             )
         }
     };
-    lines.push(if whom.is_empty() {
+    lines.push(if endpoint.is_empty() {
         format!("  {verdict}")
     } else {
-        format!("  {whom}: {verdict}")
+        format!("  {endpoint}: {verdict}")
     });
     let is_accepted = attempt.failure.is_none() && !attempt.is_itself;
     let cluster = match attempt.origin {
@@ -248,7 +248,7 @@ fn describe_step(step: &str) -> &str {
         "resolve" => "to find an address",
         "connect" => "to connect",
         "secure" => "in the TLS handshake",
-        "authenticate" => "in the introduction",
+        "authenticate" => "in the identity check",
         "dial back" => "when the other node connects back",
         _ => "to join",
     }

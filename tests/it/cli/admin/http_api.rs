@@ -144,7 +144,7 @@ fn event_stream_resumes_from_last_event_id() {
         let (event, id, data) = stream.next();
         assert_eq!(
             (event.as_str(), data["id"].as_str()),
-            ("happened", Some(id.as_str()))
+            ("event", Some(id.as_str()))
         );
         if data["kind"] == "MemberLeft" {
             assert_eq!(
@@ -162,7 +162,7 @@ fn event_stream_resumes_from_last_event_id() {
         EventStreamClient::open(fixture.admin_port(0), &format!("Last-Event-ID: {left}\r\n"));
     assert_eq!(resumed.next(), next);
     let mut unknown_id = EventStreamClient::open(fixture.admin_port(0), "Last-Event-ID: 1-1\r\n");
-    assert_eq!(unknown_id.next().0, "missed");
+    assert_eq!(unknown_id.next().0, "lagged");
     assert_eq!(unknown_id.next().0, "snapshot");
 
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));

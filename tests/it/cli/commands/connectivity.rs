@@ -1,4 +1,4 @@
-//! Tests of `phalanx doctor --admin` and `phalanx certs rehearse`. These commands ask the members
+//! Tests of `phalanx doctor --admin` and `phalanx certs check`. These commands ask the members
 //! of a running cluster to test each other, and to test certificates that one of them will get.
 
 use std::fs;
@@ -53,7 +53,7 @@ fn failures(found: &[Value]) -> Vec<(&str, &str, &str)> {
     for one in found {
         let is_ok = one["ok"].as_bool().unwrap();
         assert_eq!(is_ok, one["code"].is_null(), "{one}");
-        assert_eq!(is_ok, one["mend"].is_null(), "{one}");
+        assert_eq!(is_ok, one["remedy"].is_null(), "{one}");
     }
     found
         .iter()
@@ -177,7 +177,7 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
     let check = |chain: &Path| {
         let key = private_key.display().to_string();
         let chain = chain.display().to_string();
-        run_admin(&fixture, &["certs", "rehearse", &chain, "--key", &key])
+        run_admin(&fixture, &["certs", "check", &chain, "--key", &key])
     };
 
     let (found, exit) = check(&certificate_chain);
@@ -218,7 +218,7 @@ fn certs_check_rejects_mismatched_key_locally() {
     let fixture = BrokerFixture::new(2);
     let security = fixture.certificates();
     let output = phalanx(&[])
-        .args(["certs", "rehearse"])
+        .args(["certs", "check"])
         .arg(&files(&security[0]).chain)
         .arg("--key")
         .arg(&files(&security[1]).key)

@@ -157,7 +157,7 @@ fn cli_escapes_control_characters_in_errors() {
 #[test]
 fn cli_escapes_control_characters_in_event_stream() {
     let event = json!({ "id": "1", "at": PAYLOAD, "kind": "Ready", "text": PAYLOAD });
-    let admin = serve(move |_| (200, format!("event: happened\ndata: {event}\n\n")));
+    let admin = serve(move |_| (200, format!("event: event\ndata: {event}\n\n")));
     for format in ["human", "json"] {
         let mut child = phalanx(&[])
             .args(["events", "--follow", "--admin", &admin, "--format", format])

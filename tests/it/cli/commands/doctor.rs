@@ -41,7 +41,11 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
         panic!("{found:#?}");
     };
     assert_eq!(one["ok"], false);
-    assert!(one["mend"].as_str().is_some_and(|mend| !mend.is_empty()));
+    assert!(
+        one["remedy"]
+            .as_str()
+            .is_some_and(|remedy| !remedy.is_empty())
+    );
     let part = |name: &str| one[name].clone();
     (part("code"), part("step"), part("by_us"), one.clone())
 }

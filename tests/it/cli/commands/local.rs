@@ -203,7 +203,7 @@ fn members_command_waits_for_expected_states() {
     let (_, json, _) = run(&mut members(&["--format", "json"]));
     let seen: Vec<Value> = serde_json::from_str(&json).unwrap();
     assert_eq!(seen.len(), 2);
-    assert_eq!(seen[0]["voters"]["count"], 2, "{json}");
+    assert_eq!(seen[0]["quorum"]["voters"], 2, "{json}");
     for (id, member) in seen.iter().enumerate() {
         let address = format!("127.0.0.1:{}", fixture.port(id));
         assert!(stdout.contains(&address), "{stdout}");

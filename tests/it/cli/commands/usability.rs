@@ -54,7 +54,7 @@ fn invalid_admin_address_is_usage_error() {
 
 #[test]
 fn missing_certificate_file_is_usage_error() {
-    for command in ["inspect", "rehearse"] {
+    for command in ["inspect", "check"] {
         let (code, _, err) = run(phalanx(&[]).args(["certs", command, "missing.pem"]));
         assert_eq!(code, Some(2), "{command}: {err}");
         assert!(err.contains("missing.pem"), "{command}: {err}");

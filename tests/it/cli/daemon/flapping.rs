@@ -59,7 +59,7 @@ fn assert_counted_as_alive(fixture: &BrokerFixture) {
     let port = format!("127.0.0.1:{}", fixture.port(2));
     let shown = String::from_utf8(output.stdout).unwrap();
     let row = shown.lines().find(|line| line.contains(&port));
-    assert!(row.is_some_and(|row| row.contains("unstable")), "{shown}");
+    assert!(row.is_some_and(|row| row.contains("flapping")), "{shown}");
     let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     for line in [
         r#"phalanx_members{state="alive"} 3"#,
@@ -81,6 +81,6 @@ fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
     visit(&page, fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "2 is unstable.");
-    page.wait_for("#members tr[data-member='2']", "unstable");
+    page.wait_for("#members tr[data-member='2']", "flapping");
     page.wait_for("#timeline li[data-kind='MemberFlapping']", "2 is flapping");
 }

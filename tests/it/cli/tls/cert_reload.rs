@@ -58,7 +58,7 @@ fn broker_reloads_certificates_on_request() {
     let view: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &view["renewed"]), (Some(0), &Value::Bool(false)));
     assert_eq!(view["waiting_for"][0], "1", "{view}");
-    let (code, out, err) = reload(&fixture, &["--files-alone"]);
+    let (code, out, err) = reload(&fixture, &["--no-overlap"]);
     assert_eq!((code, out.as_str()), (Some(1), ""));
     assert!(
         err.contains("no longer trust any of the 1 members"),

@@ -102,7 +102,8 @@ fn wait_for_rotation(brokers: &[BrokerProcess]) {
     wait_until("the rotation is complete", TIMEOUT, || {
         brokers.iter().try_for_each(|broker| {
             let seen = broker.get("/certificates")?;
-            let is_complete = seen["next"].is_null() && seen["former"] == Value::Array(Vec::new());
+            let is_complete =
+                seen["next"].is_null() && seen["previous_anchors"] == Value::Array(Vec::new());
             let is_shown = broker.process.stderr().contains("is_renewed=true");
             if is_complete && is_shown {
                 Ok(())
@@ -183,7 +184,7 @@ fn broker_restarted_during_ca_rotation_rejoins() {
     wait_until("they wait for the last one", TIMEOUT, || {
         brokers[..2].iter().try_for_each(|broker| {
             let seen = broker.get("/certificates")?;
-            if seen["next"]["doubted_by"][0]["member"] == "2" {
+            if seen["next"]["distrusted_by"][0]["member"] == "2" {
                 Ok(())
             } else {
                 Err(seen.to_string())
@@ -220,7 +221,7 @@ fn reload_without_overlap_distrusts_old_ca() {
     for broker in &brokers[..2] {
         wait_until("it waits for the stranger", TIMEOUT, || {
             let seen = broker.get("/certificates")?;
-            if seen["next"]["doubted_by"][0]["member"] == "2" {
+            if seen["next"]["distrusted_by"][0]["member"] == "2" {
                 Ok(())
             } else {
                 Err(seen.to_string())
@@ -231,7 +232,7 @@ fn reload_without_overlap_distrusts_old_ca() {
     for id in 0..2 {
         let admin = format!("http://127.0.0.1:{}", fixture.admin_port(id));
         let reload = phalanx(&[])
-            .args(["certs", "reload", "--files-alone", "--admin", &admin])
+            .args(["certs", "reload", "--no-overlap", "--admin", &admin])
             .output()
             .unwrap();
         assert!(reload.status.success(), "{reload:?}");
