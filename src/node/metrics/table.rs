@@ -49,7 +49,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         read: MetricKind::Gauge(|snapshot, emit| {
             let status = snapshot
                 .quorum
-                .map_or(QuorumStatus::Unsure, |count| count.status);
+                .map_or(QuorumStatus::Unknown, |count| count.status);
             let value = match status {
                 QuorumStatus::Majority => 1.0,
                 QuorumStatus::Minority => 0.0,

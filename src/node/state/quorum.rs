@@ -68,20 +68,20 @@ impl QuorumPublisher {
 
 #[cfg(test)]
 mod tests {
-    use super::QuorumStatus::{Majority, Minority, Unsure};
+    use super::QuorumStatus::{Majority, Minority, Unknown};
     use super::*;
 
     #[test]
     fn quorum_is_logged_when_gained_or_lost() {
         let publisher = QuorumPublisher::default();
         for (status, expected) in [
-            (Unsure, false),
+            (Unknown, false),
             // The others have not started yet.
             (Minority, false),
             (Majority, true),
-            (Unsure, false),
+            (Unknown, false),
             (Majority, false),
-            (Unsure, false),
+            (Unknown, false),
             (Minority, true),
             (Minority, false),
             (Majority, true),

@@ -99,7 +99,7 @@ use phalanx_trust::VerifiedIdentitySignature;
 /// A protocol violation by the peer. Admission has already queued the refusal and closed the
 /// connection, so the caller only logs the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{frame} is out of place: {code}")]
+#[error("unexpected {frame} frame: {code}")]
 pub struct FrameError {
     /// The frame.
     pub frame: &'static str,

@@ -23,7 +23,7 @@ pub enum MacError {
         key: KeyId,
     },
     /// This node does not have the key yet, or has dropped it.
-    #[error("gossip key {:016x} is not held", key.0)]
+    #[error("unknown gossip key {:016x}", key.0)]
     UnknownKey {
         /// The key that the datagram names.
         key: KeyId,

@@ -119,7 +119,7 @@ fn docs_have_test_vectors() {
         ("public agreement key of member 2", &two.agreement()),
         ("pair secret of members 1 and 2", pair.bytes()),
         (
-            "payload of the introduction of member 1",
+            "payload of the signed identity of member 1",
             &payload[FRAME_HEADER_LEN..],
         ),
         ("h(I)", &signed_identity.hash().0),

@@ -38,7 +38,7 @@ pub enum DatagramError {
     #[error("not a datagram of this protocol")]
     Malformed(#[from] DecodeError),
     /// Only one of the two nodes has TLS.
-    #[error("a datagram of the other security mode")]
+    #[error("a datagram of the other TLS mode")]
     OtherMode,
     /// It belongs to a cluster with another name.
     #[error("a datagram of another cluster")]
@@ -63,7 +63,7 @@ pub enum DatagramError {
     #[error(transparent)]
     Body(#[from] BodyError),
     /// The node does not accept datagrams yet, or no longer does.
-    #[error("the node does not take part")]
+    #[error("the node is not running")]
     NotRunning,
 }
 

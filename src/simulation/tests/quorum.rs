@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node};
-use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unsure};
+use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -73,7 +73,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
 
     // A node starts alone.
     let first = cluster.start(0).await?;
-    assert_quorum_stays(&[&first], Unsure, Duration::from_millis(4_400)).await;
+    assert_quorum_stays(&[&first], Unknown, Duration::from_millis(4_400)).await;
     sleep(Duration::from_millis(110)).await;
     assert_eq!(first.quorum(), Minority, "it is alone");
     let mut nodes = vec![first];
@@ -164,7 +164,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
     network.resume(&last);
     timeout(RECOVERY_TIMEOUT, is_back()).await?;
     let first_seen = seen.lock().expect("nobody panics").first().copied();
-    assert_eq!(first_seen, Some(Unsure), "right after the pause");
+    assert_eq!(first_seen, Some(Unknown), "right after the pause");
     Ok(())
 }
 

@@ -55,13 +55,13 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(3);
 #[non_exhaustive]
 pub enum ConnectivityCheckError {
     /// Another check is running.
-    #[error("another test of the connections is running. Try again when it is over")]
+    #[error("another connectivity check is running. Try again when it is over")]
     Busy,
     /// The node is starting or has stopped.
     #[error("the node has not joined a cluster, or has left it")]
     NotRunning,
     /// There are too many members for all of them to dial each other.
-    #[error("{count} members are too many for this test. It supports at most {max}")]
+    #[error("{count} members are too many for a connectivity check. It supports at most {max}")]
     TooMany {
         /// The number of members.
         count: usize,
@@ -291,7 +291,10 @@ impl ConnectivityCheck {
         request: u64,
     ) {
         if self.inbound.contains_key(from) || self.inbound.len() >= INBOUND_CHECKS_MAX {
-            let fault = PeerCheckFailure::new(RefusalCode::Busy, "another test is running there");
+            let fault = PeerCheckFailure::new(
+                RefusalCode::Busy,
+                "another connectivity check is running there",
+            );
             return send_reply(context, connections, link, request, Err(fault));
         }
         connections.begin(link, ConnectionWork::InboundCheck);

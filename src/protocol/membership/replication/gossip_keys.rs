@@ -60,7 +60,7 @@ pub struct KeyStatus {
 #[non_exhaustive]
 pub enum RotateError {
     /// The node is starting, is leaving, or has stopped.
-    #[error("the node does not take part in a cluster")]
+    #[error("the node is not running")]
     NotRunning,
     /// Without TLS there are no gossip keys.
     #[error("without TLS there are no gossip keys")]

@@ -63,7 +63,7 @@ pub enum QuorumStatus {
     /// The node cannot know yet, because it has just started, its process was paused, or it has no
     /// voters. Keep the work that the node has, and begin nothing new.
     #[default]
-    Unsure,
+    Unknown,
 }
 
 impl QuorumStatus {
@@ -73,7 +73,7 @@ impl QuorumStatus {
         match self {
             Self::Majority => "majority",
             Self::Minority => "minority",
-            Self::Unsure => "unsure",
+            Self::Unknown => "unknown",
         }
     }
 }
@@ -101,7 +101,7 @@ impl fmt::Display for QuorumCount {
         let status = match self.status {
             QuorumStatus::Majority => "with the majority",
             QuorumStatus::Minority => "cut off",
-            QuorumStatus::Unsure => "not sure yet",
+            QuorumStatus::Unknown => "quorum unknown",
         };
         let Self {
             responding, voters, ..
@@ -244,7 +244,7 @@ impl QuorumTracker {
         let unanswered = self.probes.iter().filter(|probe| probe.sent_at >= since);
         match unanswered.count() {
             PROBES_MAX => QuorumStatus::Minority,
-            _ => QuorumStatus::Unsure,
+            _ => QuorumStatus::Unknown,
         }
     }
 
@@ -276,7 +276,7 @@ impl Membership {
 
 #[cfg(test)]
 mod tests {
-    use super::QuorumStatus::{Majority, Minority, Unsure};
+    use super::QuorumStatus::{Majority, Minority, Unknown};
     use super::*;
     use std::ops::Range;
 
@@ -303,7 +303,7 @@ mod tests {
     ) -> Vec<(u64, QuorumStatus)> {
         let ids = ids(count);
         let mut voters = QuorumTracker::new(START, &ids, &ids[0]);
-        let mut changes = vec![(0, Unsure)];
+        let mut changes = vec![(0, Unknown)];
         for millis in (0..30_000).filter(|millis| !pause.contains(millis)) {
             let now = START + Duration::from_millis(millis);
             let mut record = |voters: &QuorumTracker| {
@@ -329,20 +329,26 @@ mod tests {
     fn quorum_status_follows_voter_acks() {
         const NO_PAUSE: Range<u64> = 0..0;
         let rows: [(&str, usize, AckSchedule, _, &[_]); 9] = [
-            ("alone", 3, &[], NO_PAUSE, &[(0, Unsure), (4_500, Minority)]),
+            (
+                "alone",
+                3,
+                &[],
+                NO_PAUSE,
+                &[(0, Unknown), (4_500, Minority)],
+            ),
             (
                 "alone at first",
                 3,
                 &[(6_000..30_000, &[1])],
                 NO_PAUSE,
-                &[(0, Unsure), (4_500, Minority), (6_300, Majority)],
+                &[(0, Unknown), (4_500, Minority), (6_300, Majority)],
             ),
             (
                 "the only voter",
                 1,
                 &[],
                 NO_PAUSE,
-                &[(0, Unsure), (0, Majority)],
+                &[(0, Unknown), (0, Majority)],
             ),
             (
                 "cut off at 10 s, healed at 20 s",
@@ -352,9 +358,9 @@ mod tests {
                 // The last acked probe is the one at 9.9 s. The status is unknown until the node
                 // has probed once more.
                 &[
-                    (0, Unsure),
+                    (0, Unknown),
                     (0, Majority),
-                    (14_400, Unsure),
+                    (14_400, Unknown),
                     (14_400, Minority),
                     (20_700, Majority),
                 ],
@@ -364,7 +370,7 @@ mod tests {
                 5,
                 &[(0..10_000, &[1, 2, 3, 4]), (10_000..30_000, &[1, 2])],
                 NO_PAUSE,
-                &[(0, Unsure), (0, Majority)],
+                &[(0, Unknown), (0, Majority)],
             ),
             (
                 "an even split",
@@ -372,9 +378,9 @@ mod tests {
                 &[(0..10_000, &[1, 2, 3]), (10_000..30_000, &[1])],
                 NO_PAUSE,
                 &[
-                    (0, Unsure),
+                    (0, Unknown),
                     (0, Majority),
-                    (14_400, Unsure),
+                    (14_400, Unknown),
                     (14_400, Minority),
                 ],
             ),
@@ -385,9 +391,9 @@ mod tests {
                 12_000..17_000,
                 // It probes immediately, and again 0.9 s later.
                 &[
-                    (0, Unsure),
+                    (0, Unknown),
                     (0, Majority),
-                    (17_000, Unsure),
+                    (17_000, Unknown),
                     (17_900, Majority),
                 ],
             ),
@@ -397,9 +403,9 @@ mod tests {
                 &[(0..12_000, &[1, 2])],
                 12_000..20_000,
                 &[
-                    (0, Unsure),
+                    (0, Unknown),
                     (0, Majority),
-                    (20_000, Unsure),
+                    (20_000, Unknown),
                     (23_600, Minority),
                 ],
             ),
@@ -413,7 +419,7 @@ mod tests {
                     (16_000..30_000, &[1]),
                 ],
                 NO_PAUSE,
-                &[(0, Unsure), (0, Majority)],
+                &[(0, Unknown), (0, Majority)],
             ),
         ];
         for (case, count, responding, pause, expected) in rows {
@@ -443,7 +449,7 @@ mod tests {
             for (row, group, later) in acks {
                 voters.handle_ack(&ids[*row], *group, seq - later);
             }
-            let status = if responding > 2 { Majority } else { Unsure };
+            let status = if responding > 2 { Majority } else { Unknown };
             let expected = QuorumCount {
                 status,
                 responding,
@@ -458,6 +464,6 @@ mod tests {
         let ids = ids(4);
         let voters = QuorumTracker::new(START, &ids[..3], &ids[3]);
         assert_eq!((voters.next_timeout(), voters.count(START)), (None, None));
-        assert_eq!(voters.status(START), Unsure);
+        assert_eq!(voters.status(START), Unknown);
     }
 }
